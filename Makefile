@@ -29,6 +29,7 @@ test: ## run all tests; TESTS=tests/unit for some
 	@packaging/system_packages.sh test
 	@packaging/environment.sh dev
 	@packaging/docker_plugins.sh >/dev/null || echo "Without docker's plugins buildx and compose, tests of docker build are skipped." >&2
+	@packaging/other_builders.sh docker-26.1
 	@docker=$$(packaging/docker_cli.sh) && export PATH="$$(dirname "$$docker"):$$PATH"; \
 	timeout --foreground -s INT -k 60 4500 $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(TESTS)
 

@@ -11,10 +11,9 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.cluster.docker_host import REFERENCE_DIRECTORY, path_with
 from tests.root.conftest import new_node
 from tests.root.node import Node, wait_until
-
-REFERENCE_DIRECTORY = Path(__file__).parent.parent / "build" / "reference"
 
 
 @dataclass
@@ -69,7 +68,7 @@ class Reference:
     """Debian's dockerd: on PATH, or unpacked under build/reference or another directory."""
 
     def __init__(self, directory: Path = REFERENCE_DIRECTORY) -> None:
-        self._path = self.path(directory)
+        self._path = path_with(directory)
         self._root = Path(tempfile.mkdtemp(prefix="skep-reference-"))
         # Several runs may go on at once: each its own bridge and addresses.
         number = secrets.randbelow(250)
@@ -78,16 +77,10 @@ class Reference:
         self._process: subprocess.Popen[bytes] | None = None
         self._tables_before: set[str] = set()
 
-    @staticmethod
-    def path(directory: Path = REFERENCE_DIRECTORY) -> str:
-        """Return PATH with the unpacked package in front."""
-        parts = [str(directory / "usr" / part) for part in ("bin", "sbin")]
-        return ":".join([*parts, os.environ["PATH"]])
-
     @classmethod
     def is_installed(cls) -> bool:
         """Tell whether there is a dockerd to compare with."""
-        return shutil.which("dockerd", path=cls.path()) is not None
+        return shutil.which("dockerd", path=path_with(REFERENCE_DIRECTORY)) is not None
 
     def start(self) -> Server:
         """Start it with a bridge of its own and return its address."""

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
-from bench.docker_host import DockerHost
 from bench.processor import Meter, meter
 from bench.servers import Reference
+from tests.cluster.docker_host import DockerHost
 from tests.cluster.host import Host
 from tests.cluster.hosts import Cluster, hosts_on_a_lan, start_all
 from tests.cluster.swarm import found, join

@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # Put the builders that ours is measured beside into build/builders: Docker 20.10 and 26.1, and Buildah,
 # which is what `podman build` runs. Nothing is installed; runc is the machine's own.
+#   other_builders.sh [NAME]    only this one
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+only=${1:-}
 take() { # take SUITE NAME PACKAGE...: unless it is there
+    [ "${only:-$2}" = "$2" ] || return 0
     [ -d "build/builders/$2" ] || packaging/take_packages.sh "$1" "build/builders/$2" "${@:3}" ||
         echo "Without $2: it cannot be downloaded." >&2
 }

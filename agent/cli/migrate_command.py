@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import argparse
-import json
+import signal
 import sys
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from agent.cli.agreement import agreed
 from agent.cli.host_flag import socket_of
-from agent.core.migration import KINDS, Plan, plan
-from agent.core.stack_file import stack_of
+from agent.cli.progress_lines import ProgressLines
+from agent.core.migration.plan import KINDS, Plan, plan
+from agent.core.migration.requests import keeps_subnets
+from agent.core.migration.side import Json, is_running, name_of, restart_policy_of
 from agent.migration.daemon import Daemon
+from agent.migration.env import MigrationEnv
+from agent.migration.journal_file import open_journal
 from agent.migration.move import move
+from agent.migration.stack import write_stack
+from agent.migration.switch import settle
 from agent.startup.config import DEFAULT_HOST
 from api.errors import InvalidArgument, SkepError
 
@@ -48,26 +55,44 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(parsed: argparse.Namespace) -> int:
     """Show the plan, ask for confirmation, and carry it out; return 0 if nothing failed."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         old = Daemon(socket_of(parsed.source), "the old daemon")
         if parsed.stack_file is not None:
             return _write_stack(old, parsed.stack_file)
         new = Daemon(socket_of(parsed.host), "the new daemon")
-        if old.get("/info")["ID"] == new.get("/info")["ID"]:
+        old_id, info = old.get("/info")["ID"], new.get("/info")
+        if old_id == info["ID"]:
             raise InvalidArgument("both addresses belong to the same daemon")
-        found = plan(old.side(), new.side(), _kinds(parsed.only))
-    except SkepError as error:
-        sys.stderr.write(f"skep migrate: {error.message}\n")
-        return 1
-    _show(found)
+        with open_journal(Path(info["DockerRootDir"]), old_id) as journal:
+            return _migrate(MigrationEnv(old, new, journal, ProgressLines()), parsed)
+    except (SkepError, OSError) as error:
+        sys.stderr.write(f"skep migrate: {error}\n")
+    except KeyboardInterrupt:
+        sys.stderr.write("skep migrate: interrupted; run the command again for the rest\n")
+    return 1
+
+
+def _migrate(env: MigrationEnv, parsed: argparse.Namespace) -> int:
+    kinds, say = _kinds(parsed.only), env.progress.say
+    if switch := env.journal.current.switch:
+        names = ", ".join(each.name for each in switch.members)
+        say(f"The move of {names} was interrupted, and is put in order first.")
+        if not parsed.dry_run:
+            settle(env)
+    old = env.old.side()
+    found = plan(old, env.new.side(), kinds, env.journal.current)
+    for line in (*_summary(found), *(f"note: {each}" for each in found.remarks)):
+        say(line)
     if found.is_empty or parsed.dry_run:
         return 0
     if not parsed.yes and not agreed("Begin?"):
         return 1
-    failures = move(old, new, found, lambda line: _print(f"  {line}"))
-    if failures:
-        _print(f"{len(failures)} could not be moved. Run the command again for the rest.")
-    return 1 if failures else 0
+    if failures := move(env, old, found):
+        say(f"{failures} could not be moved. Run the command again for the rest.")
+        return 1
+    say("Done.")
+    return 0
 
 
 def _kinds(text: str) -> set[str]:
@@ -77,40 +102,31 @@ def _kinds(text: str) -> set[str]:
     return kinds
 
 
-def _show(found: Plan) -> None:
+def _summary(found: Plan) -> Iterator[str]:
     if found.is_empty:
-        _print("Everything has been transferred already.")
+        yield (
+            "Nothing to transfer." if found.remarks else "Everything has been transferred already."
+        )
         return
     megabytes = sum(each.size for each in found.images) / 1e6
-    _print(f"images       {len(found.images)}, {megabytes:.0f} MB")
-    _print(f"networks     {_names(found.networks)}; they get new subnets")
-    _print(f"volumes      {_names(found.volumes)}")
-    _print(f"containers   {_names(found.containers)}")
-    running = [each for each in found.containers if each["State"]["Running"]]
-    if running:
-        _print(f"Each of the {len(running)} running containers stops while its volumes are copied.")
-    for line in found.remarks:
-        _print(f"note: {line}")
+    yield f"images       {len(found.images)}, at most {megabytes:.0f} MB"
+    yield f"networks     {_names(found.networks)}"
+    yield f"volumes      {_names(found.volumes)}"
+    yield f"containers   {_names(found.containers)}"
+    if bridges := [each for each in found.networks if not keeps_subnets(each)]:
+        yield f"New subnets for: {_names(bridges)}"
+    for group in found.groups:
+        if running := list(filter(is_running, group)):
+            yield f"Stopped while their data is copied: {_names(running)}"
+    if restarting := list(filter(restart_policy_of, found.containers)):
+        yield f'On Docker the restart policy becomes "no" for: {_names(restarting)}'
 
 
-def _names(things: object) -> str:
-    assert isinstance(things, tuple)
-    return ", ".join(each["Name"].lstrip("/") for each in things) or "none"
+def _names(things: Iterable[Json]) -> str:
+    return ", ".join(map(name_of, things)) or "none"
 
 
 def _write_stack(old: Daemon, file: Path) -> int:
-    stack, files, remarks = stack_of(
-        old.get("/services"), old.get("/networks"), old.get("/configs")
-    )
-    for name, content in files.items():
-        (file.parent / name).write_bytes(content)
-    file.write_text(json.dumps(stack, indent=2) + "\n")
-    for line in remarks:
-        _print(f"note: {line}")
-    _print(f"Deploy it with:  docker stack deploy -c {file} NAME")
+    sys.stdout.writelines(f"note: {line}\n" for line in write_stack(old, file))
+    sys.stdout.write(f"Deploy it with:  docker stack deploy -c {file} NAME\n")
     return 0
-
-
-def _print(line: str) -> None:
-    sys.stdout.write(f"{line}\n")
-    sys.stdout.flush()

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+import base64
 import json
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from http.client import HTTPResponse
+from contextlib import contextmanager, suppress
+from http.client import HTTPException, HTTPResponse
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 from urllib.parse import quote, urlencode
 
 from agent.cli.unix_http import Failed, ask
-from agent.core.migration import Side
-from api.errors import SkepError
+from agent.core.migration.side import Side, root_ids_of
+from api.errors import SkepError, Unavailable
 
 _TIMEOUT_S = 600.0
 _CHUNK = 1 << 20
@@ -61,11 +62,28 @@ class Daemon:
         """Return all objects, with containers and networks as `inspect` shows them."""
         containers = self.get("/containers/json?all=1")
         return Side(
-            images=self.get("/images/json"),
+            images=self.get("/images/json?all=1"),
             networks=self.get("/networks"),
             volumes=self.get("/volumes")["Volumes"] or (),
             containers=[self.get(f"/containers/{each['Id']}/json") for each in containers],
+            root_ids=root_ids_of(self.get("/info")),
         )
+
+    def states(self) -> dict[str, str]:
+        """Return the state of each container, under its name and under its id."""
+        return {
+            ref.removeprefix("/"): each["State"]
+            for each in self.get("/containers/json?all=1")
+            for ref in (each["Id"], *each["Names"])
+        }
+
+    def link_target(self, container_id: str, path: str) -> str:
+        """Return the absolute target of a symbolic link in a container, "" for any other path."""
+        target = query(f"/containers/{container_id}/archive", path=path)
+        with suppress(Refused), self._ask("HEAD", target) as answer:
+            found = json.loads(base64.b64decode(answer.headers["X-Docker-Container-Path-Stat"]))
+            return str(found.get("linkTarget", ""))
+        return ""
 
     @contextmanager
     def _ask(
@@ -80,6 +98,8 @@ class Daemon:
                 yield answer
         except Failed as error:
             raise Refused(f"{self._name}: {error.message}") from error
+        except (HTTPException, OSError) as error:
+            raise Unavailable(f"{self._name} broke off its answer: {error}") from error
 
 
 def query(target: str, /, **values: object) -> str:

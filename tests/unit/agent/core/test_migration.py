@@ -4,8 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.core.migration import Side, container_request, plan
-from agent.migration.move import own_paths
+import pytest
+
+from agent.core.migration.journal import Journal
+from agent.core.migration.own_files import own_paths
+from agent.core.migration.plan import plan
+from agent.core.migration.requests import container_request
+from agent.core.migration.side import Side
+from api.errors import InvalidArgument
 
 DATABASE: dict[str, Any] = {
     "Id": "ab" * 32,
@@ -70,7 +76,7 @@ def test_some_kinds_alone_are_moved() -> None:
 
 
 def test_container_is_asked_for_as_it_was() -> None:
-    request = container_request(DATABASE)
+    request = container_request(DATABASE, OLD)
 
     host = request["HostConfig"]
     assert [f"{'f' * 64}:/data"] == host["Binds"]
@@ -91,3 +97,78 @@ def test_files_of_a_container_are_named_by_their_highest_new_path() -> None:
     ]
 
     assert ["/etc/motd", "/srv/new"] == own_paths(changes)
+
+
+def test_mounts_are_no_files_of_the_container() -> None:
+    added = ["/app", "/app/data", "/app/data/hidden", "/app/data.log", "/app/own", "/app/own/a"]
+
+    found = own_paths([{"Path": path, "Kind": 1} for path in added], ["/app/data"])
+
+    assert ["/app/data.log", "/app/own"] == found
+
+
+def container(name, *, volume="", network="bridge", started="1", running=True, **host):
+    return {
+        "Id": name * 8,
+        "Name": f"/{name}",
+        "Image": "sha256:1",
+        "Config": {},
+        "HostConfig": host,
+        "Mounts": [{"Name": volume}],
+        "NetworkSettings": {"Networks": {network: {}}},
+        "State": {"Running": running, "StartedAt": started},
+    }
+
+
+def side(*containers):
+    return Side(containers=containers, networks=OLD.networks, volumes=[{"Name": "v"}])
+
+
+def names(found):
+    return sorted("".join(each["Name"][1:] for each in group) for group in found.groups)
+
+
+def test_containers_that_work_together_move_together_and_in_order() -> None:
+    old = side(
+        container("a", volume="v", started="3"),
+        container("b", network="app", started="2"),
+        container("c", volume="v", network="app", started="4"),
+        container("d", NetworkMode="container:aaaa", started="1"),
+        container("e"),
+        container("f", network="app", running=False),
+    )
+
+    assert ["adbc", "e", "f"] == names(plan(old, Side()))
+
+
+def test_container_that_a_stop_would_delete_stays_with_its_group_and_volume() -> None:
+    old = side(container("a", volume="v", AutoRemove=True), container("b", volume="v"))
+
+    found = plan(old, Side())
+
+    assert ((), ()) == (found.groups, found.volumes)
+    assert "container b stays: it works together with a" in found.remarks
+
+
+@pytest.mark.parametrize(
+    ("copies", "groups", "volumes"),
+    [({}, [], 0), ({"v": "1"}, [], 0), ({"v": "2"}, ["a"], 0), ({"v": None}, ["a"], 1)],
+    ids=["foreign", "outdated", "current", "unfinished"],
+)
+def test_only_an_unfinished_copy_of_a_volume_is_replaced(copies, groups, volumes) -> None:
+    old = side(container("a", volume="v", started="2"))
+
+    found = plan(old, side(), journal=Journal(volumes=copies))
+
+    assert (groups, volumes) == (names(found), len(found.volumes))
+
+
+def test_repeated_run_leaves_a_name_with_the_image_that_was_built_since() -> None:
+    new = Side(images=[{"Id": "sha256:7"}, {"Id": "sha256:8", "RepoTags": ["db:1"]}])
+
+    assert plan(OLD, new, {"images"}, Journal(images={"sha256:1": "sha256:7"})).is_empty
+
+
+def test_daemons_that_map_users_differently_are_refused() -> None:
+    with pytest.raises(InvalidArgument, match="userns-remap"):
+        plan(OLD, Side(root_ids="100000.100000"))

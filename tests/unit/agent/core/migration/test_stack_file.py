@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.core.stack_file import stack_of
+from agent.core.migration.stack_file import stack_of
 
 WEB = {
     "Spec": {
@@ -30,15 +30,17 @@ def test_services_become_a_stack() -> None:
         [WEB],
         [{"Id": "n1", "Name": "shop_front", "Driver": "overlay"}, {"Id": "n2", "Name": "host"}],
         [{"Spec": {"Name": "site", "Data": "aGk="}}],
+        {},
+        "files",
     )
 
     web = stack["services"]["web"]
     assert ("web:1", ["echo", "$$HOME"]) == (web["image"], web["command"])
-    assert {"front": {"aliases": ["web"]}} == web["networks"]
+    assert {"shop_front": {"aliases": ["web"]}} == web["networks"]
     assert [{"target": 80, "published": 8080}] == web["ports"]
     assert {"cpus": "0.5", "memory": "1048576"} == web["deploy"]["resources"]["limits"]
     assert (3, {"team": "a"}) == (web["deploy"]["replicas"], web["deploy"]["labels"])
-    assert {"front": {"driver": "overlay"}} == stack["networks"]
+    assert {"shop_front": {"name": "shop_front", "driver": "overlay"}} == stack["networks"]
     assert {"key": {"external": True}} == stack["secrets"]
-    assert ({"data": {}}, {"site": b"hi"}) == (stack["volumes"], files)
+    assert ({"data": {"name": "data"}}, {"config-site": b"hi"}) == (stack["volumes"], files)
     assert 2 == len(remarks)

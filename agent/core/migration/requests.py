@@ -1,0 +1,132 @@
+"""Turn the old daemon's objects into the requests that create them on the new one."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from agent.core.migration.side import NAMESPACE_KEYS, Json, Side, endpoints_of
+
+_LOG_DRIVERS = frozenset(
+    {"", "fluentd", "gelf", "journald", "json-file", "local", "none", "syslog"}
+)
+
+
+def keeps_subnets(network: Json) -> bool:
+    """Tell whether a network keeps its addresses; a bridge cannot, while Docker's has the route."""
+    return bool(network["Driver"] != "bridge")
+
+
+def differences(container: Json, old: Side) -> list[str]:
+    """Return a line for each setting that the successor will not have."""
+    host = container["HostConfig"]
+    lines = []
+    if (driver := _log_driver(host)) not in _LOG_DRIVERS:
+        lines.append(f"logs go to json-file, {driver} is not there")
+    if host.get("StorageOpt"):
+        lines.append("its disk has no quota any more")
+    fixed = [
+        network
+        for network, endpoint in endpoints_of(container).items()
+        if any((endpoint.get("IPAMConfig") or {}).values()) and not _keeps_addresses(network, old)
+    ]
+    if fixed:
+        lines.append(f"its fixed address on {', '.join(fixed)} is not kept")
+    return lines
+
+
+def network_request(network: Json) -> dict[str, Any]:
+    """Return the request that creates the network."""
+    options = dict(network.get("Options") or {})
+    options.pop("com.docker.network.bridge.name", None)
+    keys = ["Name", "Driver", "Internal", "Attachable", "EnableIPv6", "ConfigOnly", "Labels"]
+    if keeps_subnets(network):
+        keys.append("IPAM")
+    return {**{key: network[key] for key in keys if network.get(key)}, "Options": options}
+
+
+def volume_request(volume: Json) -> dict[str, Any]:
+    """Return the request that creates the volume."""
+    return {
+        "Name": volume["Name"],
+        "DriverOpts": volume.get("Options") or {},
+        "Labels": volume.get("Labels") or {},
+    }
+
+
+def container_request(container: Json, old: Side) -> dict[str, Any]:
+    """Return the request that creates the container; names replace the ids of other objects."""
+    host = _host_config(container, old)
+    config = dict(container["Config"])
+    is_guest = host["NetworkMode"].startswith("container:")
+    if is_guest or config.get("Hostname") == container["Id"][:12]:
+        config["Hostname"] = ""
+    if is_guest:
+        config["ExposedPorts"] = None
+    endpoints = {
+        name: _endpoint(endpoint, container["Id"], keeps_addresses=_keeps_addresses(name, old))
+        for name, endpoint in endpoints_of(container).items()
+        if name not in {"host", "none"}
+    }
+    return {**config, "HostConfig": host, "NetworkingConfig": {"EndpointsConfig": endpoints}}
+
+
+def _host_config(container: Json, old: Side) -> dict[str, Any]:
+    host = dict(container["HostConfig"])
+    if _log_driver(host) not in _LOG_DRIVERS:
+        host["LogConfig"] = {"Type": "json-file", "Config": {}}
+    for gone in ("StorageOpt", "ConsoleSize", "Isolation"):
+        host.pop(gone, None)
+    if host.get("Runtime") == "io.containerd.runc.v2":
+        host["Runtime"] = "runc"
+    host["NetworkMode"] = _network_mode(container, old)
+    for key in NAMESPACE_KEYS:
+        kind, _, ref = (host.get(key) or "").partition(":")
+        if kind == "container":
+            host[key] = f"container:{old.container_name(ref)}"
+    # Inspect shows the link `db:alias` of the container web as `/db:/web/alias`.
+    links = [each.partition(":") for each in host.get("Links") or []]
+    host["Links"] = [f"{ref.lstrip('/')}:{alias.rpartition('/')[2]}" for ref, _, alias in links]
+    return {**host, **_mounts(container)}
+
+
+def _network_mode(container: Json, old: Side) -> str:
+    """Return the first network; a container may have left the one that it was created on."""
+    mode = old.network_name(container["HostConfig"].get("NetworkMode") or "default")
+    joined = endpoints_of(container)
+    return mode if ("bridge" if mode == "default" else mode) in joined else next(iter(joined), mode)
+
+
+def _mounts(container: Json) -> dict[str, Any]:
+    """Name the source of every mount, also of anonymous volumes and of `--volumes-from`."""
+    host = container["HostConfig"]
+    present = {
+        mount["Destination"]: mount
+        for mount in container.get("Mounts") or []
+        if mount.get("Type") in {"volume", "bind"}
+    }
+    mounts = []
+    for mount in host.get("Mounts") or []:
+        name = present.pop(mount["Target"].rstrip("/"), {}).get("Name")
+        mounts.append({**mount, "Source": name} if name else mount)
+    binds = [bind for bind in host.get("Binds") or [] if ":" in bind]
+    for bind in binds:
+        present.pop(bind.split(":")[1].rstrip("/"), None)
+    binds += [
+        f"{mount.get('Name') or mount['Source']}:{target}{'' if mount.get('RW', True) else ':ro'}"
+        for target, mount in present.items()
+    ]
+    return {"Mounts": mounts, "Binds": binds, "VolumesFrom": None}
+
+
+def _endpoint(endpoint: Json, container_id: str, *, keeps_addresses: bool) -> dict[str, Any]:
+    keys = ["Links", "DriverOpts", *(["IPAMConfig"] if keeps_addresses else [])]
+    aliases = [each for each in endpoint.get("Aliases") or [] if each != container_id[:12]]
+    return {**{key: endpoint[key] for key in keys if endpoint.get(key)}, "Aliases": aliases}
+
+
+def _keeps_addresses(network: str, old: Side) -> bool:
+    return any(each["Name"] == network and keeps_subnets(each) for each in old.networks)
+
+
+def _log_driver(host: Json) -> str:
+    return str((host.get("LogConfig") or {}).get("Type", ""))

@@ -1,0 +1,85 @@
+"""A daemon's objects, as JSON: fields that Skep's types lack must reach the new daemon too."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+Json = Mapping[str, Any]
+
+PREDEFINED = frozenset({"bridge", "host", "none", "docker_gwbridge", "ingress"})
+# Keys of a host configuration whose value may be `container:REF`.
+NAMESPACE_KEYS = ("NetworkMode", "PidMode", "IpcMode")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Side:
+    """A daemon's lists, with containers as `inspect` shows them.
+
+    `root_ids` is the owner on the host of the containers' root user, "" for root itself.
+    """
+
+    images: Sequence[Json] = ()
+    networks: Sequence[Json] = ()
+    volumes: Sequence[Json] = ()
+    containers: Sequence[Json] = ()
+    root_ids: str = ""
+
+    def container_name(self, ref: str) -> str:
+        """Return the name of the container with this name or id; an unknown one as it is."""
+        return _name_among(self.containers, ref)
+
+    def network_name(self, ref: str) -> str:
+        """Return the name of the network with this name or id; an unknown one as it is."""
+        return _name_among(self.networks, ref)
+
+    def users_of(self, volume: str) -> list[Json]:
+        """Return the containers that mount a volume."""
+        return [each for each in self.containers if volume in volumes_of(each)]
+
+
+def root_ids_of(info: Json) -> str:
+    """Return `Side.root_ids` from a daemon's information."""
+    options = info.get("SecurityOptions") or []
+    if "name=rootless" in options:
+        return "rootless"
+    return str(info["DockerRootDir"]).rpartition("/")[2] if "name=userns" in options else ""
+
+
+def name_of(thing: Json) -> str:
+    """Return the name of a container, network or volume."""
+    return str(thing["Name"]).lstrip("/")
+
+
+def is_running(container: Json) -> bool:
+    """Tell whether a container runs; a paused one does."""
+    return bool(container["State"]["Running"])
+
+
+def restart_policy_of(container: Json) -> dict[str, Any]:
+    """Return a container's restart policy, {} if it is never restarted."""
+    policy = container["HostConfig"].get("RestartPolicy") or {}
+    return {} if policy.get("Name") in {None, "", "no"} else policy
+
+
+def volumes_of(container: Json) -> list[str]:
+    """Return the names of a container's volumes, anonymous ones included."""
+    return [mount["Name"] for mount in container.get("Mounts") or [] if mount.get("Name")]
+
+
+def endpoints_of(container: Json) -> Mapping[str, Json]:
+    """Return a container's endpoints by the names of their networks."""
+    return (container.get("NetworkSettings") or {}).get("Networks") or {}
+
+
+def has_own_files(volume: Json) -> bool:
+    """Tell whether the daemon holds a volume's files, and not a device, server or host folder."""
+    return "device" not in (volume.get("Options") or {})
+
+
+def _name_among(things: Sequence[Json], ref: str) -> str:
+    ref = ref.lstrip("/")
+    if not ref or any(name_of(each) == ref for each in things):
+        return ref
+    return next((name_of(each) for each in things if each.get("Id", "").startswith(ref)), ref)

@@ -1,0 +1,58 @@
+"""Transfer images: the old daemon's `save` streams into the new one's `load`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from agent.core.migration.plan import ImageMove
+from agent.core.migration.side import Json
+from agent.migration.daemon import Daemon, Refused, query
+from agent.migration.env import MigrationEnv
+
+
+def families_of(old: Daemon, images: Sequence[ImageMove]) -> list[list[ImageMove]]:
+    """Group named images by their lowest layer: one archive has each shared layer only once."""
+    found: dict[str, list[ImageMove]] = {}
+    for image in images:
+        layers = []
+        if image.names:
+            with suppress(Refused):  # Its transfer reports the reason.
+                layers = old.get(f"/images/{image.image_id}/json")["RootFS"].get("Layers")
+        found.setdefault(layers[0] if layers else image.image_id, []).append(image)
+    return list(found.values())
+
+
+def copy_images(env: MigrationEnv, family: Sequence[ImageMove]) -> None:
+    """Transfer images in one archive, and record their new ids. Errors: Refused, Unavailable."""
+    refs = [ref for image in family for ref in image.names or [image.image_id]]
+    archive = _counted(env, f"image {refs[0]}", env.old.stream(query("/images/get", names=refs)))
+    answer = env.new.upload("POST", "/images/load?quiet=1", archive)
+    loaded = ""
+    for line in map(json.loads, filter(None, answer.splitlines())):
+        if error := line.get("error"):
+            raise Refused(error)
+        loaded = line.get("stream", "").strip().rpartition(" ")[2] or loaded
+    for image in family:
+        ref = image.names[0] if image.names else loaded
+        env.journal.note_image(image.image_id, env.new.get(f"/images/{ref}/json")["Id"])
+
+
+def image_for(env: MigrationEnv, container: Json) -> str:
+    """Return the image that a container runs: by id if its name has moved on to a newer one."""
+    name: str = container["Config"]["Image"]
+    old_id: str = container["Image"]
+    new_id = env.journal.current.images.get(old_id, old_id)
+    with suppress(Refused):
+        if env.new.get(f"/images/{name}/json")["Id"] == new_id:
+            return name
+    return new_id
+
+
+def _counted(env: MigrationEnv, what: str, chunks: Iterator[bytes]) -> Iterator[bytes]:
+    done_bytes = 0
+    for chunk in chunks:
+        done_bytes += len(chunk)
+        env.progress.count(what, done_bytes)
+        yield chunk

@@ -1,0 +1,67 @@
+"""Keep a migration's journal in the new daemon's data root."""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from agent.core.migration.journal import Journal, Switch
+from api.errors import Conflict, InvalidArgument
+from protos.identity.durable import replace_file
+
+
+class JournalFile:
+    """A journal whose changes are on disk when their call returns."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        try:
+            self.current = msgspec.json.decode(path.read_bytes(), type=Journal)
+        except FileNotFoundError:
+            self.current = Journal()
+        except msgspec.MsgspecError as error:
+            raise InvalidArgument(f"{path} is damaged: {error}") from error
+
+    def note_image(self, old_id: str, new_id: str) -> None:
+        """Record an image's id on the new side."""
+        self._write(replace(self.current, images={**self.current.images, old_id: new_id}))
+
+    def note_volume(self, name: str, last_start: str | None) -> None:
+        """Record a volume's copy: see `Journal.volumes`."""
+        self._write(replace(self.current, volumes={**self.current.volumes, name: last_start}))
+
+    def note_switch(self, switch: Switch | None) -> None:
+        """Record the switch that is under way, or its end."""
+        self._write(replace(self.current, switch=switch))
+
+    def _write(self, journal: Journal) -> None:
+        replace_file(self._path, msgspec.json.encode(journal))
+        self.current = journal
+
+
+@contextmanager
+def open_journal(data_root: Path, old_daemon_id: str) -> Iterator[JournalFile]:
+    """Lend the journal of the migration from a daemon.
+
+    Errors:  Conflict while another migration runs; InvalidArgument, OSError.
+    """
+    folder = data_root / "migration"
+    try:
+        folder.mkdir(mode=0o700, exist_ok=True)
+        lock = (folder / "lock").open("w")
+    except (PermissionError, FileNotFoundError) as error:
+        message = f"cannot use {data_root}: run this as root on the daemons' machine"
+        raise InvalidArgument(message) from error
+    with lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            raise Conflict("another migration is running") from error
+        name = hashlib.sha256(old_daemon_id.encode()).hexdigest()[:12]
+        yield JournalFile(folder / f"{name}.json")

@@ -1,0 +1,153 @@
+"""Move a group of containers: afterwards all of them run on the new side, or all on the old.
+
+    stop the old ones, copy volumes, create successors ── error, interruption ──► undo
+    commit: restart policies of the old ones become "no" ┐ interruption ────────► complete
+    start the successors, wait for their health          ┘ error ───────────────► undo
+
+The journal has each phase before it begins, and every step of both endings can be repeated.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+from msgspec.structs import replace
+
+from agent.core.migration.groups import Group
+from agent.core.migration.journal import Member, Switch
+from agent.core.migration.side import Json, Side, is_running, name_of, restart_policy_of
+from agent.migration.daemon import Daemon, Refused
+from agent.migration.env import MigrationEnv
+from agent.migration.successor import create_successor
+from agent.migration.volumes import copy_volume
+from api.errors import Conflict
+
+_HEALTHY_S = 120.0
+_TRIAL_S = 1.0  # a container that ends within this time has failed to start
+_LOOK_S = 0.1
+_STOPS_AT_ONCE = 16
+
+
+def switch_over(env: MigrationEnv, old: Side, group: Group, volumes: Sequence[Json]) -> None:
+    """Move the containers with these volumes. After any exception, call `settle`."""
+    if taken := env.new.states().keys() & set(map(name_of, group)):
+        raise Conflict(f"a container {min(taken)} was created on Skep meanwhile")
+    members = tuple(_member(env.old.get(f"/containers/{each['Id']}/json")) for each in group)
+    switch = Switch(members=members, volumes=tuple(map(name_of, volumes)))
+    env.journal.note_switch(switch)
+    _stop(env.old, members)
+    for volume in volumes:
+        copy_volume(env, old, volume)
+    members = tuple(
+        replace(member, new_id=create_successor(env, old, container))
+        for member, container in zip(members, group, strict=True)
+    )
+    switch = replace(switch, members=members)
+    env.journal.note_switch(replace(switch, is_committed=True))
+    try:
+        for member in members:
+            _start_successor(env, member)
+        if running := [each for each in members if each.was_running and not each.was_paused]:
+            time.sleep(_TRIAL_S)
+        for member in running:
+            _await_health(env.new, member)
+    except Refused:
+        env.journal.note_switch(switch)
+        raise
+    env.journal.note_switch(None)
+
+
+def settle(env: MigrationEnv) -> None:
+    """Complete or undo the switch that is under way, if there is one. Errors: Unavailable."""
+    switch = env.journal.current.switch
+    if switch is None:
+        return
+    names = ", ".join(each.name for each in switch.members)
+    if not switch.is_committed:
+        _discard_successors(env, switch)
+    for member in switch.members:
+        try:
+            (_start_successor if switch.is_committed else _restore)(env, member)
+        except Refused as error:
+            env.progress.say(f"container {member.name} needs your attention: {error.message}")
+    env.journal.note_switch(None)
+    env.progress.say(f"{names}: {'now on Skep' if switch.is_committed else 'back on Docker'}")
+
+
+def _member(container: Json) -> Member:
+    return Member(
+        name=name_of(container),
+        old_id=container["Id"],
+        was_running=is_running(container),
+        was_paused=container["State"]["Paused"],
+        restart_policy=restart_policy_of(container),
+    )
+
+
+def _stop(old: Daemon, members: Sequence[Member]) -> None:
+    """Stop containers side by side: each may take its whole stop timeout."""
+    targets = [f"/containers/{each.old_id}/stop" for each in members if each.was_running]
+    with ThreadPoolExecutor(_STOPS_AT_ONCE) as pool:
+        list(pool.map(old.post, targets))
+
+
+def _start_successor(env: MigrationEnv, member: Member) -> None:
+    if env.old.states().get(member.name) == "running":
+        raise Refused(f"{member.name} was started on Docker meanwhile")
+    _set_policy(env.old, member, {"Name": "no"})
+    if member.was_running and env.new.states().get(member.name) == "created":
+        _start(env.new, member.new_id, member)
+
+
+def _discard_successors(env: MigrationEnv, switch: Switch) -> None:
+    """Remove the successors. Copied volumes stay until the next attempt replaces them."""
+    states = env.new.states()
+    for member in reversed(switch.members):
+        # Without its id, only a container that never ran can be taken for the successor.
+        if member.new_id in states or states.get(member.name) == "created":
+            env.new.delete(f"/containers/{member.name}?force=1")
+    for name in switch.volumes & env.journal.current.volumes.keys():
+        env.journal.note_volume(name, None)
+
+
+def _restore(env: MigrationEnv, member: Member) -> None:
+    _set_policy(env.old, member, member.restart_policy)
+    if member.was_running:
+        # A stop of the interrupted run may still be under way, and would end it after the start.
+        env.old.post(f"/containers/{member.old_id}/stop")
+        _start(env.old, member.old_id, member)
+
+
+def _set_policy(old: Daemon, member: Member, policy: Json) -> None:
+    if member.restart_policy:
+        old.post(f"/containers/{member.old_id}/update", {"RestartPolicy": policy})
+
+
+def _start(daemon: Daemon, container_id: str, member: Member) -> None:
+    daemon.post(f"/containers/{container_id}/start")
+    if member.was_paused:
+        daemon.post(f"/containers/{container_id}/pause")
+
+
+def _await_health(new: Daemon, member: Member) -> None:
+    """Wait until a container runs and, if it has a health check, is healthy. Errors: Refused."""
+    deadline = time.monotonic() + _HEALTHY_S
+    has_retried = False
+    while True:
+        state = new.get(f"/containers/{member.new_id}/json")["State"]
+        health = (state.get("Health") or {}).get("Status", "none")
+        if state["Status"] == "running" and health in {"healthy", "none"}:
+            return
+        if not state["Running"] and state["ExitCode"] == 0:
+            return
+        if not state["Running"] and not has_retried:
+            # It may need an earlier container of its group, which is healthy only now.
+            has_retried = True
+            new.post(f"/containers/{member.new_id}/start")
+            time.sleep(_TRIAL_S)
+        elif not state["Running"] or health == "unhealthy" or time.monotonic() > deadline:
+            found = health if state["Running"] else f"exit code {state['ExitCode']}"
+            raise Refused(f"it does not work on the new side ({member.name}: {found})")
+        time.sleep(_LOOK_S)

@@ -1,0 +1,64 @@
+"""Copy volumes from directory to directory: Docker's archives lose holes and attributes."""
+
+from __future__ import annotations
+
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+
+from agent.core.migration.journal import last_start
+from agent.core.migration.requests import volume_request
+from agent.core.migration.side import Json, Side, has_own_files, name_of
+from agent.migration.env import MigrationEnv
+from api.errors import Conflict, Internal
+
+_LOOK_S = 0.2
+
+
+def copy_volume(env: MigrationEnv, old: Side, volume: Json) -> None:
+    """Create a volume with the files of the old one; an unfinished copy is replaced.
+
+    Errors:  Conflict if the name was taken after the plan; Refused, Unavailable, Internal.
+    """
+    name = name_of(volume)
+    if name in map(name_of, env.new.get("/volumes")["Volumes"] or ()):
+        if env.journal.current.volumes.get(name, "") is not None:
+            raise Conflict(f"a volume {name} was created on Skep meanwhile")
+        env.new.delete(f"/volumes/{name}")
+    env.journal.note_volume(name, None)
+    target = env.new.post("/volumes/create", volume_request(volume))["Mountpoint"]
+    if has_own_files(volume):
+        source = f"{volume['Mountpoint']}/."
+        try:
+            _run(env, name, "cp", "--archive", "--reflink=auto", source, target)
+            _run(env, name, "sync", "--file-system", target)
+        except BaseException:
+            # Half a copy may have filled the disk that the old containers need.
+            env.new.delete(f"/volumes/{name}")
+            raise
+    env.journal.note_volume(name, last_start(old, name))
+
+
+def _run(env: MigrationEnv, name: str, *command: str) -> None:
+    """Run a program that ends with this process, and show how much it has written."""
+    with subprocess.Popen(
+        ["setpriv", "--pdeathsig", "SIGKILL", "--", *command], stderr=subprocess.PIPE
+    ) as process:
+        try:
+            while True:
+                with suppress(subprocess.TimeoutExpired):
+                    _, errors = process.communicate(timeout=_LOOK_S)
+                    break
+                if written := _written_bytes(process.pid):
+                    env.progress.count(f"volume {name}", written)
+        finally:
+            process.kill()
+    if process.returncode:
+        reason = errors.decode(errors="replace").partition("\n")[0]
+        raise Internal(reason or f"{command[0]} ended with {process.returncode}")
+
+
+def _written_bytes(pid: int) -> int:
+    with suppress(OSError, IndexError):
+        return int(Path(f"/proc/{pid}/io").read_text().partition("wchar:")[2].split()[0])
+    return 0

@@ -1,0 +1,263 @@
+"""`skep migrate` from a real dockerd on the same host."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.docker_host import DOCKER_26, docker_beside_skep
+from tests.docker_plugins import CONFIGS, needs_plugins
+from tests.root.images import busybox_archive
+from tests.root.node import wait_until
+
+pytestmark = pytest.mark.skipif(
+    not DOCKER_26.exists(), reason="needs dockerd: packaging/other_builders.sh"
+)
+
+PROJECT = """
+name: shop
+services:
+  db:
+    image: busybox
+    command: httpd -f -h /data
+    stop_signal: KILL
+    restart: unless-stopped
+    volumes: [data:/data, /anonymous]
+  web:
+    image: busybox
+    command: httpd -f -h /data
+    init: true
+    depends_on: [db]
+    ports: ["8080:80"]
+    volumes: ["data:/data:ro", "./compose.yaml:/etc/shop/compose.yaml:ro"]
+    healthcheck: {test: "wget -qO- http://db/rows", interval: 200ms, retries: 100}
+  sidecar:
+    image: busybox
+    command: sleep 999
+    stop_signal: KILL
+    read_only: true
+    network_mode: service:web
+    volumes_from: [db]
+volumes:
+  data:
+"""
+STACK = """
+version: "3.9"
+services:
+  web:
+    image: busybox
+    command: sleep 999
+    stop_signal: KILL
+    environment: {PRICE: "5$$ 🐝"}
+    secrets: [key]
+    configs: [site]
+    volumes: [data:/data]
+  idle:
+    image: busybox
+    networks: [host]
+    deploy: {replicas: 0}
+networks: {host: {external: true}}
+secrets: {key: {external: true}}
+configs: {site: {external: true}}
+volumes: {data: {}}
+"""
+
+
+@pytest.fixture
+def sides(request):
+    """Lend a Docker with busybox and an empty Skep; the parameter chooses containerd's store."""
+    features = {"containerd-snapshotter": getattr(request, "param", False)}
+    with docker_beside_skep(json.dumps({"features": features})) as (docker, skep):
+        docker.docker("load", stdin=busybox_archive())
+        yield docker, skep
+
+
+def command(docker, skep):
+    return [sys.executable, "-m", "agent", "migrate", "-y", "--from", docker.url, "-H", skep.url]
+
+
+def migrate(docker, skep, *flags, code=0):
+    done = subprocess.run(
+        [*command(docker, skep), *flags], capture_output=True, text=True, check=False
+    )
+    assert code == done.returncode, done.stdout + done.stderr
+    return done.stdout
+
+
+def start(host, name, *flags, image="busybox"):
+    host.docker("run", "-d", "--stop-signal=KILL", f"--name={name}", *flags, image, "sleep", "999")
+
+
+def shell(host, container, script):
+    return host.docker("exec", container, "sh", "-ec", script).stdout
+
+
+def running(host):
+    return sorted(host.docker("ps", "--format={{.Names}}").stdout.split())
+
+
+def folder(host, volume):
+    return Path(host.get(f"/volumes/{volume}")["Mountpoint"])
+
+
+@needs_plugins
+def test_compose_project_moves_whole_and_compose_goes_on_with_it(sides, tmp_path):
+    docker, skep = sides
+    (tmp_path / "compose.yaml").write_text(PROJECT)
+    compose = ("compose", "--project-directory", str(tmp_path))
+    plugins = {"DOCKER_CONFIG": str(CONFIGS[-1])}
+    docker.docker(*compose, "up", "-d", environment=plugins)
+    shell(docker, "shop-db-1", "echo rows >/data/rows; echo kept >/anonymous/file")
+    shell(docker, "shop-web-1", "echo own >/etc/shop/own; chown 7:8 /etc/shop/own")
+
+    said = migrate(docker, skep)
+
+    assert 'restart policy becomes "no" for: shop-db-1\n' in said
+    assert ([], ["shop-db-1", "shop-sidecar-1", "shop-web-1"]) == (running(docker), running(skep))
+    assert "rows\n" == skep.run("curl", "-s", "--noproxy", "*", "http://127.0.0.1:8080/rows")
+    assert "kept\n" == shell(skep, "shop-sidecar-1", "cat /anonymous/file")
+    assert "7:8\n" == shell(skep, "shop-web-1", "stat -c %u:%g /etc/shop/own")
+    before = skep.inspect("shop-db-1")["Id"]
+    skep.docker(*compose, "up", "-d", environment=plugins)
+    assert before == skep.inspect("shop-db-1")["Id"]
+
+
+@pytest.mark.parametrize("sides", [False, True], ids=["overlay2", "containerd"], indirect=True)
+def test_container_keeps_its_image_when_the_name_has_moved_on(sides):
+    docker, skep = sides
+    start(docker, "maker")
+    for version in "12":
+        shell(docker, "maker", f"echo {version} >/version")
+        docker.docker("commit", "maker", "db:latest")
+        start(docker, f"db{version}", image="db")
+
+    migrate(docker, skep)
+
+    assert ["1\n", "2\n"] == [shell(skep, name, "cat /version") for name in ("db1", "db2")]
+    assert "db" == skep.inspect("db2")["Config"]["Image"]
+    assert "Everything has been transferred already.\n" == migrate(docker, skep)
+
+
+def test_volume_keeps_owners_attributes_and_holes_and_is_never_copied_over_new_data(sides):
+    docker, skep = sides
+    docker.docker("volume", "create", "data")
+    file = folder(docker, "data") / "disk"
+    file.write_text("head")
+    os.truncate(file, 1 << 30)
+    os.chown(file, 7, 8)
+    os.setxattr(file, "user.kind", b"sparse")
+
+    migrate(docker, skep)
+
+    copy = folder(skep, "data") / "disk"
+    found = copy.stat()
+    assert (7, 8, 1 << 30) == (found.st_uid, found.st_gid, found.st_size)
+    assert found.st_blocks < 1000
+    assert b"sparse" == os.getxattr(copy, "user.kind")
+    copy.write_text("newer")
+    migrate(docker, skep)
+    assert "newer" == copy.read_text()
+
+
+def test_links_lan_addresses_pauses_and_mounts_behind_links_come_along(sides, tmp_path):
+    docker, skep = sides
+    lan = ("-d=macvlan", "-o=parent=eth0", "--subnet=10.231.0.0/24", "lan")
+    docker.docker("network", "create", *lan)
+    start(docker, "dns", "--network=lan", "--ip=10.231.0.53")
+    start(docker, "db", "--mount=type=volume,target=/data")
+    shell(docker, "db", "echo rows >/data/rows; ln -s /tmp /var/run")
+    docker.docker("commit", "db", "linked")
+    (tmp_path / "file").write_text("host")
+    start(docker, "web", "--link=db:sql", f"-v={tmp_path}:/var/run/host:ro", image="linked")
+    start(docker, "passing", "--rm")
+    docker.docker("pause", "dns")
+
+    migrate(docker, skep)
+
+    dns = skep.inspect("dns")
+    assert "10.231.0.53" == dns["NetworkSettings"]["Networks"]["lan"]["IPAddress"]
+    assert dns["State"]["Paused"]
+    assert "rows\n" == shell(skep, "db", "cat /data/rows")
+    assert "host" == shell(skep, "web", "ping -c1 sql >/dev/null; cat /tmp/host/file")
+    assert ["passing"] == running(docker)
+    skep.remove_containers()
+
+
+def test_group_goes_back_whole_when_one_fails_and_moves_at_the_next_attempt(sides, tmp_path):
+    docker, skep = sides
+    start(docker, "db", "-v=data:/data", "--restart=always")
+    check = ("--health-cmd=test -e /data/well", "--health-interval=100ms", "--health-retries=1")
+    start(docker, "web", "-v=data:/data", *check)
+    shell(docker, "db", "touch /data/stale")
+
+    migrate(docker, skep, code=1)
+
+    assert (["db", "web"], []) == (running(docker), skep.get("/containers/json?all=1"))
+    assert "always" == docker.inspect("db")["HostConfig"]["RestartPolicy"]["Name"]
+    shell(docker, "db", "mv /data/stale /data/well")
+    migrate(docker, skep)
+    assert "well\n" == shell(skep, "db", "ls /data")
+
+
+@pytest.mark.parametrize("ending", [signal.SIGKILL, signal.SIGTERM])
+def test_run_that_ends_before_the_start_is_undone_and_repeated(sides, ending):
+    docker, skep = sides
+    start(docker, "db", "-v=data:/data")
+    slow = "trap 'touch /data/asked; until [ -e /data/go ]; do sleep .1; done; exit' TERM"
+    script = f"{slow}; touch /data/ready; while :; do sleep .1; done"
+    docker.docker("run", "-d", "--name=slow", "-v=data:/data", "busybox", "sh", "-c", script)
+    data = folder(docker, "data")
+    wait_until((data / "ready").exists, "the trap")
+    with subprocess.Popen(command(docker, skep)) as first:
+        wait_until((data / "asked").exists, "the stop")
+        first.send_signal(ending)
+        (data / "go").touch()
+
+    migrate(docker, skep)
+
+    assert ([], ["db", "slow"]) == (running(docker), running(skep))
+    assert "asked\ngo\nready\n" == shell(skep, "db", "ls /data")
+
+
+def test_run_that_is_killed_after_the_start_keeps_the_new_data(sides):
+    docker, skep = sides
+    start(docker, "db", "-v=data:/data", "--health-cmd=true", "--health-interval=1h")
+    with subprocess.Popen(command(docker, skep)) as first:
+        wait_until(lambda: ["db"] == running(skep), "the successor")
+        first.kill()
+    shell(skep, "db", "echo acknowledged >/data/row")
+
+    said = migrate(docker, skep)
+
+    assert "db: now on Skep" in said
+    assert ([], "acknowledged\n") == (running(docker), shell(skep, "db", "cat /data/row"))
+
+
+def test_stack_comes_over_with_its_secret_config_and_volume(sides, tmp_path):
+    docker, skep = sides
+    deploy, file = ("stack", "deploy", "--resolve-image=never", "shop", "-c"), tmp_path / "s.json"
+    docker.docker("swarm", "init", "--advertise-addr", docker.address)
+    docker.docker("secret", "create", "key", "-", stdin=b"secret ")
+    docker.docker("config", "create", "site", "-", stdin=b"config ")
+    docker.docker(*deploy, "-", stdin=STACK.encode())
+    wait_until(lambda: "1/1" in docker.docker("service", "ls").stdout, "the old task", 60)
+    (folder(docker, "shop_data") / "rows").write_text("rows ")
+
+    migrate(docker, skep, "--stack-file", str(file))
+    docker.docker("swarm", "leave", "--force")
+    wait_until(lambda: not docker.get("/containers/json?all=1"), "the old task's end")
+    migrate(docker, skep)
+    skep.docker("swarm", "init", "--advertise-addr", skep.address)
+    skep.docker(*deploy, str(file))
+
+    wait_until(lambda: bool(running(skep)), "the new task")
+    script = "cat /run/secrets/key /site /data/rows; echo $PRICE"
+    assert "secret config rows 5$ 🐝\n" == shell(skep, running(skep)[0], script)
+    assert 0 == skep.get("/services/shop_idle")["Spec"]["Mode"]["Replicated"]["Replicas"]
+    assert 0o600 == (tmp_path / "s.json.files/secret-key").stat().st_mode & 0o777
