@@ -13,8 +13,14 @@ from api.errors import Internal, Unavailable
 from engine.adapters.buildkit.folder_sync import FolderSync
 from engine.adapters.http2.call import Call
 from engine.core.errors import NoSpaceLeft
+from process.cancelling import finish_in_thread
 
 Result = TypeVar("Result")
+
+# In a long transfer, a change of thread for every few packets costs more than their work does.
+_FEW_PACKETS = 500
+_FULL_ROUND_BYTES = 512 << 10
+_GATHER_S = 0.003
 
 
 async def receive_folder(call: Call, root: Path, progress: Callable[[int], None]) -> None:
@@ -25,27 +31,25 @@ async def receive_folder(call: Call, root: Path, progress: Callable[[int], None]
     Errors:  InvalidArgument (bad paths, the client's own errors), Unavailable, NoSpaceLeft.
     """
     sync = await _in_thread(lambda: FolderSync(os.fsencode(root)))
-    is_complete = False
+    packets = 0
     try:
         while messages := await call.receive():
             answers = await _in_thread(lambda: sync.take(messages))
             call.post(*answers)
-            is_complete = sync.is_complete
             progress(sync.received)
+            packets += len(messages)
+            if packets > _FEW_PACKETS and sum(map(len, messages)) < _FULL_ROUND_BYTES:
+                await asyncio.sleep(_GATHER_S)
     finally:
         await _in_thread(sync.close)
-    if not is_complete:
+    if not sync.is_complete:
         raise Unavailable("the client ended the transfer of the build context too early")
 
 
 async def _in_thread(work: Callable[[], Result]) -> Result:
     """Return what blocking work gives; when cancelled, once it has ended: it has the files."""
-    running = asyncio.ensure_future(asyncio.to_thread(work))
     try:
-        return await asyncio.shield(running)
-    except asyncio.CancelledError:
-        await asyncio.wait([running])
-        raise
+        return await finish_in_thread(work)
     except OSError as error:
         if error.errno in {errno.ENOSPC, errno.EDQUOT}:
             raise NoSpaceLeft("the copy of the build context") from error

@@ -25,8 +25,10 @@ from engine.adapters.unpacking.source import decompressed
 from engine.adapters.unpacking.tar import TarError
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, hex_of
+from process.cancelling import cancel, finish_in_thread
 
 _CHUNK = 1 << 20
+_CATCH_UP_S = 0.05
 _ALGORITHMS = tuple(DIGEST_HEX_LENGTHS)
 
 
@@ -113,12 +115,11 @@ class FileBlobStore:
         return found, total
 
     async def ingest_written(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
-        """Store what a function writes into the open file that it is given."""
+        """Store what a function appends to the open file that it is given."""
         temporary = self._incoming / secrets.token_hex(8)
         try:
-            with await asyncio.to_thread(temporary.open, "xb", 0) as file:
-                await write(file.fileno())
-            found, total = await asyncio.to_thread(_hash_file, temporary, algorithm_of(None))
+            with await asyncio.to_thread(temporary.open, "xb+", 0) as file:
+                found, total = await _hash_growing(file.fileno(), write(file.fileno()))
             await asyncio.to_thread(temporary.rename, self.path(found))
         except OSError as error:
             raise storage_error(error) from error
@@ -236,6 +237,29 @@ def _write_plain(path: Path, read: Callable[[int], bytes]) -> tuple[str, int]:
             _write(file.fileno(), hashed, piece)
             total += len(piece)
     return f"sha256:{hashed.hexdigest()}", total
+
+
+async def _hash_growing(file: int, appending: Awaitable[None]) -> tuple[str, int]:
+    """Return digest and size of a file, hashed on another processor while it is written."""
+    algorithm = algorithm_of(None)
+    hashed, total = hashlib.new(algorithm), 0
+
+    def catch_up(offset: int) -> int:
+        end = os.fstat(file).st_size
+        while offset < end and (chunk := os.pread(file, min(_CHUNK, end - offset), offset)):
+            hashed.update(chunk)
+            offset += len(chunk)
+        return offset
+
+    writer = asyncio.ensure_future(appending)
+    try:
+        while not (await asyncio.wait([writer], timeout=_CATCH_UP_S))[0]:
+            total = await finish_in_thread(catch_up, total)
+        writer.result()
+        total = await finish_in_thread(catch_up, total)
+    finally:
+        await cancel(writer)
+    return f"{algorithm}:{hashed.hexdigest()}", total
 
 
 def _hash_file(path: Path, algorithm: str) -> tuple[str, int]:
