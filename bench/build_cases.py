@@ -8,18 +8,10 @@ import json
 import tarfile
 
 from bench.api import Connection
+from bench.builds.steps import twelve_steps
 from bench.cases import seconds
 from bench.measure import Case
 from bench.servers import Server
-
-_COMMANDS = "".join(f"RUN echo {{0}} > /file{number}\n" for number in range(7))
-_DOCKERFILE = f"""FROM busybox
-WORKDIR /app
-COPY f1 .
-{_COMMANDS}COPY . /all
-RUN ls /all
-CMD ["sh"]
-"""
 
 
 class BuildCases:
@@ -44,7 +36,7 @@ class BuildCases:
 
 def _build(server: Server, word: str) -> float:
     """Build and tag an image whose commands hold a word; return how long it took."""
-    context = _context(_DOCKERFILE.format(word))
+    context = _context(twelve_steps(word))
     api = Connection(server.socket)
 
     def work() -> bytes:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import json
+import math
 import os
 import resource
 import shutil
 import subprocess
 import tempfile
+import time
 from collections.abc import Mapping
 from contextlib import ExitStack
+from datetime import datetime
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from bench.servers import Reference, Server, Skep
 from tests.docker_plugins import CONFIGS
@@ -20,12 +24,19 @@ _FOLDER = Path(__file__).parents[2] / "build/builders"
 _TICKS = os.sysconf("SC_CLK_TCK")
 
 
+class Details(NamedTuple):
+    """More figures of one build; `nan` where a builder has none."""
+
+    until_copy_s: float = math.nan
+    peak_bytes: float = math.nan
+
+
 class Builder(Protocol):
     """Builds folders by a command."""
 
     name: str
 
-    def build(self, folder: Path, *, is_new: bool) -> None:
+    def build(self, folder: Path, *, is_new: bool) -> Details:
         """Build an image; with `is_new` nothing may come from the cache."""
 
     def forget(self) -> None:
@@ -62,15 +73,21 @@ class Docker:
     def __init__(self, name: str, server: Server, *, is_classic: bool) -> None:
         self.name = name
         self._server = server
+        self._progress = "-q" if is_classic else "--progress=rawjson"
         choice = {"DOCKER_BUILDKIT": "0"} if is_classic else {"DOCKER_CONFIG": str(CONFIGS[-1])}
         self._environment = {**os.environ, **choice}
         server.docker("load", stdin=busybox_archive())
 
-    def build(self, folder: Path, *, is_new: bool) -> None:
+    def build(self, folder: Path, *, is_new: bool) -> Details:
         """Fulfil `Builder.build`."""
         flags = ["--no-cache"] if is_new else []
-        command = ["docker", "-H", self._server.url, "build", "-q", "-t", "built", *flags]
-        _run([*command, str(folder)], self._environment)
+        command = ["docker", "-H", self._server.url, "build", self._progress, "-t", "built", *flags]
+        process = Path(f"/proc/{self._server.pid}")
+        (process / "clear_refs").write_text("5")  # resets the peak: proc(5)
+        begun = time.time()
+        progress = _run([*command, str(folder)], self._environment)
+        peak_kib = int((process / "status").read_text().partition("VmHWM:")[2].split()[0])
+        return Details(_first_copy_s(progress) - begun, peak_kib << 10)
 
     def forget(self) -> None:
         """Fulfil `Builder.forget`."""
@@ -79,7 +96,7 @@ class Docker:
 
     def processor_s(self) -> float:
         """Fulfil `Builder.processor_s`; commands of steps do not count."""
-        return _children_s() + _tree_s(self._server.pid)
+        return children_s() + _tree_s(self._server.pid)
 
 
 class Buildah:
@@ -100,10 +117,11 @@ class Buildah:
         (root / "busybox.tar").write_bytes(busybox_archive())
         self._do("pull", "-q", f"docker-archive:{root}/busybox.tar")
 
-    def build(self, folder: Path, *, is_new: bool) -> None:
+    def build(self, folder: Path, *, is_new: bool) -> Details:
         """Fulfil `Builder.build`."""
         flags = ["--no-cache"] if is_new else ["--layers"]
         self._do("build", "-q", "--runtime=runc", "-t", "built", *flags, str(folder))
+        return Details()
 
     def forget(self) -> None:
         """Fulfil `Builder.forget`: it reads the folder itself, and keeps only images."""
@@ -111,7 +129,7 @@ class Buildah:
 
     def processor_s(self) -> float:
         """Fulfil `Builder.processor_s`."""
-        return _children_s()
+        return children_s()
 
     def close(self) -> None:
         """Remove all that it has."""
@@ -124,14 +142,27 @@ class Buildah:
         _run([*self._command, *words], self._environment)
 
 
-def _run(command: list[str], environment: Mapping[str, str]) -> None:
+def _run(command: list[str], environment: Mapping[str, str]) -> str:
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         message = f"{' '.join(command)}: {done.stderr[-2000:]}"
         raise RuntimeError(message)
+    return done.stderr
 
 
-def _children_s() -> float:
+def _first_copy_s(progress: str) -> float:
+    """Return when the first COPY began, in seconds since the epoch, from BuildKit's progress."""
+    starts = [
+        datetime.fromisoformat(step["started"]).timestamp()
+        for line in progress.splitlines()
+        if line.startswith("{")
+        for step in json.loads(line).get("vertexes") or ()
+        if "] COPY " in step["name"] and step.get("started")
+    ]
+    return min(starts, default=math.nan)
+
+
+def children_s() -> float:
     """Return what the commands took that have ended."""
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     return used.ru_utime + used.ru_stime

@@ -18,15 +18,10 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.builds.builders import Builder, open_builders
+from bench.builds.builders import Builder, children_s, open_builders
+from bench.builds.steps import twelve_steps
+from bench.disk import copy_s
 
-_STEPS = """FROM busybox
-WORKDIR /app
-COPY f1 .
-{commands}COPY . /all
-RUN ls /all
-CMD ["sh"]
-"""
 _IN_A_FOLDER = 25
 
 
@@ -65,26 +60,32 @@ def _options() -> argparse.Namespace:
 
 
 def _measure(case: Case, builders: Sequence[Builder], rounds: int) -> None:
-    walls: dict[str, list[float]] = {each.name: [] for each in builders}
-    processors: dict[str, list[float]] = {each.name: [] for each in builders}
+    runs: list[list[dict[str, float]]] = [[] for _ in builders]
     for number in range(rounds + 1):
-        for builder in builders:
+        for builder, its_runs in zip(builders, runs, strict=True):
             case.change(f"{builder.name} {number}")
-            if case.is_new:
-                builder.forget()
-            used, begun = builder.processor_s(), time.perf_counter()
-            builder.build(case.folder, is_new=case.is_new)
-            if number:
-                walls[builder.name].append(time.perf_counter() - begun)
-                processors[builder.name].append(builder.processor_s() - used)
-    _show(case.name, walls)
-    _show("  processor", processors)
+            its_runs.append(_figures(case, builder))
+    for name in runs[0][0]:
+        medians = [statistics.median(run[name] for run in each[1:]) for each in runs]
+        print(f"{name:30}" + "".join(f"{each:14.3f}" for each in medians), flush=True)
+    if case.is_new:
+        print(f"{'  cp -a and sync':30}{copy_s(case.folder):14.3f}")
     print(f"  load average {os.getloadavg()[0]:.1f}", flush=True)
 
 
-def _show(name: str, figures: dict[str, list[float]]) -> None:
-    medians = [statistics.median(each) for each in figures.values()]
-    print(f"{name:30}" + "".join(f"{each:14.3f}" for each in medians), flush=True)
+def _figures(case: Case, builder: Builder) -> dict[str, float]:
+    if case.is_new:
+        builder.forget()
+    os.sync()
+    used, client, begun = builder.processor_s(), children_s(), time.perf_counter()
+    details = builder.build(case.folder, is_new=case.is_new)
+    return {
+        case.name: time.perf_counter() - begun,
+        "  until the first COPY": details.until_copy_s,
+        "  processor": builder.processor_s() - used,
+        "  processor of the client": children_s() - client,
+        "  daemon's peak memory, MB": details.peak_bytes / 1e6,
+    }
 
 
 def _steps(name: str, root: Path, _: float) -> Case:
@@ -95,8 +96,7 @@ def _steps(name: str, root: Path, _: float) -> Case:
 
     def change(word: str) -> None:
         word = "same" if name.endswith("cached") else word
-        commands = "".join(f"RUN echo {word} > /file{number}\n" for number in range(7))
-        (folder / "Dockerfile").write_text(_STEPS.format(commands=commands))
+        (folder / "Dockerfile").write_text(twelve_steps(word))
 
     return Case(name, folder, change)
 
