@@ -38,6 +38,9 @@ class BuilderSettings:
     """
 
     step_timeout_s: int = 0
+    step_memory_bytes: int = 0
+    step_cpus: float = 0
+    step_pids: int = 0
     allows_host_network: bool = True
     allows_insecure: bool = False
     rules: tuple[PruneRule, ...] | None = None

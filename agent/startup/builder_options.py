@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from typing import Annotated
 
 import msgspec
 
@@ -15,6 +16,8 @@ from process.durations import duration_ns
 _SIZE = re.compile(r"([0-9]{1,15})\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
 _UNITS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
 _UNUSED_FOR = ("unused-for", "until")
+_LEAST_MEMORY_BYTES = 6 << 20
+_LEAST_CPUS = 0.01
 
 Filter = list[str] | dict[str, dict[str, bool] | list[str]]
 
@@ -50,16 +53,27 @@ class EntitlementsOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True
 
 
 class BuilderOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
-    """The key's values, with Docker's names, except for our own step-timeout."""
+    """The key's values, with Docker's names, except for our own limits of steps."""
 
     gc: GcOption = GcOption()
     entitlements: EntitlementsOption = EntitlementsOption()
     step_timeout: str = ""
+    step_memory: str = ""
+    step_cpus: float = 0
+    step_pids: Annotated[int, msgspec.Meta(ge=0)] = 0
 
 
 def builder_settings(option: BuilderOption) -> BuilderSettings:
     """Return the engine's settings. Errors: InvalidArgument."""
+    memory_bytes = _bytes(option.step_memory)
+    if 0 < memory_bytes < _LEAST_MEMORY_BYTES:
+        raise InvalidArgument("builder: step-memory must be at least 6MB")
+    if option.step_cpus and option.step_cpus < _LEAST_CPUS:
+        raise InvalidArgument(f"builder: step-cpus must be at least {_LEAST_CPUS}")
     return BuilderSettings(
+        step_memory_bytes=memory_bytes,
+        step_cpus=option.step_cpus,
+        step_pids=option.step_pids,
         step_timeout_s=_span_ns("step-timeout", option.step_timeout) // 10**9,
         allows_host_network=option.entitlements.network_host,
         allows_insecure=option.entitlements.security_insecure,

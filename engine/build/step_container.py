@@ -33,7 +33,8 @@ def host_config_of(env: ContainersEnv, options: BuildOptions) -> HostConfig:
 
     Errors:  InvalidArgument (limits, hosts); Forbidden (the host's network without leave).
     """
-    limits = options.limits
+    allowed = env.settings.current.builder
+    limits = options.limits.within(allowed.step_memory_bytes, allowed.step_cpus)
     ulimits = [Ulimit(Name=name, Soft=soft, Hard=hard) for name, soft, hard in limits.ulimits]
     host = HostConfig(
         NetworkMode=_network_mode(env, options.network, options),
@@ -50,6 +51,7 @@ def host_config_of(env: ContainersEnv, options: BuildOptions) -> HostConfig:
         CpuQuota=limits.cpu_quota_us,
         CpusetCpus=limits.cpuset_cpus,
         CpusetMems=limits.cpuset_mems,
+        PidsLimit=allowed.step_pids or None,
         Ulimits=ulimits,
         Init=False,
     )

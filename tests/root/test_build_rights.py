@@ -46,3 +46,19 @@ async def test_limits_of_memory_hold() -> None:
 
         with pytest.raises(DockerfileError, match="exit code: 137"):
             await bed.solve(greedy, limits=StepLimits(memory_bytes=16 << 20))
+
+
+async def test_limits_of_the_operator_hold_whatever_the_client_asks() -> None:
+    operator = BuilderSettings(step_memory_bytes=32 << 20, step_cpus=0.5, step_pids=20)
+    asked = StepLimits(memory_bytes=1 << 30, cpu_quota_us=200_000)
+    async with build_bed(builder=operator) as bed:
+        quota = "cd /sys/fs/cgroup; cat cpu.max cpu/cpu.cfs_quota_us | grep -w 50000"
+        greedy = bed.chain().run("dd if=/dev/zero of=/dev/null bs=64M count=1")
+        forking = bed.chain().run("for n in $(seq 40); do sleep 99 & done")
+
+        await bed.solve(bed.chain().run(quota), limits=asked)
+        with pytest.raises(DockerfileError, match="exit code: 137"):
+            await bed.solve(greedy, limits=asked)
+        with pytest.raises(DockerfileError, match="exit code"):
+            await bed.solve(forking, limits=asked)
+        assert "can't fork" in bed.output()

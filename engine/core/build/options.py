@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from engine.core.images.manifest import Platform
 
 CONTEXT = "context"  # the name of the client's own context among the local ones
+_CPU_PERIOD_US = 100_000  # the kernel's default
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,6 +28,17 @@ class StepLimits:
     cpuset_mems: str = ""
     cgroup_parent: str = ""
     ulimits: tuple[tuple[str, int, int], ...] = ()
+
+    def within(self, memory_bytes: int, cpus: float) -> StepLimits:
+        """Return these limits, lowered to the operator's; 0 is no limit, and swap counts."""
+        limits = self
+        if memory_bytes:
+            lower = min(self.memory_bytes or memory_bytes, memory_bytes)
+            limits = replace(limits, memory_bytes=lower, memory_swap_bytes=lower)
+        if cpus and not 0 < self.cpu_quota_us / (self.cpu_period_us or _CPU_PERIOD_US) <= cpus:
+            quota_us = round(cpus * _CPU_PERIOD_US)
+            limits = replace(limits, cpu_period_us=_CPU_PERIOD_US, cpu_quota_us=quota_us)
+        return limits
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -61,6 +61,8 @@ def test_rights_and_the_limit_in_time_are_the_operators() -> None:
     ("wrong", "words"),
     [
         ({"gc": {"defaultKeepStorage": "much"}}, "invalid size: 'much'"),
+        ({"step-memory": "512"}, "at least 6MB"),
+        ({"step-cpus": -1}, "at least 0.01"),
         ({"step-timeout": "soon"}, "invalid duration: 'soon'"),
         ({"gc": {"policy": [{"filter": ["label=a"]}]}}, "invalid filter 'label'"),
         ({"gc": {"enable": True}}, "enable"),
