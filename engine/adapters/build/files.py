@@ -15,7 +15,7 @@ from api.errors import InvalidArgument
 from engine.adapters.build import jobs, reading
 from engine.adapters.build.digest import TooMuch
 from engine.adapters.build.errors import translated, words
-from engine.adapters.build.known_files import forget_gone, memory_of
+from engine.adapters.build.known_files import forget_gone, forget_half_written, memory_of
 from engine.adapters.build.picks import MissingPath, read_small
 from engine.adapters.build.place import Refused
 from engine.adapters.build.process import Processes, in_thread
@@ -46,6 +46,7 @@ class BuildFilesOnDisk:
 
     def __init__(self, memory: Path) -> None:
         memory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        forget_half_written(memory)
         forget_gone(memory)
         self._memory = memory
         self._lane = ThreadPoolExecutor(_LANES, "build-files")

@@ -58,12 +58,21 @@ def memory_of(memory: Path, folder: Path) -> Path:
     return memory / hashlib.sha256(os.fsencode(folder)).hexdigest()[:32]
 
 
+def forget_half_written(memory: Path) -> None:
+    """Delete the temporary files of killed builds; only while no build runs."""
+    for file in memory.glob("*.*"):
+        file.unlink()
+
+
 def forget_gone(memory: Path) -> None:
-    """Delete what is known of folders that are no more, and what was half-written."""
+    """Delete the files of removed folders. Other builds may write and delete meanwhile."""
     for file in memory.iterdir():
-        with file.open("rb") as opened:
-            folder = os.fsdecode(opened.readline().rstrip(b"\n"))
-        if file.suffix or not folder or not os.path.isdir(folder):
+        try:
+            with file.open("rb") as opened:
+                folder = os.fsdecode(opened.readline().rstrip(b"\n"))
+        except FileNotFoundError:
+            continue
+        if not file.suffix and not os.path.isdir(folder):
             file.unlink(missing_ok=True)
 
 
