@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import IO
 
 import pytest
 
@@ -41,6 +42,7 @@ class Project:
     folder: Path
     config: Path
     environment: Mapping[str, str] = field(default_factory=dict)
+    timeout_s: float = 100
 
     def write(self, dockerfile: str, **files: str) -> None:
         """Write the Dockerfile, and files by their names; `__` in a name is a slash."""
@@ -50,16 +52,20 @@ class Project:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(content)
 
-    def start(self, *arguments: str) -> subprocess.Popen[str]:
-        """Start a docker command in the folder; progress and errors can be read."""
+    def start(self, *arguments: str, output: IO[str] | None = None) -> subprocess.Popen[str]:
+        """Start a docker command in the folder; progress and errors can be read.
+
+        With `output`, all that it prints goes there, and it leads a process group.
+        """
         return subprocess.Popen(
             ["docker", *arguments],
             cwd=self.folder,
             env=self._environment(),
             text=True,
             stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.PIPE,
+            stdout=output or subprocess.DEVNULL,
+            stderr=output or subprocess.PIPE,
+            start_new_session=output is not None,
         )
 
     def docker(self, *arguments: str, stdin: str | None = None) -> Printed:
@@ -67,7 +73,7 @@ class Project:
         done = subprocess.run(
             ["docker", *arguments],
             cwd=self.folder, env=self._environment(), input=stdin or "",
-            text=True, capture_output=True, timeout=100 * PATIENCE, check=False,
+            text=True, capture_output=True, timeout=self.timeout_s * PATIENCE, check=False,
         )  # fmt: skip
         return Printed(done.returncode, done.stdout, done.stderr)
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from tests.docker_plugins import needs_plugins
 from tests.root.build.conftest import Project
 
@@ -56,6 +58,7 @@ def test_stage_that_nothing_needs_does_not_run(project: Project) -> None:
 
 
 def test_pruned_cache_gives_its_space_back(project: Project) -> None:
+    project.docker("builder", "prune", "-af")  # what other tests left
     project.write("FROM busybox\nRUN head -c 3000000 /dev/zero >/big\n")
     project.build("-o", "type=cacheonly")
 
@@ -65,5 +68,14 @@ def test_pruned_cache_gives_its_space_back(project: Project) -> None:
 
     assert "Total:" in listed.out
     assert "Total:" in pruned.out
-    assert "3" in pruned.out.rpartition("Total:")[2]
+    assert re.fullmatch(r"3(\.0\d*)?MB", pruned.out.rpartition("Total:")[2].strip())
     assert not again["RUN head -c 3000000 /dev/zero >/big"]
+
+
+def test_filter_builds_one_stage_without_the_cache(project: Project) -> None:
+    project.write("FROM busybox AS a\nRUN echo kept\nFROM a AS b\nRUN echo again\n")
+    project.build()
+
+    steps = project.build("--no-cache-filter=b").steps()
+
+    assert (True, False) == (steps["RUN echo kept"], steps["RUN echo again"])

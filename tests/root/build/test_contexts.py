@@ -104,8 +104,10 @@ def test_folder_with_odd_entries(project: Project) -> None:
     assert "linked\n" in found
 
 
-@pytest.mark.parametrize("count", [3000])
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("count", [100_000])
 def test_many_files(project: Project, count: int) -> None:
+    project.timeout_s = 600
     project.write("FROM busybox\nCOPY d /d\n")
     for number in range(count):
         path = project.folder / f"d/{number % 50}/{number}"
@@ -115,3 +117,15 @@ def test_many_files(project: Project, count: int) -> None:
     project.build("-t", "many")
 
     assert f"{count}\n" == project.run("many", "find /d -type f | wc -l")
+
+
+def test_link_out_of_the_context_reads_nothing_of_the_host(project: Project) -> None:
+    outside = project.folder.parent / "outside"
+    outside.write_text("private")
+    for name, target in {"absolute": outside, "relative": "../outside"}.items():
+        (project.folder / name).symlink_to(target)
+        project.write(f"FROM busybox\nCOPY {name} /leak\n")
+
+        printed = project.docker("build", ".")
+
+        assert (1, True) == (printed.code, "not found" in printed.err), printed.err

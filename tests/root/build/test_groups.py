@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import os
+import signal
+
 from tests.docker_plugins import needs_plugins
 from tests.root.build.conftest import Project
+from tests.root.node import wait_until
 
 pytestmark = needs_plugins
 
@@ -27,6 +31,19 @@ services:
     build: {context: ., target: second}
     image: two
 """
+WATCHED = """
+services:
+  app:
+    build: .
+    container_name: watched
+    command: sleep 999
+    stop_signal: KILL
+    network_mode: none
+    develop:
+      watch:
+        - {action: sync, path: src, target: /src}
+        - {action: rebuild, path: version}
+"""
 
 
 def test_bake_builds_a_target_on_another(every_client: Project) -> None:
@@ -47,3 +64,23 @@ def test_compose_builds_its_services(every_client: Project) -> None:
     assert 0 == printed.code, printed.err
     assert "text" == every_client.run("one", "cat /g")
     assert "text" == every_client.run("two", "cat /f")
+
+
+def test_compose_up_builds_and_watch_syncs_and_rebuilds(every_client: Project) -> None:
+    project, log = every_client, every_client.folder.parent / "log"
+    project.write("FROM busybox\nCOPY src /src\nCOPY version /\n", src__page="1", version="1")
+    (project.folder / "compose.yaml").write_text(WATCHED)
+    assert 0 == project.docker("compose", "up", "--build", "-d").code
+
+    def shown() -> str:
+        return project.docker("exec", "watched", "cat", "/src/page", "/version").out
+
+    with log.open("w") as out, project.start("compose", "watch", "--no-up", output=out) as watch:
+        try:
+            wait_until(lambda: "Watch enabled" in log.read_text(), "the watch", 60)
+            (project.folder / "src/page").write_text("2")
+            wait_until(lambda: shown() == "21", "the synced file", 60)
+            (project.folder / "version").write_text("3")
+            wait_until(lambda: shown() == "23", "the rebuilt container", 60)
+        finally:
+            os.killpg(watch.pid, signal.SIGTERM)
