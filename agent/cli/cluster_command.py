@@ -40,33 +40,42 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     backup = verbs.add_parser(
         "backup", parents=parents, help="write the cluster's whole state to a file"
     )
-    backup.add_argument(
-        "file", type=Path, metavar="FILE", help="a file, or a folder for dated files"
-    )
-    backup.add_argument(
-        "--keep",
-        type=int,
-        metavar="N",
-        help="in a folder: check the new backup, then delete all but the newest N",
-    )
+    add_backup_arguments(backup)
     verify = verbs.add_parser(
         "verify", parents=parents, help="verify a backup by reading all of it"
     )
     verify.add_argument("file", type=Path, metavar="FILE")
     restore = verbs.add_parser("restore", parents=parents, help="create a cluster from a backup")
     restore.add_argument("file", type=Path, metavar="FILE")
-    for verb, what in (
-        (backup, "the file with the key for your backups; the first one creates it"),
-        (restore, "the key that the backup was made with"),
-        (verify, "the key that the backup was made with"),
-    ):
-        verb.add_argument("--key-file", type=Path, metavar="FILE", help=what)
+    for verb in (restore, verify):
+        verb.add_argument(
+            "--key-file", type=Path, metavar="FILE", help="the key that the backup was made with"
+        )
     label = verbs.add_parser(
         "label", parents=parents, help="set labels of the cluster, such as skep.rebalance=auto"
     )
     label.add_argument("labels", nargs="+", metavar="KEY=VALUE")
     for flag in ("--advertise-addr", "--listen-addr", "--data-path-addr"):
         restore.add_argument(flag, default="", metavar="ADDRESS", help="as of docker swarm init")
+
+
+def add_backup_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the target and the flags of a backup."""
+    parser.add_argument(
+        "file", type=Path, metavar="FILE", help="a file, or a folder for dated files"
+    )
+    parser.add_argument(
+        "--keep",
+        type=int,
+        metavar="N",
+        help="in a folder: check the new backup, then delete all but the newest N",
+    )
+    parser.add_argument(
+        "--key-file",
+        type=Path,
+        metavar="FILE",
+        help="the file with the key for your backups; the first one creates it",
+    )
 
 
 def run(parsed: argparse.Namespace) -> int:

@@ -12,6 +12,7 @@ from agent.cli.version_flag import add_version_flag
 COMMANDS = {
     "daemon": ("agent.cli.daemon_command", "run a node: the engine and its API"),
     "cluster": ("agent.cli.cluster_command", "show the managers, and back up their state"),
+    "backup": ("agent.cli.backup_command", "write the cluster's whole state to a file"),
     "network": ("agent.cli.network_command", "find faults of overlay networks"),
     "rollout": ("agent.cli.rollout_command", "control canaries and blue-green switches"),
     "secret": ("agent.cli.content_command", "create new versions of secrets"),

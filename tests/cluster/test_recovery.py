@@ -122,6 +122,12 @@ def test_a_backup_brings_the_cluster_back_on_another_machine() -> None:
         assert "can be restored" in old.skep(
             "cluster", "verify", str(later), "--key-file", str(key)
         )
+        (daily := old.root / "daily").mkdir()
+        for day in "12":
+            (daily / f"cluster-2020010{day}T000000Z.bak").touch()
+        assert "can be restored" in old.skep("backup", str(daily), "--keep=2", f"--key-file={key}")
+        kept = sorted(each.name for each in daily.iterdir())
+        assert (2, "cluster-20200102T000000Z.bak") == (len(kept), kept[0])
         old.crash()
         new.docker("swarm", "leave", "--force")
 
