@@ -28,7 +28,7 @@ from agent.core.installation import (
     install_steps,
     restore_steps,
 )
-from agent.startup.config import read_file
+from agent.startup.config import read_config
 from api.errors import InvalidArgument
 
 _UNIT = Path(__file__).parents[2] / "packaging/skep.service"
@@ -59,7 +59,7 @@ def run(parsed: argparse.Namespace) -> int:
         sys.stderr.write("skep install: systemd does not run here: start `skep daemon` yourself\n")
         return 1
     try:
-        found = _look(root)
+        found = _look(root, replace_docker=parsed.replace_docker)
         unit = "" if found.has_packaged_unit else _unit()
         steps = (
             restore_steps(found)
@@ -84,8 +84,7 @@ def run(parsed: argparse.Namespace) -> int:
     return 0
 
 
-def _look(root: Path) -> Found:
-    dockers = root / DOCKERS_CONFIGURATION
+def _look(root: Path, *, replace_docker: bool) -> Found:
     units = [
         unit
         for unit in DOCKERS_UNITS
@@ -95,17 +94,19 @@ def _look(root: Path) -> Found:
         has_packaged_unit=any((root / each).exists() for each in PACKAGED_UNITS),
         dockers_units=units,
         has_taken_socket=(root / DOCKERS_SOCKET).is_symlink(),
-        has_configuration=(root / CONFIGURATION).exists(),
-        dockers_configuration=_checked(dockers) if dockers.exists() else None,
+        configuration=_checked(root / CONFIGURATION) if replace_docker else None,
+        dockers_configuration=_checked(root / DOCKERS_CONFIGURATION) if replace_docker else None,
     )
 
 
 _UNIT_PLACES = ("lib", "usr/lib", "etc")
 
 
-def _checked(file: Path) -> dict[str, object]:
-    """Return Docker's configuration. Errors: InvalidArgument if Skep could not start with it."""
-    read_file(file)
+def _checked(file: Path) -> dict[str, object] | None:
+    """Return a configuration. Errors: InvalidArgument if Skep could not start with it."""
+    if not file.exists():
+        return None
+    read_config(file, {})
     return decode(file.read_bytes())
 
 

@@ -15,6 +15,8 @@ SOCKET = "run/skep.sock"
 DOCKERS_SOCKET = "run/docker.sock"
 LINK_AT_BOOT = "etc/tmpfiles.d/skep-docker-socket.conf"
 DOCKERS_UNITS = ("docker.socket", "docker.service")
+# packaging/deb/daemon.json: no choice of the user's.
+_PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
 
 # Keys with paths that still belong to Docker.
 _ITS_PLACES = frozenset(
@@ -65,23 +67,26 @@ class Found:
     has_packaged_unit: bool = False
     has_taken_socket: bool = False
     dockers_units: Sequence[str] = ()
-    has_configuration: bool = False
+    configuration: Mapping[str, Any] | None = None
     dockers_configuration: Mapping[str, Any] | None = None
 
 
 def install_steps(found: Found, unit: str, *, replace_docker: bool) -> list[Step]:
     """Return the steps to start Skep now and at boot; with `replace_docker`, in Docker's place."""
     steps: list[Step] = []
+    start = [Control(("daemon-reload",)), Control(("enable", "--now", "skep.service"))]
     if not found.has_packaged_unit:
         steps.append(Write(UNIT, unit))
     if replace_docker:
         if found.dockers_units:
             steps.append(Control(("disable", "--now", *found.dockers_units)))
-        if found.dockers_configuration and not found.has_configuration:
-            steps.append(Write(CONFIGURATION, _configuration(found.dockers_configuration)))
+        if found.dockers_configuration and found.configuration in (None, _PACKAGED_CONFIGURATION):
+            merged = _merged(found.configuration or {}, found.dockers_configuration)
+            steps.append(Write(CONFIGURATION, merged))
+            start.append(Control(("restart", "skep.service")))
         steps.append(Write(LINK_AT_BOOT, f"L+ /{DOCKERS_SOCKET} - - - - /{SOCKET}\n"))
         steps.append(Link(DOCKERS_SOCKET, f"/{SOCKET}"))
-    return [*steps, Control(("daemon-reload",)), Control(("enable", "--now", "skep.service"))]
+    return [*steps, *start]
 
 
 def restore_steps(found: Found) -> list[Step]:
@@ -107,7 +112,7 @@ def describe(step: Step) -> str:
             return f"systemctl {' '.join(step.words)}"
 
 
-def _configuration(dockers: Mapping[str, Any]) -> str:
-
+def _merged(packaged: Mapping[str, Any], dockers: Mapping[str, Any]) -> str:
+    """Return Docker's settings; the package's log rotation stays unless they choose a driver."""
     kept = {key: value for key, value in dockers.items() if key not in _ITS_PLACES}
-    return json.dumps(kept, indent=2) + "\n"
+    return json.dumps(kept if "log-driver" in kept else {**packaged, **kept}, indent=2) + "\n"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import json
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from agent.cli.daemon_flags import FILE_ALONE, add_flags, flags_as_keys
 from agent.cli.daemon_help import HELP
 from agent.core.docker_keys import FOREIGN, SELINUX, set_aside, table
-from agent.startup.config import InvalidConfiguration, make_config
+from agent.startup.config import InvalidConfiguration, make_config, read_config
 from agent.startup.options import KEYS
 from api.errors import InvalidArgument
 
@@ -29,6 +30,57 @@ STARTS = {
     "proxy": {"proxies": {"http-proxy": "http://ann:pw@proxy.lan:3128", "no-proxy": ".lan"}},
     "desktop": {"experimental": False, "features": {"buildkit": True}},
     "gateway": {"host-gateway-ips": ["192.0.2.1"], "default-network-opts": {"bridge": {"a": "b"}}},
+    "gpu": {
+        "default-runtime": "nvidia",
+        "runtimes": {"nvidia": {"path": "nvidia-container-runtime", "runtimeArgs": []}},
+    },
+    "hardened": {
+        "icc": False,
+        "userns-remap": "default",
+        "userland-proxy": False,
+        "no-new-privileges": True,
+        "log-driver": "syslog",
+    },
+    "moved": {
+        "data-root": "/srv/containers",
+        "default-address-pools": [
+            {"base": "10.20.0.0/16", "size": 24},
+            {"base": "fd00:20::/48", "size": 64},
+        ],
+        "dns": ["192.0.2.53"],
+        "log-opts": {"max-size": "10m", "max-file": "3"},
+    },
+    "journal": {"log-driver": "journald", "log-opts": {"tag": "{{.Name}}"}},
+    "mirrors": {
+        "registry-mirrors": ["https://mirror.example"],
+        "insecure-registries": ["registry.example:5000", "10.0.0.0/8"],
+        "max-concurrent-downloads": 10,
+        "max-concurrent-uploads": 2,
+    },
+    "remote": {
+        "hosts": ["fd://", "tcp://0.0.0.0:2376"],
+        "tls": True,
+        "tlscacert": "/etc/docker/ca.pem",
+        "tlscert": "/etc/docker/cert.pem",
+        "tlskey": "/etc/docker/key.pem",
+    },
+    "build cache": {"builder": {"gc": {"enabled": True, "defaultKeepStorage": "20GB"}}},
+    "cloud image": {
+        "bridge": "none",
+        "live-restore": True,
+        "default-ulimits": {"memlock": {"Name": "memlock", "Soft": -1, "Hard": -1}},
+    },
+    "all empty": {
+        "data-root": "",
+        "exec-root": "",
+        "mtu": 0,
+        "dns": [],
+        "log-level": "",
+        "storage-driver": "",
+        "exec-opts": [],
+        "features": {},
+        "authorization-plugins": [],
+    },
     "ufw": {"iptables": False, "userland-proxy": True},
     "measured": {"metrics-addr": "127.0.0.1:9323", "experimental": True},
 }
@@ -42,8 +94,12 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("name", STARTS)
-def test_a_file_of_dockerd_starts_the_daemon(name: str) -> None:
-    make_config(STARTS[name])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_file_of_dockerd_starts_the_daemon(name: str, encoding: str, tmp_path: Path) -> None:
+    file = tmp_path / "daemon.json"
+    file.write_text(json.dumps(STARTS[name], indent=2), encoding, newline="\r\n")
+
+    assert make_config(STARTS[name], file) == read_config(file, {})
 
 
 @pytest.mark.parametrize("name", REFUSED)
