@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Build a Debian package that needs nothing but the distribution's own packages.
-#   build.sh [debian12|debian13|ubuntu24.04]   by default for the system it runs on
+#   build.sh [debian12|debian13|ubuntu24.04] [amd64|arm64]   by default for the system it runs on
 # The package has Skep and its Python packages in an environment of their own, /usr/lib/skep.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -23,7 +23,16 @@ case $target in
 esac
 next=3.$((${python#3.} + 1))
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
-architecture=$(dpkg --print-architecture)
+architecture=${2:-$(dpkg --print-architecture)}
+case $architecture in
+    amd64) machine=x86_64 ;;
+    arm64) machine=aarch64 ;;
+    "$(dpkg --print-architecture)") machine=$(uname -m) ;;
+    *)
+        echo "No package is made for $architecture: choose amd64 or arm64" >&2
+        exit 2
+        ;;
+esac
 name=skep_$version~${target}_$architecture.deb
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -40,12 +49,11 @@ add_skep() { # as a wheel would install it, without the wheel
 }
 
 add_packages() { # the pinned ones that the daemon needs
-    local machine
-    if [ "$(.venv/bin/python -c 'import sys; print("%d.%d" % sys.version_info[:2])')" = "$python" ]; then
+    if [ "$machine" = "$(uname -m)" ] &&
+        [ "$(.venv/bin/python -c 'import sys; print("%d.%d" % sys.version_info[:2])')" = "$python" ]; then
         .venv/bin/python packaging/deb/collect.py skep-engine "$site"
         return
     fi
-    machine=$(uname -m)
     .venv/bin/python packaging/deb/collect.py skep-engine >"$work/needed"
     .venv/bin/python -m pip install -q --target "$site" --no-compile --no-deps --only-binary=:all: \
         --python-version "$python" --implementation cp \

@@ -3,14 +3,19 @@
 #   docker build -t skep -f packaging/image/Dockerfile .
 #   docker run -d --name skep --privileged -v skep:/var/lib/skep skep
 #   docker exec skep skep version
+FROM scratch AS package
+ARG TARGETARCH
+ARG PACKAGE=dist/skep_*~debian12_$TARGETARCH.deb
+COPY $PACKAGE /skep.deb
+
 FROM debian:12-slim
-ARG PACKAGE=dist/skep_*~debian12_*.deb
-COPY $PACKAGE /tmp/skep.deb
-RUN apt-get update \
-    && apt-get install -y --no-install-recommends /tmp/skep.deb tini iproute2 kmod \
-    && rm -rf /tmp/skep.deb /var/lib/apt/lists/*
+# Mounted, the package is in no layer.
+RUN --mount=from=package,target=/mnt apt-get update \
+    && apt-get install -y --no-install-recommends /mnt/skep.deb tini iproute2 kmod \
+    && apt-get clean && rm -rf /var/lib/apt/lists/*
 # Layers of containers cannot lie on layers of containers.
 VOLUME /var/lib/skep
 EXPOSE 2377/tcp 7946/tcp 7946/udp 4789/udp
-ENTRYPOINT ["skep"]
+# Monitors of containers become children of the first process, which must collect them.
+ENTRYPOINT ["tini", "-s", "--", "skep"]
 CMD ["daemon"]

@@ -34,6 +34,18 @@ def wait_until(condition: Callable[[], bool], what: str, timeout_s: float = 20.0
         time.sleep(_LOOK_S)
 
 
+def answers_ping(path: Path) -> bool:
+    """Tell whether a daemon answers at a socket."""
+    try:
+        with socket.socket(socket.AF_UNIX) as client:
+            client.settimeout(5)
+            client.connect(str(path))
+            client.sendall(b"GET /_ping HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+            return b" 200 " in client.recv(4096)
+    except OSError:
+        return False
+
+
 @dataclass
 class Node:
     """One `skep daemon`; `name` (at most 8 letters) makes its bridge and table unlike others'."""
@@ -94,14 +106,7 @@ class Node:
         if self.process.poll() is not None:
             message = f"the daemon ended: {self.log.read_text()[-3000:]}"
             raise AssertionError(message)
-        try:
-            with socket.socket(socket.AF_UNIX) as client:
-                client.settimeout(5)
-                client.connect(str(self.socket))
-                client.sendall(b"GET /_ping HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-                return b" 200 " in client.recv(4096)
-        except OSError:
-            return False
+        return answers_ping(self.socket)
 
     def is_running(self) -> bool:
         """Tell whether the daemon's process is there."""

@@ -2,34 +2,20 @@
 
 from __future__ import annotations
 
-import hashlib
-import re
-import shutil
 import subprocess
-import tempfile
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
+from tests.cluster.releases import FIRST_RELEASE, unpack
 from tests.root.booted import Booted
+from tests.root.debian import RELEASES, booted, build_image
 from tests.root.images import busybox_archive
-from tests.root.node import wait_until
+from tests.root.node import Node, answers_ping, wait_until
 
 pytestmark = pytest.mark.timeout(1200)
 
-REPOSITORY = Path(__file__).parents[2]
-RELEASES = {"debian12": "bookworm", "debian13": "trixie"}
-TREES = REPOSITORY / "build/trees"
-_MIRROR = "http://deb.debian.org/debian"
-
-
-def _run(*command: str | Path) -> str:
-    done = subprocess.run(
-        [str(each) for each in command], capture_output=True, text=True, check=False, cwd=REPOSITORY
-    )
-    assert 0 == done.returncode, done.stdout[-2000:] + done.stderr[-2000:]
-    return done.stdout
+INSTALL = ("apt-get", "install", "-y", "--no-install-recommends", "/root/skep.deb")
 
 
 def _docker(machine: Booted, *words: str, stdin: bytes | None = None) -> str:
@@ -42,47 +28,15 @@ def _docker(machine: Booted, *words: str, stdin: bytes | None = None) -> str:
     return done.stdout.decode().strip()
 
 
-def _base_system(release: str, package: Path) -> Path:
-    """Return an archive of a minimal system with what the package depends on; made once."""
-    fields = _run("dpkg-deb", "--field", package, "Depends")
-    wanted = ",".join(["systemd-sysv", *re.findall(r"[a-z][a-z0-9.+-]+", fields)])
-    archive = TREES / f"{release}-{hashlib.sha256(wanted.encode()).hexdigest()[:8]}.tar"
-    if not archive.exists():
-        TREES.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=TREES) as root:
-            made = subprocess.run(
-                ["debootstrap", "--variant=minbase", f"--include={wanted}", release, root, _MIRROR],
-                capture_output=True, text=True, check=False,
-            )  # fmt: skip
-            if made.returncode:
-                pytest.skip(f"no packages of Debian can be had here: {made.stdout[-200:]}")
-            _run("tar", "-C", root, "--exclude=./var/cache/apt/archives/*.deb", "-cf",
-                 f"{archive}.part", ".")  # fmt: skip
-        Path(f"{archive}.part").rename(archive)
-    return archive
-
-
 @pytest.fixture(scope="module", params=RELEASES)
 def machine(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Booted]:
     """Lend a booted system on which the package was installed from a file, as a user would."""
-    if not shutil.which("debootstrap"):
-        pytest.skip("needs debootstrap")
-    package = Path(_run("packaging/deb/build.sh", request.param).split()[-1])
-    root = tmp_path_factory.mktemp(request.param) / "root"
-    root.mkdir()
-    _run("tar", "-C", root, "-xf", _base_system(RELEASES[request.param], package))
-    shutil.copy(REPOSITORY / package, root / "root/skep.deb")
-    machine = Booted(root)
-    try:
-        machine.boot()
-        machine.run("apt-get", "install", "-y", "--no-install-recommends", "/root/skep.deb")
+    with booted(request.param, tmp_path_factory.mktemp(request.param) / "root") as machine:
+        machine.run(*INSTALL)
         _docker(machine, "load", stdin=busybox_archive())
         yield machine
-    finally:
-        machine.destroy()
-        shutil.rmtree(root)
 
 
 def test_installed_service_runs_containers(machine: Booted) -> None:
@@ -128,6 +82,16 @@ def test_newer_package_leaves_containers_running(machine: Booted) -> None:
     assert daemon != machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep")
 
 
+def test_dockers_socket_and_configuration_are_taken_over(machine: Booted) -> None:
+    (machine.root / "etc/docker").mkdir()
+    (machine.root / "etc/docker/daemon.json").write_text('{"labels": ["from=docker"]}')
+
+    machine.run("skep", "install", "--replace-docker", "--yes")
+
+    assert "[from=docker]" == _docker(machine, "info", "-f", "{{.Labels}}")
+    assert "/run/skep.sock\n" == machine.run("realpath", "/var/run/docker.sock")
+
+
 def test_removed_package_leaves_data_alone(machine: Booted) -> None:
     _docker(machine, "network", "create", "other")
 
@@ -140,3 +104,40 @@ def test_removed_package_leaves_data_alone(machine: Booted) -> None:
     assert not [*(machine.seen_root / "run").glob("skep*")]
     assert not (machine.root / "usr/lib/skep").exists()
     assert (machine.root / "var/lib/skep/engine.db").exists()
+
+
+def test_package_takes_over_a_running_node_of_the_first_release(machine: Booted) -> None:
+    """That release ran from a clone; here it borrows the libraries of the unpacked package."""
+    machine.run("rm", "-rf", "/var/lib/skep")
+    machine.run("dpkg", "-x", "/root/skep.deb", "/root/first")
+    unpack(FIRST_RELEASE, "0.1.0", machine.root / "root/first")
+    machine.run("systemd-run", "--working-directory=/root/first", "-pKillMode=process",
+                "/root/first/usr/lib/skep/bin/python3", "-m", "agent", "daemon")  # fmt: skip
+    wait_until(lambda: answers_ping(machine.seen_root / "run/skep.sock"), "the first release", 90)
+    assert "0.1.0" == _docker(machine, "version", "-f", "{{.Server.Version}}")
+    _docker(machine, "load", stdin=busybox_archive())
+    _docker(machine, "run", "-d", "--name=db", "-v=data:/data", "busybox", "sleep", "999")
+    _docker(machine, "exec", "db", "touch", "/data/rows")
+    before = _docker(machine, "inspect", "-f", "{{.State.Pid}}", "db")
+
+    machine.run(*INSTALL)
+
+    assert "0.1.0" != _docker(machine, "version", "-f", "{{.Server.Version}}")
+    assert before == _docker(machine, "inspect", "-f", "{{.State.Pid}}", "db")
+    assert "rows" == _docker(machine, "exec", "db", "ls", "/data")
+
+
+def test_image_is_built_by_skep_and_runs_a_node_in_skep(fresh_daemon: Node) -> None:
+    build_image(fresh_daemon, "skep")
+    inner = Node(fresh_daemon.root / "inner", "inner")
+
+    fresh_daemon.docker("run", "-d", "--name=node", "--privileged", f"-v={inner.root}:/api",
+                        "skep", "daemon", "-H", "unix:///api/skep.sock")  # fmt: skip
+
+    wait_until(lambda: answers_ping(inner.socket), "the daemon in the container", 60)
+    inner.docker("load", stdin=busybox_archive())
+    assert "hi\n" == inner.docker("run", "--rm", "-m=32m", "busybox", "echo", "hi").stdout
+    inner.docker("swarm", "init", "--advertise-addr=eth0")
+    assert "Leader" in inner.docker("node", "ls").stdout
+    fresh_daemon.docker("stop", "-t=60", "node")
+    assert 0 == fresh_daemon.inspect("node")["State"]["ExitCode"]
