@@ -1,6 +1,6 @@
 # The verbs to know. Each does its own set-up; see packaging/ for how.
 .DEFAULT_GOAL := help
-.PHONY: help up down upgrade test test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-builds bench-build-speed deb helm-lint clean environment
+.PHONY: help up down upgrade test test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -93,11 +93,20 @@ bench-build-speed: environment ## measure builds beside Docker's and Buildah's; 
 	@packaging/other_builders.sh
 	$(BIN)/python -m bench.builds.speed $(ARGS)
 
-deb: environment ## build a Debian package into dist/; FOR=debian12, debian13 or ubuntu24.04
-	@packaging/deb/build.sh $(FOR)
+deb: environment ## build a Debian package into dist/; FOR=debian12, debian13 or ubuntu24.04; ARCH=arm64
+	@packaging/deb/build.sh "$(FOR)" $(ARCH)
 
 helm-lint: environment ## check the chart for Kubernetes: lint, template tests, Kubernetes' schemas
 	@helm/lint.sh
+
+helm-test: environment ## install, upgrade and break the chart on a real Kubernetes (root, micromamba)
+	@helm/kubernetes_tools.sh
+	@SKEP_KUBERNETES_TESTS=1 $(MAKE) --no-print-directory test TESTS=tests/helm/test_kubernetes.py WORKERS=0
+
+bench-install: environment ## measure the package, the daemon's start, a migration, the chart; ARGS=--help
+	@packaging/system_packages.sh bench
+	@packaging/other_builders.sh docker-26.1
+	$(BIN)/python -m bench.installation $(ARGS)
 
 clean: ## remove what building and testing left here
 	rm -rf build dist .venv *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis \

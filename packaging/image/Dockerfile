@@ -11,7 +11,7 @@ COPY $PACKAGE /skep.deb
 FROM debian:12-slim
 # Mounted, the package is in no layer.
 RUN --mount=from=package,target=/mnt apt-get update \
-    && apt-get install -y --no-install-recommends /mnt/skep.deb tini iproute2 kmod \
+    && apt-get install -y --no-install-recommends /mnt/skep.deb tini iproute2 kmod nftables \
     && apt-get clean && rm -rf /var/lib/apt/lists/*
 # Layers of containers cannot lie on layers of containers.
 VOLUME /var/lib/skep

@@ -12,7 +12,8 @@ spec:
   # Updates go one by one whatever this says.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
-  minReadySeconds: 5
+  # A new pod has a new address, and caches of the cluster's DNS keep the old one for 30 seconds.
+  minReadySeconds: 35
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- include "skep.selector" . | nindent 6 }}

@@ -39,7 +39,7 @@ metadata:
 spec:
   type: {{ .type | default "ClusterIP" }}
   selector: {{- include "skep.selector" $ | nindent 4 }}
-    app.kubernetes.io/component: agent
+    app.kubernetes.io/component: ingress
   ports:
     - {name: {{ .name }}, port: {{ .port }}, targetPort: {{ .published | default .port }}, protocol: {{ .protocol | default "TCP" }}}
 {{- end }}
