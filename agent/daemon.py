@@ -18,6 +18,7 @@ from agent.startup.config import DaemonConfig, reloaded
 from agent.startup.notify import notify, notify_reloading
 from agent.startup.ownership import DataRoot, Inner, PidFile
 from agent.startup.remapping import remapped
+from agent.startup.root_group import leave_root_group
 from agent.startup.system_stop import are_containers_to_stop
 from agent.swarm.resume import resume
 from api.errors import SkepError
@@ -52,6 +53,7 @@ def run(given: DaemonConfig, read_config: ReadConfig) -> None:
     os.environ.update(given.proxies)  # read by requests to registries and by `docker info`
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     share_heaps()
+    leave_root_group()
     data_root, exec_root = given.settings.data_root, given.settings.exec_root
     config = replace(given, settings=remapped(given.settings))
     with DataRoot(data_root, exec_root, _inner(config.settings)), PidFile(config.pidfile):

@@ -51,7 +51,8 @@ exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 """
 
 
-def _control_groups() -> Path:
+def control_groups() -> Path:
+    """Return where this machine has the version 2 tree."""
     for line in Path("/proc/self/mounts").read_text().splitlines():
         _, place, kind, *_ = line.split()
         if kind == "cgroup2":
@@ -66,7 +67,7 @@ class Booted:
     def __init__(self, root: Path) -> None:
         """Take the tree, with systemd installed in it."""
         self.root = root
-        self._group = _control_groups() / f"skep-test-{secrets.token_hex(3)}"
+        self._group = control_groups() / f"skep-test-{secrets.token_hex(3)}"
         self._process: subprocess.Popen[bytes] | None = None
 
     def boot(self) -> None:

@@ -1,0 +1,32 @@
+"""Make room for the control groups of containers when the daemon itself runs in a container.
+
+In version 2, a group with processes cannot pass limits of memory on to groups below it. Only the
+machine's root is exempt; the root that a container sees is not, and has a file `cgroup.type`.
+Source:  cgroup-v2.rst, "No Internal Process Constraint".
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+import structlog
+
+log = structlog.get_logger(__name__)
+
+
+def leave_root_group(root: Path = Path("/sys/fs/cgroup")) -> None:
+    """Move all processes from a container's root group to /init, if the daemon is among them."""
+    if not (root / "cgroup.type").exists():
+        return
+    try:
+        pids = (root / "cgroup.procs").read_text().split()
+        if str(os.getpid()) not in pids:
+            return
+        (root / "init").mkdir(exist_ok=True)
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                (root / "init/cgroup.procs").write_text(pid)
+    except OSError as error:
+        log.warning("daemon.root_group_busy", reason=f"containers may get no limits: {error}")
