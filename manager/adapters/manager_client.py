@@ -103,6 +103,10 @@ class ManagerClient:
     @asynccontextmanager
     async def _link(self, address: str) -> AsyncIterator[grpc.aio.Channel]:
         link = self._links.get(address)
+        if link and not link.users and link.channel.get_state() is grpc.ChannelConnectivity.IDLE:
+            # It has lost its connection, and would first try the address that the name had then.
+            await self._links.pop(address).channel.close(None)
+            link = self._links.get(address)
         if link is None:
             link = self._links[address] = _Link(self._open(address))
         link.users += 1
