@@ -28,5 +28,7 @@ def leave_root_group(root: Path = Path("/sys/fs/cgroup")) -> None:
         for pid in pids:
             with suppress(ProcessLookupError):
                 (root / "init/cgroup.procs").write_text(pid)
+        for controller in (root / "cgroup.controllers").read_text().split():
+            (root / "cgroup.subtree_control").write_text(f"+{controller}")
     except OSError as error:
         log.warning("daemon.root_group_busy", reason=f"containers may get no limits: {error}")
