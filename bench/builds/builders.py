@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import os
+import re
 import resource
 import shutil
 import subprocess
@@ -154,9 +155,8 @@ def _first_copy_s(progress: str) -> float:
     """Return when the first COPY began, in seconds since the epoch, from BuildKit's progress."""
     starts = [
         datetime.fromisoformat(step["started"]).timestamp()
-        for line in progress.splitlines()
-        if line.startswith("{")
-        for step in json.loads(line).get("vertexes") or ()
+        for text in re.split(r"(?m)^(?={)", progress)[1:]
+        for step in json.JSONDecoder().raw_decode(text)[0].get("vertexes") or ()
         if "] COPY " in step["name"] and step.get("started")
     ]
     return min(starts, default=math.nan)
