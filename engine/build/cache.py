@@ -60,7 +60,7 @@ class BuildCache:
         return self._steps.get(self._by_key.get(key, ""))
 
     def places(self, tree: Sequence[str]) -> list[str]:
-        """Return the names by which a tree's layers are on disk."""
+        """Return the names by which a tree's layers are on disk; valid until the next await."""
         return [self._steps[each].place if each in self._steps else each for each in tree]
 
     def add(self, record: StepRecord) -> None:
@@ -119,7 +119,8 @@ class BuildCache:
         Errors:  Internal; the next start finds the records again.
         """
         freed: list[str] = []
-        gone = [self._steps.pop(each) for each in layer_ids if not self.is_used(each)]
+        present = [each for each in layer_ids if each in self._steps]  # prunes may overlap
+        gone = [self._steps.pop(each) for each in present if not self.is_used(each)]
         for record in gone:
             self._noted_ns.pop(record.id, None)
             self._images.let_go(_held(record))

@@ -102,6 +102,7 @@ class CacheFolders:
     async def drop(self, names: Sequence[str]) -> None:
         """Forget and delete directories, but those that a command works with."""
         names = [name for name in names if not self.is_used(name)]
+        self._retired.update(names)  # so that no command takes one while it is deleted
         await self._records.apply([Change("build folder", name, None) for name in names])
         for name in names:
             self._folders.pop(name, None)
@@ -116,8 +117,11 @@ class CacheFolders:
                         lambda: self._fit(cache_id, sharing) or not self._with_id(cache_id)
                     )
             fit = self._fit(cache_id, sharing)
-            name = fit[0] if fit else await self._make(cache_id, access, fill)
-            self._users[name] += 1
+            if fit:
+                name = fit[0]
+                self._users[name] += 1
+            else:
+                name = await self._make(cache_id, access, fill)
             if sharing != "shared":
                 self._owned.add(name)
             return name
@@ -139,6 +143,7 @@ class CacheFolders:
 
     async def _make(self, cache_id: str, access: Access, fill: Fill | None) -> str:
         name = secrets.token_hex(16)
+        self._users[name] += 1  # a prune sees the record before this returns
         try:
             path = await self._disk.make_folder(name, access)
             if fill is not None:
@@ -148,6 +153,7 @@ class CacheFolders:
                 CacheFolderRecord(folder=name, cache_id=cache_id, created_ns=now, used_ns=now)
             )
         except BaseException:
+            del self._users[name]
             await asyncio.shield(self.drop([name]))
             raise
         return name

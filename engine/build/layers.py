@@ -21,6 +21,9 @@ from engine.images.record import LayerRecord
 from engine.images.register import LayerBlob, unpack_layer
 from engine.ports.storage import Layer
 from engine.ports.trees import LayerPaths
+from process.cancelling import to_the_end
+
+_PACKED_AT_ONCE = 8  # each has all layers below it open
 
 
 async def keep(course: Course, tree_id: str, asked: Wanted) -> StepRecord:
@@ -48,10 +51,11 @@ async def keep(course: Course, tree_id: str, asked: Wanted) -> StepRecord:
 
 async def write_records(env: BuildEnv) -> None:
     """Write what was remembered, with the sizes of new layers. Errors: Internal."""
-    for record in env.cache.unwritten():
-        if record.size < 0:
-            size = await env.trees.layer_usage(record.place)
-            if (now := env.cache.get(record.id)) is not None:
+    for layer_id in [each.id for each in env.cache.unwritten()]:
+        if (record := env.cache.get(layer_id)) is not None and record.size < 0:
+            with env.cache.using([layer_id]):
+                size = await env.trees.layer_usage(record.place)
+            if (now := env.cache.get(layer_id)) is not None:
                 env.cache.add(replace(now, size=size))
     await env.cache.write()
 
@@ -65,10 +69,17 @@ async def image_layers(
     Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal.
     """
     images = env.containers.images
-    blobs = await asyncio.gather(*(_blob(env, each, held) for each in tree))
+    turns = asyncio.Semaphore(_PACKED_AT_ONCE)
+
+    async def blob_of(layer_id: str) -> LayerBlob:
+        async with turns:
+            return await _blob(env, layer_id, held)
+
+    blobs = await asyncio.gather(*map(blob_of, tree))
     chains = chain_ids([blob.diff_id for blob in blobs])
     held.enter_context(images.store.holding(chains))
-    await _name(env, tree, blobs, chains)
+    # A cancellation between a rename and its record would hide the layer from other builds.
+    await to_the_end(asyncio.ensure_future(_name(env, tree, blobs, chains)))
     parents = [None, *chains]
     layers = [await unpack_layer(images, *each) for each in zip(parents, blobs, strict=False)]
     return list(zip(layers, blobs, strict=True))
@@ -94,14 +105,15 @@ async def _blob(env: BuildEnv, layer_id: str, held: ExitStack) -> LayerBlob:
 
 async def _pack(env: BuildEnv, record: StepRecord, held: ExitStack) -> LayerBlob:
     images = env.containers.images
-    upper, *lowers = env.trees.layer_paths(env.cache.places([*record.below, record.id])[::-1])
-    paths = LayerPaths(upper, lowers, (), packed_ids(env.containers))
-    digest = ""
-    while not digest or not images.blobs.has(digest):  # removed with an image before we held it
-        digest, _ = await images.blobs.ingest_written(
-            lambda file: env.containers.host.insight.trees.write_changes(paths, file)
-        )
-        held.enter_context(images.store.holding([digest]))
+    async with env.trees.reading(env.cache.places([*record.below, record.id])) as layers:
+        upper, *lowers = reversed(layers)
+        paths = LayerPaths(upper, lowers, (), packed_ids(env.containers))
+        digest = ""
+        while not digest or not images.blobs.has(digest):  # removed with an image before we held it
+            digest, _ = await images.blobs.ingest_written(
+                lambda file: env.containers.host.insight.trees.write_changes(paths, file)
+            )
+            held.enter_context(images.store.holding([digest]))
     return LayerBlob(digest, digest)
 
 
@@ -114,15 +126,17 @@ async def _name(
     """
     images = env.containers.images
     async with AsyncExitStack() as locks:
-        for chain in chains:
-            await locks.enter_async_context(locks.enter_context(images.store.chain_lock(chain)))
-        fresh = [
-            replace(record, diff_id=blob.diff_id, chain_id=chain)
+        # A linked copy has another chain id in each image, so its own id needs a lock as well.
+        unnamed = {each for each in tree if (it := env.cache.get(each)) and not it.chain_id}
+        for name in dict.fromkeys((*chains, *sorted(unnamed))):
+            await locks.enter_async_context(locks.enter_context(images.store.chain_lock(name)))
+        fresh = {
+            layer_id: replace(record, diff_id=blob.diff_id, chain_id=chain)
             for layer_id, blob, chain in zip(tree, blobs, chains, strict=True)
             if (record := env.cache.get(layer_id)) is not None and not record.chain_id
-        ]
-        await env.cache.write_ahead(fresh)
-        for record in fresh:
+        }
+        await env.cache.write_ahead(list(fresh.values()))
+        for record in fresh.values():
             if images.snapshotter.has_layer(record.chain_id):
                 env.cache.doubles.add(record.id)
             else:

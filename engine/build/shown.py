@@ -95,11 +95,11 @@ class _Making:
         return await self._pins.pin(self._key, self._number(), base, path, is_root=True)
 
     async def _tree(self, tree: Tree, *, writable: bool) -> Path:
-        layers = self._env.cache.places(tree)
         if writable:
-            return await self._env.trees.begin(self._scratch(), layers)
+            return await self._env.trees.begin(self._scratch(), self._env.cache.places(tree))
         view = await self._pins.place(self._key, self._number())
-        await self._env.containers.images.snapshotter.mount_view(layers, view)
+        reading = self._env.trees.reading(self._env.cache.places(tree), view)
+        await self._undo.enter_async_context(reading)
         return view
 
     async def _cache(self, mount: Mount) -> None:

@@ -16,8 +16,7 @@ async def viewing(env: BuildEnv, tree: Sequence[str]) -> AsyncIterator[FileTree]
     containers, key = env.containers, new_id()
     view = await containers.volumes.pins.place(key, 0)
     try:
-        layers = env.cache.places(tree)
-        await containers.images.snapshotter.mount_view(layers, view)
-        yield FileTree(view, tuple(env.trees.layer_paths(layers[::-1])))
+        async with env.trees.reading(env.cache.places(tree), view) as layers:
+            yield FileTree(view, tuple(reversed(layers)))
     finally:
         await containers.volumes.pins.release(key)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -54,10 +55,19 @@ class StepTrees(Protocol):
         """Unmount and delete a tree, if it exists."""
 
     async def rename_layer(self, layer_id: str, chain_id: str) -> None:
-        """Rename a layer to its chain id, which images use; trees over it are not affected."""
+        """Rename a layer to its chain id, which images use; trees over it are not affected.
 
-    def layer_paths(self, layers: Sequence[str]) -> list[Path]:
-        """Return the paths of layers; they stay valid after `rename_layer`. Errors: NotFound."""
+        The old name is valid until the call returns, the new one from then on.
+        """
+
+    def reading(
+        self, layers: Sequence[str], view: Path | None = None
+    ) -> AbstractAsyncContextManager[list[Path]]:
+        """Lend the directories of layers, in their order; no rename or removal affects them.
+
+        With `view`, the layers, base first, are also mounted there; the caller unmounts it.
+        Errors:  NotFound, Internal.
+        """
 
     async def space(self) -> Space:
         """Return the size and free space of the disk with the layers."""

@@ -183,8 +183,8 @@ class Bed:
 
     def layer(self, tree: tuple[str, ...]) -> Path:
         """Return where the files of a tree's last layer are."""
-        (path,) = self.env.trees.layer_paths(self.env.cache.places(tree[-1:]))
-        return path
+        (name,) = self.env.cache.places(tree[-1:])
+        return self.env.trees.layer_path(name)
 
     def files(self, tree: tuple[str, ...]) -> list[str]:
         """Return what a tree's last layer holds."""

@@ -176,6 +176,6 @@ async def test_files_belong_to_the_user_namespaces_own_users(tmp_path: Path) -> 
         image = await bed.build(f"FROM busybox\n{lines}\nUSER www\nWORKDIR /w\nRUN id -u")
 
         assert "/f 0:0\n/g 33:33\n/h 7:8\n33\n" == bed.output()
-        (layer,) = bed.env.trees.layer_paths(image.chain_ids[3:4])
+        layer = bed.env.trees.layer_path(image.chain_ids[3])
         assert 400_007 == (layer / "h").stat().st_uid
         assert {} == left_by(bed)

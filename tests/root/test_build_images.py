@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import tarfile
 from collections.abc import AsyncIterator
@@ -15,6 +16,7 @@ from engine.build.export import export
 from engine.build.prune import prune
 from engine.build.requests import Export
 from engine.build.usage import usage
+from engine.build.views import viewing
 from engine.core.build.errors import DockerfileError
 from engine.core.build.instructions import Lines
 from engine.core.build.progress import WarningNews
@@ -306,3 +308,29 @@ async def test_a_copy_between_stages_sees_the_uppermost_layer_and_shares_its_fil
     )
 
     assert "/d/f:new\n/d/k/x:new\n" == bed.output()
+
+
+async def test_layer_stays_readable_while_an_export_finds_it_to_be_a_double(bed: Bed) -> None:
+    """Deleted under a COPY --from of another build, it would give that build an empty folder."""
+    dockerfile = "FROM busybox\nRUN echo same >/twin && touch -d @1000000000 /twin # {}\n"
+    first = await bed.build(dockerfile.format(1))
+    async with (
+        bed.built(dockerfile.format(2)) as built,
+        viewing(bed.env, built.images[0].tree) as view,
+    ):
+        second = await bed.build(dockerfile.format(2))
+
+        assert first.chain_ids == second.chain_ids
+        assert ["same\n"] * 2 == [(it / "twin").read_text() for it in (view.root, view.layers[0])]
+
+
+async def test_images_that_share_a_new_linked_layer_are_exported_at_once(bed: Bed) -> None:
+    dockerfile = "FROM busybox\nRUN touch /{}\nCOPY --link <<E /shared\nby both\nE\n"
+    async with bed.built(dockerfile.format("a")) as a, bed.built(dockerfile.format("b")) as b:
+        asked = [Export(kind="moby")]
+
+        said = await asyncio.gather(
+            *(export(bed.env, each, asked, bed.client, bed.journal) for each in (a, b, a, b))
+        )
+
+    assert 2 == len({each["containerimage.digest"] for each in said})

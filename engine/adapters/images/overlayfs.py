@@ -342,9 +342,9 @@ class OverlaySnapshotter:
 
     def _empty(self) -> str:
         empty = self._layers / "empty"
-        if not empty.is_dir():
-            empty.mkdir(mode=0o755)
-            os.chown(empty, *self._owner)
+        # Steps that run side by side may both be the first to need it.
+        empty.mkdir(mode=0o755, exist_ok=True)
+        os.chown(empty, *self._owner)
         return "empty"
 
     def _drop_tree(self, container_id: str) -> None:

@@ -9,7 +9,8 @@ import asyncio
 import errno
 import os
 import secrets
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
 from api.errors import InvalidArgument
@@ -78,6 +79,7 @@ class StepSnapshotter(OverlaySnapshotter):
     async def rename_layer(self, layer_id: str, chain_id: str) -> None:
         """Give a layer the name that images know it by; trees that stand on it do not notice."""
         await self._run(self._rename, layer_id, chain_id, self._link(layer_id))
+        self._known[chain_id] = self._known.pop(layer_id)
 
     async def space(self) -> Space:
         """Return the size of the disk that layers are on."""
@@ -86,11 +88,30 @@ class StepSnapshotter(OverlaySnapshotter):
 
     async def layer_usage(self, layer_id: str) -> int:
         """Return the bytes of a layer's files."""
-        return await self._run(usage_of, self.layer_path(layer_id))
+        async with self.reading([layer_id]) as (path,):
+            return await self._run(usage_of, path)
 
-    def layer_paths(self, layers: Sequence[str]) -> list[Path]:
-        """Return where layers are, by paths that outlast `rename_layer`."""
-        return [self._links / self._link(each) for each in layers]
+    @asynccontextmanager
+    async def reading(
+        self, layers: Sequence[str], view: Path | None = None
+    ) -> AsyncIterator[list[Path]]:
+        """Lend the directories of layers by open descriptors, which outlast a rename."""
+        links, reader = [self._link(each) for each in layers], secrets.token_hex(8)
+        with ExitStack() as held:
+            self._views[reader] = links
+            held.callback(self._views.pop, reader)
+            if view is not None:
+                await self.mount_view(layers, view)
+            yield await self._run(self._open_all, links, held)
+
+    def _open_all(self, links: Sequence[str], held: ExitStack) -> list[Path]:
+        paths = []
+        with self._naming:
+            for link in links:
+                opened = os.open(self._links / link, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+                held.callback(os.close, opened)
+                paths.append(Path(f"/proc/{os.getpid()}/fd/{opened}"))  # for child processes too
+        return paths
 
     async def _prepare_step(self, tree_id: str, layers: Sequence[str]) -> list[str]:
         if len(layers) >= MAX_LAYERS:
@@ -152,7 +173,6 @@ class StepSnapshotter(OverlaySnapshotter):
         with self._naming:
             before.rename(after)
             fresh.rename(self._links / link)
-            self._known[chain_id] = self._known.pop(layer_id)
 
 
 def _forget_volatile(tree: Path) -> None:

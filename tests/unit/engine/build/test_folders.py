@@ -132,3 +132,25 @@ async def test_sizes_are_taken_when_asked_for() -> None:
 
     assert [0] == [each.size for each in bed.folders.all()]
     assert [7] == [each.size for each in await bed.folders.measured()]
+
+
+@pytest.mark.parametrize("exists", [True, False])
+async def test_prune_never_deletes_a_directory_that_is_being_lent(exists: bool) -> None:
+    bed = Bed()
+    apply = bed.records.apply
+
+    async def slow_apply(changes) -> None:
+        await asyncio.sleep(0)
+        await apply(changes)
+
+    async def prune() -> None:
+        await bed.folders.drop([each.folder for each in bed.folders.all()])
+
+    bed.records.apply = slow_apply
+    async with AsyncExitStack() as stack:
+        if exists:
+            await bed.lend(stack)
+    async with AsyncExitStack() as stack:
+        _, lent, _ = await asyncio.gather(prune(), bed.lend(stack), prune())
+
+        assert lent.name in bed.disk.names
