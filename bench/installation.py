@@ -98,7 +98,7 @@ def _fill(docker: Host) -> None:
 def _chart() -> None:
     with kubernetes() as cluster:
         cluster.install()
-        for _ in range(2):
+        for _ in range(5):
             seen = cluster.roll_managers()
             _show("longest gap of writes in an upgrade", seen["gap_s"])
             print(f"  {len(seen['written'])} written, {len(seen['errors'])} failed")
