@@ -131,7 +131,8 @@ def _start_machines(cluster: Kubernetes) -> None:
                     f"--apiserver-advertise-address={_FIRST}")  # fmt: skip
     for name, address in MACHINES.items():
         host.docker(*run, "-d", "--privileged", "--cgroupns=private", "--tmpfs=/run:exec",
-                    f"--name={name}", f"-h={name}", f"--ip={address}", "machine", name[-1])  # fmt: skip
+                    f"--name={name}", f"-h={name}", f"--ip={address}",
+                    "machine", name[-1])  # fmt: skip
 
 
 def _add_volumes(cluster: Kubernetes) -> None:

@@ -57,7 +57,8 @@ def test_service_with_a_secret_answers_at_its_published_port(cluster):
     cluster.docker("secret", "create", "key", f"{cluster.shared}/key")
 
     cluster.docker("service", "create", "-d", "--name=web", "--replicas=2", "--secret=key",
-                   "-p=8080:80", "--no-resolve-image", "busybox", "httpd", "-fh", "/run/secrets")  # fmt: skip
+                   "-p=8080:80", "--no-resolve-image",
+                   "busybox", "httpd", "-fh", "/run/secrets")  # fmt: skip
     cluster.install(*(f"published[0].{it}" for it in ("name=web", "port=8080", "type=NodePort")))
 
     wait_until(lambda: all(page(cluster) == "hello" for _ in range(20)), "the service", 120)

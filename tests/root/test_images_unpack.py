@@ -210,7 +210,10 @@ HOSTILE: dict[str, tuple[bytes, str]] = {
         packed((entry("f", pax_headers={"size": "-5"}), b"x")), "negative size",
     ),
     "huge size": (packed((entry("f", pax_headers={"size": "9" * 18}), b"x")), "unexpected end"),
-    "not a number": (packed((entry("f", pax_headers={"uid": "9" * 100_000}), b"x")), "no number"),
+    "not a number": (
+        packed((entry("f", pax_headers={"uid": "9" * 100_000}), b"x")),
+        "not a number",
+    ),
     "owner out of range": (packed((entry("f", pax_headers={"uid": "4294967295"}), b"x")), "owner"),
     "device out of range": (packed(entry("d", tarfile.CHRTYPE, devmajor=1 << 20)), "out of range"),
     "xattr bomb": (

@@ -225,7 +225,7 @@ def test_what_is_anothers_is_in_the_way_and_left_alone() -> None:
 
         with in_namespace(node.place, lambda: socket.socket(type=socket.SOCK_DGRAM)) as other:
             other.bind(("", 4789))
-            with pytest.raises(TunnelPortTaken, match="UDP port 4789, that of overlay networks"):
+            with pytest.raises(TunnelPortTaken, match="UDP port 4789, which overlay networks need"):
                 node.start("a", "10.0.7.2")
 
         assert set() == node.do(spaces.keys()) | node.do(node.env.links.namespaces())
