@@ -70,6 +70,8 @@ class Replacement:
         for node in former:
             if node.ManagerStatus is None:
                 request = Request("DELETE", f"/nodes/{node.ID}", b"force=1", (), b"")
+            elif node.ManagerStatus.Reachability == Reachability.REACHABLE:
+                continue  # After a quick restart, the leader has not missed it yet.
             else:
                 labels = {**node.Spec.Labels, LABEL: self._address}
                 spec = replace(node.Spec, Role=NodeRole.WORKER.value, Labels=labels)
@@ -85,10 +87,7 @@ class Replacement:
 
     def _was_here(self, node: Node) -> bool:
         if node.ManagerStatus is not None:
-            return (
-                node.ManagerStatus.Addr == self._address
-                and node.ManagerStatus.Reachability != Reachability.REACHABLE
-            )
+            return node.ManagerStatus.Addr == self._address
         return node.Spec.Labels.get(LABEL) == self._address or (
             node.Description.Hostname == self._hostname
             and not has_engine(node.Description)
