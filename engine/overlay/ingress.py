@@ -21,6 +21,7 @@ from api.types.overlay import Member, OverlayService
 from engine.core.networks.bindings import HostAddressMissing
 from engine.core.networks.firewall import FORWARDED, Publication
 from engine.core.overlay.mesh import Mesh, Port, Published
+from engine.core.overlay.mesh_switch import interim_targets
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
@@ -138,9 +139,14 @@ async def _enforce(
         # The cost grows with all services, so compute it only for a rebuild.
         return published_targets(env, network, state.published.values())
 
+    host, box = state.host_mesh, env.networks.store.sandbox(INGRESS_SANDBOX)
+    before = {port: host.targets(port) for port in (*here, *gone)} if host else {}
+    if host and state.sandbox_mesh and box:
+        interim = interim_targets(host, state.sandbox_mesh, here, there, _outside(box).values())
+        await _run(env, "host", HOST, host.change(interim), host, lambda: all_published()[0])
     path = env.networks.links.namespace_path(INGRESS_SANDBOX)
     if state.sandbox_mesh is None:
-        if env.networks.store.sandbox(INGRESS_SANDBOX) is not None:
+        if box is not None:
             state.sandbox_mesh = Mesh(SANDBOX_TABLE, is_host=False)
             text = state.sandbox_mesh.rebuild(all_published()[1])
             await env.balancers.run(INGRESS_SANDBOX, path, text)
@@ -153,12 +159,10 @@ async def _enforce(
         state.host_mesh = host_mesh(env)
         await env.balancers.run("host", HOST, state.host_mesh.rebuild(all_published()[0]))
     else:
-        ports = [*here, *gone]
-        before = {port: state.host_mesh.targets(port) for port in ports}
         text = state.host_mesh.change(here, gone)
         await _run(env, "host", HOST, text, state.host_mesh, lambda: all_published()[0])
-        for port in ports:
-            await retire_published(env, port, before[port], state.host_mesh.targets(port))
+        for port, targets in before.items():
+            await retire_published(env, port, targets, state.host_mesh.targets(port))
 
 
 async def _run(

@@ -6,16 +6,24 @@ import socket
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from ipaddress import ip_address
+from itertools import product
 from pathlib import Path
 
 import pytest
 
 from api.types.cluster_networks import PortConfig
 from api.types.overlay import OverlayService
-from engine.networks.sandbox import INGRESS_SANDBOX
+from engine.networks.sandbox import HOST, INGRESS_SANDBOX
 from engine.overlay.examine import examine
 from engine.overlay.flows import age_flows
-from engine.overlay.ingress import SANDBOX_TABLE, close_ingress, open_ingress, set_published
+from engine.overlay.ingress import (
+    SANDBOX_TABLE,
+    close_ingress,
+    host_mesh,
+    open_ingress,
+    outside_addresses,
+    set_published,
+)
 from engine.overlay.networks import put_overlay
 from tests.cluster.lan import run
 from tests.root.overlay_bed import NET, OverlayNode, in_namespace, member, network, overlay_nodes
@@ -128,6 +136,39 @@ def test_datagrams_go_on_to_another_task_when_theirs_is_gone(
                 one.do(age_flows(one.overlay))
             client.send(b"the time is over")
             assert again()[0] == b"the time is over"
+
+
+def test_a_switch_neither_mixes_the_sides_nor_leaves_a_gap(pair, monkeypatch) -> None:
+    """The kernel's two tables are read after each transaction, wherever the sides have tasks."""
+    one, other = pair
+    one.start("t3", *both(3))
+    one.members({"t3": member(None, "t3", *both(3)), "t4": member(other, "t4", *both(4))})
+    env, apply, seen = one.overlay, one.overlay.balancers.run, []
+    outside = outside_addresses(env, NET)
+    tasks = {f"{outside.get(it, it)} . {PORT}": f"t{n}" for n in range(1, 5) for it in both(n)}
+
+    async def targets(path, table):
+        return (await env.balancers.slots(path, table)).get(f"tcp . {PORT}", {})
+
+    async def apply_and_read(*transaction):
+        await apply(*transaction)
+        here = await targets(HOST, host_mesh(env).table)
+        there = await targets(env.networks.links.namespace_path(INGRESS_SANDBOX), SANDBOX_TABLE)
+        remote = [tasks[it] for it in there] or ["nobody"]
+        seen.append({name for it in here for name in ([tasks[it]] if it in tasks else remote)})
+
+    publish(one, "tcp", {})
+    monkeypatch.setattr(env.balancers, "run", apply_and_read)
+    for old, new in product(({"t1"}, {"t2"}, {"t1", "t2"}), ({"t3"}, {"t4"}, {"t3", "t4"})):
+        publish(one, "tcp", dict.fromkeys(old, 1) | dict.fromkeys(new, 0))
+        seen.clear()
+
+        publish(one, "tcp", dict.fromkeys(old, 0) | dict.fromkeys(new, 1))
+
+        assert all(each and (each <= old or each <= new) for each in seen), (old, new, seen)
+        assert seen == sorted(seen, key=new.issuperset), "the old side came back"
+        assert seen[-1] == new
+    monkeypatch.undo()
 
 
 def test_ports_are_answered_after_a_boot_and_the_doctor_knows_when_they_are_not(
