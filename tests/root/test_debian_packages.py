@@ -7,8 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.cluster.releases import FIRST_RELEASE, unpack
 from tests.root.booted import Booted
+from tests.root.conftest import new_node
 from tests.root.debian import RELEASES, booted, build_image
 from tests.root.images import busybox_archive
 from tests.root.node import Node, answers_ping, wait_until
@@ -127,17 +129,41 @@ def test_package_takes_over_a_running_node_of_the_first_release(machine: Booted)
     assert "rows" == _docker(machine, "exec", "db", "ls", "/data")
 
 
-def test_image_is_built_by_skep_and_runs_a_node_in_skep(fresh_daemon: Node) -> None:
-    build_image(fresh_daemon, "skep")
-    inner = Node(fresh_daemon.root / "inner", "inner")
+@pytest.fixture(scope="module")
+def builder() -> Iterator[Node]:
+    """Lend a daemon that has built the image."""
+    node = new_node()
+    try:
+        node.start()
+        build_image(node, "skep")
+        yield node
+    finally:
+        node.destroy()
 
-    fresh_daemon.docker("run", "-d", "--name=node", "--privileged", f"-v={inner.root}:/api",
-                        "skep", "daemon", "-H", "unix:///api/skep.sock")  # fmt: skip
+
+def test_image_is_built_by_skep_and_runs_a_node_in_skep(builder: Node) -> None:
+    _run_node_on(builder)
+
+
+@pytest.mark.skipif(not DOCKER_26.exists(), reason="needs dockerd: packaging/other_builders.sh")
+def test_image_runs_a_node_in_docker(builder: Node) -> None:
+    archive = str(builder.root / "skep.tar")
+    builder.docker("save", "-o", archive, "skep", timeout_s=300)
+    with docker_beside_skep() as (docker, _):
+        docker.docker("load", "-i", archive, timeout_s=300)
+        _run_node_on(docker)
+
+
+def _run_node_on(host: Node) -> None:
+    inner = Node(host.root / "inner", "inner")
+
+    host.docker("run", "-d", "--name=node", "--privileged", f"-v={inner.root}:/api",
+                "skep", "daemon", "-H", "unix:///api/skep.sock")  # fmt: skip
 
     wait_until(lambda: answers_ping(inner.socket), "the daemon in the container", 60)
     inner.docker("load", stdin=busybox_archive())
     assert "hi\n" == inner.docker("run", "--rm", "-m=32m", "busybox", "echo", "hi").stdout
     inner.docker("swarm", "init", "--advertise-addr=eth0")
     assert "Leader" in inner.docker("node", "ls").stdout
-    fresh_daemon.docker("stop", "-t=60", "node")
-    assert 0 == fresh_daemon.inspect("node")["State"]["ExitCode"]
+    host.docker("stop", "-t=60", "node")
+    assert 0 == host.inspect("node")["State"]["ExitCode"]
