@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection, Sequence
 
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
 from api.types.overlay import NetworkUpdate, OverlayKey
 from engine.networks.record import SWARM
+from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.connections import Counting, count_connections, stop_counting_host
 from engine.overlay.encryption import is_rekeying_due, set_keys
 from engine.overlay.env import OverlayEnv
@@ -26,6 +28,7 @@ class EngineOverlay:
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
         self._counting = Counting()
+        self._changing = asyncio.Lock()
 
     def known(self) -> set[str]:
         """Return the ids of the overlay networks that the engine knows."""
@@ -52,9 +55,16 @@ class EngineOverlay:
         """Remove a network; return False while containers are on it."""
         record = self._env.networks.store.find(network_id)
         if record is not None and record.is_ingress:
-            await stop_counting_host(self._env)
-            await close_ingress(self._env)
+            await self._leave_ingress(network_id)
         return await drop_overlay(self._env, network_id)
+
+    async def _leave_ingress(self, network_id: str) -> None:
+        """Stop publishing ports, unless a newer ingress network has taken over."""
+        async with self._changing:
+            box = self._env.networks.store.sandbox(INGRESS_SANDBOX)
+            if box is None or any(each.network_id == network_id for each in box.endpoints):
+                await stop_counting_host(self._env)
+                await close_ingress(self._env)
 
     async def delete_unanswered_flows(self) -> None:
         """Delete streams to recently retired targets that do not answer."""
@@ -78,4 +88,5 @@ class EngineOverlay:
 
     async def apply(self, update: NetworkUpdate, node_id: str) -> None:
         """Apply an update to a known network."""
-        await apply_update(self._env, update, node_id)
+        async with self._changing:
+            await apply_update(self._env, update, node_id)

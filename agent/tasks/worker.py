@@ -185,14 +185,18 @@ class Worker:
 
     async def _restore(self) -> None:
         kept = await self._env.records.load()
-        await self._put_networks([*kept.networks.values()])
         node_id = self._env.node().node_id
-        foreign = [id_ for id_, each in kept.tasks.items() if each.task.NodeID != node_id]
-        await self._env.records.remove(foreign)
-        self._assigned = Assignments(
-            tasks={id_: each.task for id_, each in kept.tasks.items() if id_ not in foreign},
-            networks=kept.networks,
-        )
+        tasks = {id_: each.task for id_, each in kept.tasks.items() if each.task.NodeID == node_id}
+        used = {each.NetworkID for task in tasks.values() for each in task.Networks}
+        networks = {id_: each for id_, each in kept.networks.items() if id_ in used}
+        await self._put_networks([*networks.values()])
+        try:
+            await self._env.records.remove(
+                [*kept.tasks.keys() - tasks.keys()], [*kept.networks.keys() - used]
+            )
+        except SkepError as error:  # With a full disk, they stay until the next start.
+            log.warning("tasks.old_records_kept", error=error.message)
+        self._assigned = Assignments(tasks=tasks, networks=networks)
         for task_id in await self._env.files.tasks() - set(self._assigned.tasks):
             await self._env.files.remove(task_id)
         for record in kept.tasks.values():

@@ -359,6 +359,18 @@ async def test_tasks_go_on_over_a_restart_without_managers() -> None:
     assert 1 == after.container.started
 
 
+async def test_networks_of_former_tasks_are_forgotten_at_a_restart() -> None:
+    bed = Bed()
+    task = replace(TASK, Networks=[AssignedNetwork(NetworkID="used", Addresses=["10.0.1.2/24"])])
+    record = TaskRecord(task, TaskStatus(State=TaskState.ASSIGNED))
+    await bed.records.put([record], [ClusterNetwork(ID="used"), ClusterNetwork(ID="former")])
+
+    async with bed.running(session=False):
+        await until(lambda: NAME in bed.executor.containers)
+
+    assert ["used"] == list(bed.records.networks)
+
+
 async def test_what_ended_without_managers_is_told_when_they_are_back() -> None:
     records = FakeTaskRecords()
     records.tasks["t"] = TaskRecord(TASK, TaskStatus(State=TaskState.FAILED, Err="gone"))
