@@ -11,6 +11,7 @@ import msgspec
 
 from agent.own_program import command
 from agent.ports.manager_process import Child, Ended, ManagerArguments, ManagerFailed, Ready
+from process.streams import send
 
 _STOP_GRACE_S = 10.0
 # How long to read the last message of an ended process: another process may still hold its pipe.
@@ -58,8 +59,7 @@ class ManagerProcesses:
             raise ManagerFailed(f"cannot start the manager: {error.strerror}") from error
         if process.stdin is not None:
             with suppress(ConnectionError):
-                process.stdin.write(arguments.init)
-                await process.stdin.drain()
+                await send(process.stdin, arguments.init)
             process.stdin.close()
         return _ManagerChild(process)
 

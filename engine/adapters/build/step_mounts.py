@@ -20,6 +20,7 @@ from engine.adapters.mounts import mount
 from engine.adapters.trash import Trash
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.step_mounts import Access, Exchange
+from process.streams import send
 
 log = structlog.get_logger(__name__)
 
@@ -122,8 +123,7 @@ def _answering(exchange: Exchange) -> _Answer:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             async for chunk in await exchange(_chunks(reader)):
-                writer.write(chunk)
-                await writer.drain()
+                await send(writer, chunk)
         except (OSError, SkepError) as error:
             log.info("build.agent_connection_lost", reason=str(error))
         finally:

@@ -8,6 +8,7 @@ from collections import deque
 
 from api.errors import Unavailable
 from engine.core.logs.log_server import LogServer
+from process.streams import send
 
 _PIECE_BYTES = 1 << 16
 _TAKE_S = 30.0
@@ -42,8 +43,7 @@ class StreamLink:
                     raise ConnectionResetError(0, "closed by the server")
                 count, data = _piece(messages)
                 async with asyncio.timeout(_TAKE_S):
-                    self._writer.write(data)
-                    await self._writer.drain()
+                    await send(self._writer, data)
                     await self._reader.readexactly(count * self._server.reply_bytes)
                 for _ in range(count):
                     messages.popleft()

@@ -17,6 +17,7 @@ from engine.core.networks.dns_message import (
     rcode_of,
     with_id,
 )
+from process.streams import send
 
 log = structlog.get_logger(__name__)
 
@@ -84,7 +85,7 @@ def _note(ready: asyncio.Future[None]) -> None:
 async def _by_tcp(server: str, asked: bytes) -> bytes:
     reader, writer = await asyncio.open_connection(server, _PORT)
     try:
-        writer.write(len(asked).to_bytes(2) + asked)
+        await send(writer, len(asked).to_bytes(2) + asked)
         reply = await reader.readexactly(int.from_bytes(await reader.readexactly(2)))
     finally:
         writer.close()

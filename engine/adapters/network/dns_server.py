@@ -25,6 +25,7 @@ from engine.adapters.network.nftables import run_here
 from engine.core.networks.dns import ADDRESS, Forward, refusal
 from engine.core.networks.dns_message import REFUSED
 from engine.ports.name_server import Ask
+from process.streams import send
 
 log = structlog.get_logger(__name__)
 
@@ -161,9 +162,8 @@ class DnsServers:
                     reply = await self._forwarder.ask(packet, resolver.outside(), over_tcp=True)
                 if reply is None:
                     break
-                writer.write(len(reply).to_bytes(2) + reply)
                 async with asyncio.timeout(_IDLE_S):
-                    await writer.drain()
+                    await send(writer, len(reply).to_bytes(2) + reply)
         except (OSError, EOFError, TimeoutError) as error:
             log.debug("dns.conversation_ended", reason=str(error))
         finally:

@@ -10,6 +10,7 @@ from functools import partial
 import structlog
 
 from engine.core.overlay.ingress_health import HEAD_LIMIT_BYTES, answer
+from process.streams import send
 
 log = structlog.get_logger(__name__)
 
@@ -55,8 +56,7 @@ class HealthServers:
                 with suppress(OSError, ValueError, EOFError, TimeoutError):
                     async with asyncio.timeout(_LIMIT_S):
                         head = await reader.readuntil(b"\r\n\r\n")
-                        writer.write(answer(head, *self._told[port]))
-                        await writer.drain()
+                        await send(writer, answer(head, *self._told[port]))
         except asyncio.LimitOverrunError:
             log.debug("network.health_head_too_long", port=port)
         finally:

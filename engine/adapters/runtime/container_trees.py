@@ -38,6 +38,7 @@ from engine.ports.trees import (
     TreeChange,
     TreeView,
 )
+from process.streams import send
 
 Result = TypeVar("Result")
 
@@ -263,11 +264,9 @@ async def _feed(process: Process, chunks: AsyncIterator[bytes]) -> None:
             gathered.append(chunk)
             size += len(chunk)
             if size >= _WRITE:
-                process.stdin.writelines(gathered)
+                await send(process.stdin, *gathered)
                 gathered, size = [], 0
-                await process.stdin.drain()
-        process.stdin.writelines(gathered)
-        await process.stdin.drain()
+        await send(process.stdin, *gathered)
     except (BrokenPipeError, ConnectionResetError):
         return
     finally:

@@ -1,0 +1,15 @@
+"""Write to a pipe or socket whose reader may be gone."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+
+
+async def send(writer: asyncio.StreamWriter, *chunks: bytes) -> None:
+    """Write, and wait until there is room for more. Errors: OSError, also for a closed stream."""
+    if writer.is_closing():  # uvloop would raise RuntimeError, unlike asyncio's own loop.
+        raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE))
+    writer.writelines(chunks)
+    await writer.drain()
