@@ -90,10 +90,11 @@ def test_root_is_rotated_while_a_node_is_away_and_it_comes_back(three: Cluster) 
     assert old_token != token_of(first, "worker")
     for host in three:
         wait_until(partial(trusts_only, host, after), "the old root to be gone")
-    assert (
-        after.strip()
-        == nodes(first)[worker.hostname]["Description"]["TLSInfo"]["TrustRoot"].strip()
-    )
+
+    def reported_root() -> str:
+        return nodes(first)[worker.hostname]["Description"]["TLSInfo"]["TrustRoot"].strip()
+
+    wait_until(lambda: after.strip() == reported_root(), "the worker to report the new root alone")
 
 
 def trusts_only(host: Host, root: str) -> bool:
@@ -178,8 +179,9 @@ def test_swarm_that_locks_from_its_beginning(alone: Host) -> None:
 def test_unlock_key_is_rotated_and_taken_off(alone: Host) -> None:
     init(alone)
     old = key_in(alone.docker("swarm", "update", "--autolock=true").stdout)
-    new = key_in(alone.docker("swarm", "unlock-key", "--rotate").stdout)
     wait_until(lambda: not is_on_disk(alone, 'kek": "'), "the lock")
+    new = key_in(alone.docker("swarm", "unlock-key", "--rotate").stdout)
+    wait_until(lambda: alone.log.read_text().count("manager.lock_changed") == 2, "the new lock")
 
     restart_by_crash(alone)
     wait_until(lambda: is_locked(alone), "the lock")
