@@ -309,8 +309,7 @@ class Node:
         assert credentials is not None
         return credentials
 
-    async def _until_credentials_change(self) -> None:
-        before = self._env.certificates.credentials
+    async def _until_credentials_change(self, before: Credentials) -> None:
         while self._env.certificates.credentials in (before, None):
             await self._env.certificates.changed()
 

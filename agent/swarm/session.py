@@ -51,7 +51,7 @@ class SessionEnv:
     """The environment of a session.
 
     `register` returns the registration, given the session to continue. `credentials_changed` waits
-    until a connection needs other credentials. `on_news` receives the managers' information,
+    until the given credentials are outdated. `on_news` receives the managers' information,
     `on_loss` the reason of a lost session. `parts` run for as long as the session. `beat` sends a
     heartbeat, with a timeout, and returns the seconds until the next.
     """
@@ -60,7 +60,7 @@ class SessionEnv:
     clock: Clock
     chance: Chance
     credentials: Callable[[], Credentials]
-    credentials_changed: Callable[[], Awaitable[None]]
+    credentials_changed: Callable[[Credentials], Awaitable[None]]
     register: Callable[[str], Awaitable[Registration]]
     on_news: Callable[[News], Awaitable[None]]
     on_loss: Callable[[SkepError], None]
@@ -139,13 +139,16 @@ class ManagerSession:
         Returns the leader if it is another manager, None to restart the session at once. Errors:
         SkepError if it failed.
         """
-        dispatcher = self._env.dispatchers.connect(address, self._env.credentials())
+        credentials = self._env.credentials()
+        dispatcher = self._env.dispatchers.connect(address, credentials)
         try:
-            return await self._hold(dispatcher, address)
+            return await self._hold(dispatcher, address, credentials)
         finally:
             await dispatcher.close()
 
-    async def _hold(self, dispatcher: Dispatcher, address: str) -> Elsewhere | None:
+    async def _hold(
+        self, dispatcher: Dispatcher, address: str, credentials: Credentials
+    ) -> Elsewhere | None:
         registration = await self._env.register(self._session_id)
         messages = dispatcher.session(registration)
         try:
@@ -166,7 +169,7 @@ class ManagerSession:
                 self._listen(messages),
                 self._beat(dispatcher, first),
                 self._until_described_anew(registration),
-                self._until_credentials_change(),
+                self._env.credentials_changed(credentials),
                 *self._env.parts(dispatcher, first.session_id),
             )
         finally:
@@ -196,9 +199,6 @@ class ManagerSession:
             await self._env.clock.sleep(_DESCRIPTION_CHECK_S)
             if (await self._env.register("")).description != told.description:
                 return
-
-    async def _until_credentials_change(self) -> None:
-        await self._env.credentials_changed()
 
     def _note_failure(self, address: str, error: SkepError) -> None:
         self._failures += 1

@@ -31,19 +31,28 @@ class Bed:
         self.clock = FakeClock()
         self.hostname = "a"
         self.renewed = Signal()
+        self.credentials = Credentials(b"", b"chain", b"")
         self.heard: list[News] = []
         self.losses: list[SkepError] = []
         env = SessionEnv(
             dispatchers=self.dispatchers,
             clock=self.clock,
             chance=lambda: 0.0,
-            credentials=lambda: Credentials(b"", b"chain", b""),
-            credentials_changed=self.renewed.next,
+            credentials=lambda: self.credentials,
+            credentials_changed=self._until_outdated,
             register=self._register,
             on_news=self._hear,
             on_loss=self.losses.append,
         )
         self.session = ManagerSession(env, Peers().updated(BOTH))
+
+    def renew(self) -> None:
+        self.credentials = Credentials(b"", b"new chain", b"")
+        self.renewed.give()
+
+    async def _until_outdated(self, credentials: Credentials) -> None:
+        while credentials == self.credentials:
+            await self.renewed.next()
 
     async def _register(self, previous: str) -> Registration:
         return Registration(
@@ -147,10 +156,20 @@ async def test_a_new_certificate_is_shown_at_once_to_the_same_manager(bed: Bed) 
     await bed.registered()
     await asyncio.sleep(0)
 
-    bed.renewed.give()
+    bed.renew()
 
     await until(lambda: len(bed.managers[ONE].registrations) == 2)
     assert "s1" == bed.managers[ONE].registrations[1].previous_session_id
+    assert [] == bed.losses
+
+
+async def test_a_certificate_that_changes_during_the_registration_is_shown_too(bed: Bed) -> None:
+    await until(lambda: len(bed.managers[ONE].registrations) == 1)
+    bed.renew()
+
+    await bed.registered()
+
+    await until(lambda: len(bed.managers[ONE].registrations) == 2)
     assert [] == bed.losses
 
 
