@@ -197,12 +197,11 @@ class Worker:
         except SkepError as error:  # With a full disk, they stay until the next start.
             log.warning("tasks.old_records_kept", error=error.message)
         self._assigned = Assignments(tasks=tasks, networks=networks)
-        for task_id in await self._env.files.tasks() - set(self._assigned.tasks):
+        for task_id in await self._env.files.tasks() - set(tasks):
             await self._env.files.remove(task_id)
-        for record in kept.tasks.values():
-            if record.task.NodeID == node_id:
-                self._add(record.task, record.status)
-                self._drive(record.task.ID)
+        for task_id, task in tasks.items():
+            self._add(task, kept.tasks[task_id].status)
+            self._drive(task_id)
 
     async def _report(
         self, dispatcher: Dispatcher, session_id: str, is_assigned: asyncio.Event

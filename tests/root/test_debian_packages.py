@@ -10,7 +10,7 @@ import pytest
 from tests.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.cluster.releases import FIRST_RELEASE, unpack
 from tests.root.booted import Booted
-from tests.root.conftest import new_node
+from tests.root.conftest import new_node, with_busybox
 from tests.root.debian import RELEASES, booted, build_image
 from tests.root.images import busybox_archive
 from tests.root.node import Node, answers_ping, wait_until
@@ -132,13 +132,9 @@ def test_package_takes_over_a_running_node_of_the_first_release(machine: Booted)
 @pytest.fixture(scope="module")
 def builder() -> Iterator[Node]:
     """Lend a daemon that has built the image."""
-    node = new_node()
-    try:
-        node.start()
+    with with_busybox(new_node()) as node:
         build_image(node, "skep")
         yield node
-    finally:
-        node.destroy()
 
 
 def test_image_is_built_by_skep_and_runs_a_node_in_skep(builder: Node) -> None:
