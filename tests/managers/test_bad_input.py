@@ -53,7 +53,8 @@ def reference(kind: str) -> dict[str, Any]:
         (spec(Mode={"Replicated": {}, "Global": {}}), 400, "must specify only one service mode"),
         (spec(Mode={"GlobalJob": {}}, UpdateConfig={}), 400, "Jobs may not have an update config"),
         (spec(Networks=[{"Target": "nosuch"}]), 404, "network nosuch not found"),
-        (spec(TaskTemplate=template(Networks=[{"Target": "x"}])), 404, "network x not found"),
+        # With a hyphen, the name cannot be a prefix of the ingress network's random id.
+        (spec(TaskTemplate=template(Networks=[{"Target": "x-y"}])), 404, "network x-y not found"),
         (spec(TaskTemplate=container(Secrets=[reference("Secret")])), 400, "secret"),
         (spec(TaskTemplate=container(Configs=[reference("Config")])), 400, "config"),
         (spec(TaskTemplate=template(Placement={"Constraints": ["node.x"]})), 400, "constraint"),
