@@ -156,6 +156,7 @@ async def test_killed_client_cancels_the_build(bed: Bed) -> None:
     process.kill()
 
     await bed.builder.was_cancelled.wait()
+    await process.communicate()
 
 
 async def test_result_is_released_with_the_client(bed: Bed) -> None:
