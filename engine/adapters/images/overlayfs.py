@@ -5,6 +5,7 @@
 <data root>/layers/l/<short name>     symbolic link to the tree, so that many fit in one mount
 <data root>/roots/<container>/        upper, work, merged, and `layers`: short names, top first;
                                       `views`: those of further layers that it mounts
+<data root>/{layers,roots}/new-*      layers and roots being made; a rename completes them
 <data root>/trash/                    files being deleted
 
 With a user namespace's maps, all owners in these trees are host ids, and the namespace's root can
@@ -49,6 +50,7 @@ _OPTIONS = {"index": "off", "metacopy": "off", "redirect_dir": "off"}
 _PARAMETERS = Path("/sys/module/overlay/parameters")
 _LANES = 4
 _MARK = ".dockerenv"
+_STAGING = "new-"
 _MS_RDONLY = 0x1
 
 
@@ -94,7 +96,7 @@ class OverlaySnapshotter:
         progress: Callable[[int], None] | None = None,
     ) -> Layer:
         """Unpack a blob in a process of its own; the layer appears whole or not at all."""
-        staging = self._layers / f"new-{secrets.token_hex(8)}"
+        staging = staging_in(self._layers)
         try:
             await self._run(_make_staging, staging, self._owner)
             found = await self._processes.unpack(
@@ -250,12 +252,11 @@ class OverlaySnapshotter:
         return found
 
     def _read_trees(self) -> dict[str, list[str]]:
-        """Return the containers' trees; the list of layers, written last, marks a complete one.
-
-        A tree without it is an interrupted creation, or does not belong to Skep.
-        """
+        """Return the containers' trees. A directory without a list of layers may not be Skep's."""
         found: dict[str, list[str]] = {}
         for directory in self._roots.iterdir():
+            if directory.name.startswith(_STAGING):
+                continue
             if (directory / "layers").is_file():
                 found[directory.name] = _links_in(directory / "layers")
             else:
@@ -283,7 +284,15 @@ class OverlaySnapshotter:
         (self._links / link).unlink(missing_ok=True)
 
     def _make_tree(self, container_id: str, links: Sequence[str], marks: Sequence[str]) -> None:
-        tree = self._roots / container_id
+        staging = staging_in(self._roots)
+        try:
+            self._stage_tree(staging, links, marks)
+            staging.rename(self._roots / container_id)
+        except OSError:
+            self._trash.take(staging)
+            raise
+
+    def _stage_tree(self, tree: Path, links: Sequence[str], marks: Sequence[str]) -> None:
         tree.mkdir(mode=0o700)
         self._let_pass(tree)
         upper = tree / "upper"
@@ -354,8 +363,8 @@ class OverlaySnapshotter:
     def _sweep_staging(self) -> None:
         self._trash.sweep()
         self._mend_links()
-        for path in self._layers.iterdir():
-            if path.name.startswith("new-"):
+        for path in (*self._layers.iterdir(), *self._roots.iterdir()):
+            if path.name.startswith(_STAGING):
                 self._trash.take(path)
         for link in self._links.iterdir():
             if not link.exists():
@@ -381,6 +390,11 @@ def _translated() -> Iterator[None]:
 
 def _links_in(file: Path) -> list[str]:
     return file.read_text().split() if file.is_file() else []
+
+
+def staging_in(directory: Path) -> Path:
+    """Return a new path for an unfinished tree, which `sweep` deletes after a crash."""
+    return directory / f"{_STAGING}{secrets.token_hex(8)}"
 
 
 def _make_staging(staging: Path, owner: tuple[int, int]) -> None:

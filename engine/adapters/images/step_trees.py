@@ -15,7 +15,7 @@ from pathlib import Path
 
 from api.errors import InvalidArgument
 from engine.adapters.images.mount_places import make_places
-from engine.adapters.images.overlayfs import OverlaySnapshotter, usage_of
+from engine.adapters.images.overlayfs import OverlaySnapshotter, staging_in, usage_of
 from engine.adapters.mounts import detach, mount
 from engine.core.images.manifest import MAX_LAYERS
 from engine.ports.build_files import NewLayer
@@ -151,7 +151,7 @@ class StepSnapshotter(OverlaySnapshotter):
     def _finish(self, tree_id: str, layer_id: str) -> None:
         tree = self._roots / tree_id
         detach(tree / "merged")
-        staging = self._layers / f"new-{secrets.token_hex(8)}"
+        staging = staging_in(self._layers)
         staging.mkdir(mode=0o700)
         (staging / "unlisted").touch()  # the kernel gave its directories their attributes
         (tree / "upper").rename(staging / "diff")
