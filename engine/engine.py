@@ -72,6 +72,7 @@ from engine.core.containers.container_state import Status
 from engine.core.images.manifest import Platform
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
+from engine.images.release import release_unused_layers
 from engine.images.release import restore as restore_images
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, concurrent_uploads
@@ -177,6 +178,7 @@ async def start(settings: LiveSettings, cluster: Cluster | None = None) -> Engin
         resources.push_async_callback(shut_down_networks, env.networks)
         resources.push_async_callback(shut_down_containers, env)
         await restore_containers(env)
+        await release_unused_layers(env.images)  # trees of interrupted steps held them until now
         resources.push_async_callback(engine.build.running.close)
         log.info(
             "engine.ready", containers=len(env.store.all()), images=len(env.images.store.all())

@@ -34,6 +34,11 @@ async def release(env: ImagesEnv, digests: Iterable[str], chain_ids: Iterable[st
     return gone
 
 
+async def release_unused_layers(env: ImagesEnv) -> None:
+    """Delete every layer that no image, container, build record or verb needs."""
+    await release(env, (), env.snapshotter.layers())
+
+
 async def _forget_incomplete(env: ImagesEnv) -> None:
     """Forget indexes that lack blobs: an older release, which knows none, has deleted them."""
     incomplete = [

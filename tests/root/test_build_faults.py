@@ -86,6 +86,22 @@ async def test_a_killed_builder_loses_no_image_and_leaves_nothing(
         await bed.destroy()
 
 
+async def test_an_unrecorded_layer_goes_with_the_interrupted_step_above_it(root: Path) -> None:
+    """A step begins before the record of the previous step is on disk."""
+    layer = f"sha256:{'a' * 64}"
+    bed = await open_bed(settings_in(root))
+    await bed.env.trees.begin("first", [])
+    await bed.env.trees.finish("first", layer)
+    await bed.env.trees.begin("second", [layer])
+    await bed.stop()
+
+    bed = await open_bed(settings_in(root))
+    try:
+        assert ({}, set()) == (left_by(bed), bed.env.containers.images.snapshotter.layers())
+    finally:
+        await bed.destroy()
+
+
 async def test_a_daemon_that_stops_ends_its_builds(root: Path) -> None:
     bed = await open_bed(settings_in(root))
     await bed.load_busybox()
