@@ -135,7 +135,7 @@ class Member:
         """Take a message in; one that a correct member would not send changes nothing."""
         if self.raft is None:
             return
-        before = copy_log(self._view) if message.kind is MessageKind.APPEND else None
+        before = _terms_of(self.raft) if message.kind is MessageKind.APPEND else None
         try:
             self.raft.step(message)
         except (MessageRefused, ProposalDropped):
@@ -307,3 +307,9 @@ class Member:
         self.disk.sync()
         apply_write(self._stable, write)
         apply_write(self._view, write)
+
+
+def _terms_of(raft: Raft) -> dict[int, int]:
+    """Return the terms of the core's own log by index; the driver's copy lags until `ready`."""
+    log = raft._state.log
+    return {index: log.term(index) for index in range(log.first_index() - 1, log.last_index() + 1)}

@@ -156,13 +156,12 @@ class Oracle:
         """Return the membership as of an index."""
         return self._confs[max(at for at in self._confs if at <= index)]
 
-    def truncated(self, message: Message, before: MemoryLog, last_after: int) -> None:
+    def truncated(self, append: Message, terms_before: dict[int, int], last_after: int) -> None:
         """Check that an append cut the log only where it disagreed with it."""
-        if last_after >= before.last_index():
-            return
-        for entry in message.entries:
-            if entry.index < before.first_index() or entry.index > before.last_index():
-                continue
-            if before.term(entry.index) != entry.term:
-                return
-        _demand(message.kind is not MessageKind.APPEND, "an append that agreed cut the log")
+        if last_after < max(terms_before):
+            _demand(
+                any(
+                    terms_before.get(each.index, each.term) != each.term for each in append.entries
+                ),
+                "an append that agreed cut the log",
+            )
