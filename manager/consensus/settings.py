@@ -13,7 +13,7 @@ class Settings:
     """All settings, with the defaults of a real manager.
 
     tick_s:              the length of a tick; a member misses its leader after election_ticks to
-                         twice as many.
+                         twice as many, or after a few heartbeats if the connection broke.
     barrier_s:           limit of a read's wait for the leader, which is asked again after
                          read_again_s.
     unknown_s:           limit of a proposal's wait for its outcome after leadership was lost.

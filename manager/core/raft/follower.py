@@ -10,6 +10,9 @@ from manager.core.raft.ready import ReadState
 from manager.core.raft.state import State
 from manager.core.raft.status import Role
 
+_GRACE_HEARTBEATS = 3
+_TURN_HEARTBEATS = 2
+
 
 def become_follower(state: State, term: int, leader: int) -> None:
     """Follow `leader` in `term`; NONE if the leader is not known yet."""
@@ -67,6 +70,25 @@ def follow(state: State, message: Message) -> None:
             restored = snapshot.restore(state, message.snapshot)
             index = state.log.last_index() if restored else state.log.committed
             _acknowledge(state, message.sender, index)
+
+
+def on_leader_unreachable(state: State) -> None:
+    """Bring the election forward, unless the leader is heard within a few heartbeats.
+
+    All followers notice a dead process at once, so they stand in turn, by id, to avoid a split
+    vote. Pre-votes keep a single follower with a bad connection from deposing the leader.
+    """
+    config = state.config
+    if not config.has_pre_vote or config.read_mode is ReadMode.LEASE:
+        return
+    members = state.membership.members
+    rivals = set(members.everyone()).difference(members.learners, [state.leader])
+    turn = sum(each < state.id for each in rivals)
+    # One tick more, so that the others' leases have ended when the first pre-vote arrives.
+    delay_ticks = 1 + turn * _TURN_HEARTBEATS * config.heartbeat_ticks
+    grace_ticks = _GRACE_HEARTBEATS * config.heartbeat_ticks
+    state.election_timeout = config.election_ticks + delay_ticks % config.election_ticks
+    state.election_elapsed = max(state.election_elapsed, config.election_ticks - grace_ticks)
 
 
 def forget_leader(state: State) -> None:

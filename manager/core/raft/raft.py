@@ -137,6 +137,8 @@ class Raft:
         """Report that a message to a peer could not be sent."""
         if self._state.role is Role.LEADER:
             leader.on_unreachable(self._state, peer)
+        elif peer == self._state.leader:
+            follower.on_leader_unreachable(self._state)
 
     def report_snapshot(self, peer: int, is_ok: bool) -> None:
         """Report whether a snapshot was sent; until then the peer gets no more entries."""
