@@ -81,8 +81,7 @@ def on_leader_unreachable(state: State) -> None:
     config = state.config
     if not config.has_pre_vote or config.read_mode is ReadMode.LEASE:
         return
-    members = state.membership.members
-    rivals = set(members.everyone()).difference(members.learners, [state.leader])
+    rivals = state.membership.members.all_voters() - {state.leader}
     turn = sum(each < state.id for each in rivals)
     # One tick more, so that the others' leases have ended when the first pre-vote arrives.
     delay_ticks = 1 + turn * _TURN_HEARTBEATS * config.heartbeat_ticks
