@@ -24,11 +24,10 @@ from agent.adapters.assignments_wire import to_wire
 from api.types.nodes import EngineDescription, NodeDescription, Platform
 from api.types.resources import ResourceObject
 from api.types.tasks import TaskState, TaskStatus
+from protos.identity.admission import joining_channel
 from protos.identity.certificates import new_request
 from protos.identity.channels import Credentials, open_channel
-from protos.identity.join import join_credentials
 from protos.identity.keys import key_to_pem, new_key
-from protos.identity.root import fetch_root
 from protos.identity.tokens import parse_join_token
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
@@ -168,9 +167,8 @@ class SimulatedAgent:
 async def _join(address: str, text: str, count: int) -> list[Credentials]:
     """Have so many nodes admitted."""
     token = parse_join_token(text)
-    root = await fetch_root(address, token)
     turns = asyncio.Semaphore(_JOINS_AT_ONCE)
-    async with open_channel(address, join_credentials(token, root)) as channel:
+    async with joining_channel(address, token) as channel:
 
         async def one() -> Credentials:
             key = new_key()

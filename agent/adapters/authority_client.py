@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import grpc.aio
+
 from agent.ports.authority import Answer
 from protos.errors import raised_here
+from protos.identity.admission import joining_channel
 from protos.identity.channels import Credentials, open_channel
-from protos.identity.root import fetch_root
 from protos.identity.tokens import JoinToken
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
@@ -16,23 +18,23 @@ _TIMEOUT_S = 15.0
 class GrpcAuthority:
     """Fulfils `Authority`. Each request opens its own connection."""
 
-    async def fetch_root(self, address: str, token: JoinToken) -> bytes:
-        """Return the cluster's root, checked against the token."""
-        return await fetch_root(address, token)
-
-    async def issue(
-        self,
-        address: str,
-        credentials: Credentials,
-        request: bytes,
-        token: str = "",
-        availability: str = "",
+    async def admit(
+        self, address: str, token: JoinToken, request: bytes, availability: str
     ) -> Answer:
-        """Request a certificate for a signing request."""
+        """Request a joining node's first certificate for a signing request."""
         message = IssueNodeCertificateRequest(
-            signing_request=request, token=token, availability=availability
+            signing_request=request, token=token.text(), availability=availability
         )
+        async with joining_channel(address, token) as channel:
+            return await _issue(channel, message)
+
+    async def issue(self, address: str, credentials: Credentials, request: bytes) -> Answer:
+        """Request the next certificate of the node that has these credentials."""
         async with open_channel(address, credentials) as channel:
-            with raised_here():
-                answer = await CAStub(channel).IssueNodeCertificate(message, timeout=_TIMEOUT_S)
-        return Answer(answer.chain, answer.roots)
+            return await _issue(channel, IssueNodeCertificateRequest(signing_request=request))
+
+
+async def _issue(channel: grpc.aio.Channel, message: IssueNodeCertificateRequest) -> Answer:
+    with raised_here():
+        answer = await CAStub(channel).IssueNodeCertificate(message, timeout=_TIMEOUT_S)
+    return Answer(answer.chain, answer.roots)

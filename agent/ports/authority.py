@@ -23,21 +23,16 @@ class Authority(Protocol):
     All calls raise Unavailable without an answer, or the reason of a refusal.
     """
 
-    async def fetch_root(self, address: str, token: JoinToken) -> bytes:
-        """Return the cluster's root, checked against the token.
+    async def admit(
+        self, address: str, token: JoinToken, request: bytes, availability: str
+    ) -> Answer:
+        """Request a joining node's first certificate for a signing request.
 
         Errors:  FingerprintMismatch, InvalidJoinToken, BadCertificate if this machine's clock is
                  wrong.
         """
         ...
 
-    async def issue(
-        self,
-        address: str,
-        credentials: Credentials,
-        request: bytes,
-        token: str = "",
-        availability: str = "",
-    ) -> Answer:
-        """Request a certificate for a signing request."""
+    async def issue(self, address: str, credentials: Credentials, request: bytes) -> Answer:
+        """Request the next certificate of the node that has these credentials."""
         ...

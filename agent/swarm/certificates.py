@@ -39,7 +39,6 @@ from protos.identity.certificates import (
 )
 from protos.identity.channels import Credentials
 from protos.identity.errors import BadCertificate, UnusableKey
-from protos.identity.join import join_credentials
 from protos.identity.keyring import KEY_FILE, unwrap
 from protos.identity.keys import key_from_pem, key_to_pem, new_key
 from protos.identity.renewal import renewal_time
@@ -150,9 +149,7 @@ class NodeCertificates:
         key, request = await self._store.joining()
 
         async def ask(address: str) -> Answer:
-            root = await self._authority.fetch_root(address, pinned)
-            joining = join_credentials(pinned, root)
-            return await self._authority.issue(address, joining, request, token, availability)
+            return await self._authority.admit(address, pinned, request, availability)
 
         await self._take(await _first(remotes, ask), key)
         log.info("certificate.issued", node_id=self.node_id, role=self.role)

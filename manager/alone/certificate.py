@@ -16,6 +16,7 @@ from manager.state import State
 from process.clock import Clock
 from process.racing import first_to_end
 from protos.errors import raised_here
+from protos.identity.admission import joining_channel
 from protos.identity.certificates import (
     Role,
     issuer_among,
@@ -23,13 +24,11 @@ from protos.identity.certificates import (
     load_chain,
     new_request,
 )
-from protos.identity.channels import Credentials, open_channel
+from protos.identity.channels import Credentials
 from protos.identity.errors import BadCertificate
-from protos.identity.join import join_credentials
 from protos.identity.joining_request import forget_joining_request, joining_request
 from protos.identity.keys import key_from_pem, key_to_pem, new_key
 from protos.identity.renewal import renewal_time
-from protos.identity.root import fetch_root
 from protos.identity.tokens import parse_join_token
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from protos.skep.v1.ca_pb2_grpc import CAStub
@@ -58,11 +57,10 @@ async def get_certificate(state: State, address: str, text: str) -> None:
     """
     token = parse_join_token(text)
     key, request = await asyncio.to_thread(joining_request, state.directory)
-    root = await fetch_root(address, token)
     message = IssueNodeCertificateRequest(
         signing_request=request, token=text, availability=NodeAvailability.DRAIN.value
     )
-    async with open_channel(address, join_credentials(token, root)) as channel:
+    async with joining_channel(address, token) as channel:
         issued = await _issue(channel, message)
     if issued.role != Role.MANAGER:
         raise WorkersToken

@@ -184,12 +184,12 @@ async def test_join_tried_again_after_a_crash_is_the_same_request(bed: Bed) -> N
 
 async def lost_answer(bed: Bed, node: NodeCertificates) -> None:
     """Have the managers sign, and the answer get lost."""
-    issue = bed.authority.issue
-    bed.authority.issue = lose  # type: ignore[assignment,method-assign]
+    admit = bed.authority.admit
+    bed.authority.admit = lose  # type: ignore[assignment,method-assign]
     try:
         await node.join(MANAGERS, bed.authority.token, "")
     finally:
-        bed.authority.issue = issue  # type: ignore[method-assign]
+        bed.authority.admit = admit  # type: ignore[method-assign]
 
 
 async def lose(*_: object) -> None:

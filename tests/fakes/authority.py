@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from agent.ports.authority import Answer
@@ -36,30 +36,28 @@ class FakeAuthority:
         self.asked: list[Asked] = []
         self.came = asyncio.Event()
 
-    async def fetch_root(self, address: str, token: JoinToken) -> bytes:
-        """Return the root, checked as the real one does."""
+    async def admit(
+        self, address: str, token: JoinToken, request: bytes, availability: str
+    ) -> Answer:
+        """Check the token as the real one does, and sign."""
         self._reach(address)
         if token.root_digest != root_digest(to_der(load_certificate(self.roots))):
             raise FingerprintMismatch(token.root_digest.hex())
         if token.text() != self.token:
             raise InvalidJoinToken
-        return self.roots
+        return self._sign(Asked(address, request, token.text(), availability))
 
-    async def issue(
-        self,
-        address: str,
-        credentials: Credentials,
-        request: bytes,
-        token: str = "",
-        availability: str = "",
-    ) -> Answer:
+    async def issue(self, address: str, credentials: Credentials, request: bytes) -> Answer:
         """Sign for the node and the role that the test set."""
-        self.asked.append(Asked(address, credentials, request, token, availability))
+        return self._sign(Asked(address, request))
+
+    def _sign(self, asked: Asked) -> Answer:
+        self.asked.append(asked)
         self.came.set()
-        self._reach(address)
+        self._reach(asked.address)
         identity = Identity(self.node_id, self.role, "cluster1")
         signer = Signer(self.root.certificate, self.root.key, self.bridge)
-        chain = self.issuer.issue(signer, request, identity, self.life_ns)
+        chain = self.issuer.issue(signer, asked.request, identity, self.life_ns)
         return Answer(chain, self.roots)
 
     def _reach(self, address: str) -> None:
@@ -74,7 +72,6 @@ class Asked:
     """A request for a certificate."""
 
     address: str
-    credentials: Credentials = field(repr=False)
     request: bytes
-    token: str
-    availability: str
+    token: str = ""
+    availability: str = ""

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from protos.errors import raised_here
+from protos.identity.admission import joining_channel
 from protos.identity.certificate_files import CertificateFiles
 from protos.identity.certificates import new_request
-from protos.identity.channels import Credentials, open_channel
-from protos.identity.join import join_credentials
+from protos.identity.channels import Credentials
 from protos.identity.keys import key_to_pem, new_key
-from protos.identity.root import fetch_root
 from protos.identity.tokens import parse_join_token
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
@@ -26,12 +24,10 @@ def get_certificate(manager: ManagerProcess, token: str, through: ManagerProcess
 
 async def _get_certificate(manager: ManagerProcess, text: str, through: ManagerProcess) -> str:
     token = parse_join_token(text)
-    root = await fetch_root(through.address, token)
     key = new_key()
-    async with open_channel(through.address, join_credentials(token, root)) as channel:
+    async with joining_channel(through.address, token) as channel:
         request = IssueNodeCertificateRequest(signing_request=new_request(key), token=text)
-        with raised_here():
-            issued = await CAStub(channel).IssueNodeCertificate(request, timeout=_LIMIT_S)
+        issued = await CAStub(channel).IssueNodeCertificate(request, timeout=_LIMIT_S)
     credentials = Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))
     CertificateFiles(manager.state).replace(credentials)
     node_id: str = issued.node_id

@@ -1,0 +1,33 @@
+"""A joining node's connection to a manager, over which it requests its first certificate."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import grpc.aio
+
+from api.errors import Unauthenticated, Unavailable
+from protos.errors import raised_here
+from protos.identity.channels import open_channel
+from protos.identity.join import join_credentials
+from protos.identity.root import fetch_root
+from protos.identity.tokens import JoinToken
+
+
+@asynccontextmanager
+async def joining_channel(address: str, token: JoinToken) -> AsyncIterator[grpc.aio.Channel]:
+    """Open a channel to the manager at host:port, trusting only the root that the token names.
+
+    Errors:  those of `fetch_root`, also if the token is rotated while the block runs; the
+             SkepErrors of failed calls in the block.
+    """
+    root = await fetch_root(address, token)
+    try:
+        async with open_channel(address, join_credentials(token, root)) as channel:
+            with raised_here():
+                yield channel
+    except (Unavailable, Unauthenticated):
+        # gRPC reports a token that was just rotated as a closed socket or an unknown certificate.
+        await fetch_root(address, token)
+        raise
