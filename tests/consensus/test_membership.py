@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.consensus.cluster import Cluster, Node, Refused, free_port, leads, running, until, write
+from tests.consensus.cluster import Cluster, Node, Refused, leads, running, until, write
+from tests.ports import free_port
 
 OFTEN: dict[str, Any] = {"snapshot_entries": 100, "trailing_entries": 20}
 

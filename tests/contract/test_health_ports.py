@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import socket
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, suppress
 
@@ -12,6 +11,7 @@ import pytest
 import pytest_asyncio
 
 from engine.adapters.overlay.health_ports import HealthServers
+from tests.ports import free_port
 
 _ASK = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 
@@ -19,8 +19,7 @@ _ASK = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 @pytest_asyncio.fixture
 async def port() -> AsyncIterator[int]:
     """Lend a port at which a service with two tasks is told of."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        number: int = free.getsockname()[1]
+    number = free_port()
     servers = HealthServers()
     await servers.set_counts({number: ("web", 2)})
     yield number

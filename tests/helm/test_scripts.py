@@ -16,7 +16,8 @@ import pytest
 
 from tests.certificates import make_certificates
 from tests.managers.conftest import is_settled
-from tests.managers.process import ManagerProcess, free_port, wait_until
+from tests.managers.process import ManagerProcess, wait_until
+from tests.ports import free_port
 
 _SCRIPTS = Path(__file__).parents[2] / "helm" / "skep" / "files"
 _ACCOUNT_TOKEN = "of-the-pod"

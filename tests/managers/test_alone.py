@@ -13,7 +13,8 @@ import pytest
 
 from tests.certificates import make_certificates
 from tests.managers.conftest import MakeManager, is_settled
-from tests.managers.process import ManagerProcess, free_port, wait_until
+from tests.managers.process import ManagerProcess, wait_until
+from tests.ports import free_port
 
 
 class Alone:

@@ -12,6 +12,7 @@ from pathlib import Path
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
+from tests.ports import free_port
 from tests.root.build_tree import fill
 
 CONTENT = os.urandom(300_000)
@@ -93,8 +94,7 @@ class GitServer:
 @contextmanager
 def listening(root: Path) -> Iterator[int]:
     """Serve repositories on a free port until the end of the block."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    port = free_port()
     command = [
         "git", "daemon", f"--base-path={root}", "--export-all", "--reuseaddr", "--listen=127.0.0.1",
         f"--port={port}",

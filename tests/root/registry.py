@@ -10,7 +10,6 @@ import gzip
 import hashlib
 import json
 import shutil
-import socket
 import subprocess
 import tempfile
 import urllib.error
@@ -22,19 +21,13 @@ from pathlib import Path
 
 from aiohttp import ClientSession, web
 
+from tests.ports import free_port
 from tests.root.images import ImageSpec, image_config
 from tests.root.node import wait_until
 
 BINARY = shutil.which("docker-registry")
 DOCKER_MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 DOCKER_LIST = "application/vnd.docker.distribution.manifest.list.v2+json"
-
-
-def free_port() -> int:
-    """Return a port of the loopback that nobody listens on."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def digest_of(content: bytes) -> str:

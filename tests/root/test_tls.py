@@ -13,6 +13,7 @@ import pytest
 
 from tests.certificates import make_certificates
 from tests.docker_plugins import CONFIGS, needs_plugins
+from tests.ports import free_port
 from tests.root.conftest import new_node
 from tests.root.images import busybox_archive
 from tests.root.node import Node, wait_until
@@ -51,9 +52,7 @@ class Remote:
 def remote(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Remote]:
     """Lend a daemon that listens with mutual TLS."""
     certificates = make_certificates(tmp_path_factory.mktemp("tls"))
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+    port = free_port()
     node = new_node(
         "--host", f"tcp://127.0.0.1:{port}", "--tlsverify",
         "--tlscacert", str(certificates / "ca.pem"),
