@@ -5,11 +5,13 @@ from __future__ import annotations
 import io
 import json
 import os
+import resource
 import shutil
 import struct
 import tarfile
 import urllib.request
 from collections.abc import Iterable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -17,6 +19,7 @@ from docker.errors import APIError
 
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.root.conftest import new_node, with_busybox
+from tests.root.health import connect
 from tests.root.images import BUSYBOX, ImageFile, ImageSpec, busybox_layer, docker_archive
 from tests.root.node import Node, wait_until
 from tests.root.subordinates import Subordinates, lent_subordinates
@@ -75,6 +78,20 @@ def test_root_of_a_container_is_a_subordinate_of_the_host(node: Node, ids: Subor
     table = node.docker("exec", "box", "cat", "/proc/self/gid_map").stdout.split()
     assert ["0", str(ids.first), "65536"] == table
     assert 0 == Path("/dev/null").stat().st_uid
+
+
+def test_container_starts_while_the_daemon_has_many_open_files(node: Node) -> None:
+    """New descriptors are then past the 1,024 that select(2) can watch."""
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with ExitStack() as stack:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit[1], limit[1]))
+        stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limit)
+        for _ in range(1100):
+            client = stack.enter_context(connect(node))
+            client.sendall(b"GET /_ping HTTP/1.1\r\nHost: x\r\n\r\n")
+            assert client.recv(1)
+
+        assert "ok\n" == node.docker("run", "--rm", "busybox", "echo", "ok").stdout
 
 
 def test_info_tells_of_the_namespace_and_its_data_root(node: Node, ids: Subordinates) -> None:

@@ -66,7 +66,9 @@ def _holding(command: list[str]) -> Iterator[int]:
 
 def _answers(process: subprocess.Popen[bytes]) -> bool:
     assert process.stdout is not None
-    ready, _, _ = select.select([process.stdout], [], [], _TIMEOUT_S)
+    output = select.poll()  # select(2) cannot watch descriptors above 1023
+    output.register(process.stdout, select.POLLIN)
+    ready = output.poll(_TIMEOUT_S * 1000)
     return bool(ready) and bool(os.read(process.stdout.fileno(), 1))
 
 
