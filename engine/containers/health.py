@@ -72,7 +72,7 @@ def _same_run(env: ContainersEnv, container_id: str, started_ns: int) -> Contain
 async def _note(
     env: ContainersEnv, container_id: str, started_ns: int, probe: Probe, result: ProbeResult
 ) -> None:
-    """Store a result; publish a change of status, and write it to disk."""
+    """Store a result; write a change of status to disk before clients see it."""
     async with env.live.of(container_id).lock:
         record = _same_run(env, container_id, started_ns)
         if record is None or record.state.status is not Status.RUNNING:
@@ -81,10 +81,20 @@ async def _note(
         before = record.health or HealthState()
         health = judged(before, probe, result, started_ns)
         record = replace(record, health=health)
+        has_changed = health.status is not before.status
+        if has_changed:
+            await _write(env, record)
         env.store.set(record)
-        if health.status is not before.status:
+        if has_changed:
             notify(env, record, f"health_status: {health.status}")
-            await env.store.save(container_id)
+
+
+async def _write(env: ContainersEnv, record: ContainerRecord) -> None:
+    """Write the record if possible: a full disk must not end the health checks."""
+    try:
+        await env.store.write(record)
+    except SkepError as error:
+        log.warning("container.health_not_saved", container_id=record.id, reason=error.message)
 
 
 async def _run(env: ContainersEnv, record: ContainerRecord, probe: Probe) -> ProbeResult:

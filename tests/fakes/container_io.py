@@ -85,7 +85,8 @@ class World:
         self.events = HeardEvents()
         self.runtime = HeardSignals()
         self.live = LiveContainers()
-        self.store = ContainerStore(FakeRecords())
+        self.records = FakeRecords()
+        self.store = ContainerStore(self.records)
         self.bundle = directory / "bundle"
         self.log_path = directory / "container.log"
         host = SimpleNamespace(

@@ -130,3 +130,25 @@ async def test_probing_ends_with_the_run(world: World) -> None:
     watch = world.live.of(CONTAINER_ID).health
     assert watch is not None
     assert watch.done()
+
+
+async def test_status_is_on_disk_before_clients_see_it(world: World) -> None:
+    """A killed daemon must not come back with an older status than it showed."""
+    seen = []
+    world.records.on_apply = lambda: seen.append((health(world).status, world.events.actions[-1]))
+
+    await pass_time(world, 10)
+    await end_probe(world, 0)
+
+    assert [(HealthStatus.STARTING, "exec_die")] == seen
+    assert health(world).status is HealthStatus.HEALTHY
+
+
+async def test_probes_go_on_while_the_disk_is_full(world: World) -> None:
+    world.records.is_failing = True
+
+    for exit_code, status in ((0, HealthStatus.HEALTHY), (1, HealthStatus.UNHEALTHY)):
+        await pass_time(world, 10)
+        await end_probe(world, exit_code)
+
+        assert status is health(world).status
