@@ -8,7 +8,7 @@ from contextlib import aclosing
 from agent.ports.task_logs import LogChunk
 from api.types.logs import LogOptions
 from engine.containers.env import ContainersEnv
-from engine.containers.logs import check_readable, details_of, read_log
+from engine.containers.logs import check_readable, details_of, open_log
 from engine.core.logs.logline import LogQuery, LogRenderer
 
 
@@ -39,7 +39,7 @@ class EngineLogs:
             details=details,
         )
         renderer = LogRenderer(query)
-        chunks = read_log(self._env, record, query, follow=options.follow, renderer=renderer)
+        chunks = await open_log(self._env, record, query, follow=options.follow, renderer=renderer)
         async with aclosing(chunks):
             async for data in chunks:
                 yield LogChunk(data, renderer.position)

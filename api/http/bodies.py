@@ -212,9 +212,9 @@ class StreamAnswer(Response):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send all chunks, or stop when the client disconnects."""
         start = {"type": "http.response.start", "status": self.status_code}
-        await send({**start, "headers": self.raw_headers})
         connection = connection_of(scope)
         try:
+            await send({**start, "headers": self.raw_headers})
             if connection is None:
                 await self._pump(send)
             else:

@@ -14,7 +14,7 @@ from api.errors import Conflict
 from api.http.hijack import Duplex
 from engine.containers.env import ContainersEnv
 from engine.containers.live import Live, OpenStream
-from engine.containers.logs import check_readable, read_log
+from engine.containers.logs import check_readable, open_log
 from engine.containers.notify import notify
 from engine.containers.record import ContainerRecord
 from engine.containers.stdio import Choice, Ending, carry, output_of
@@ -121,7 +121,7 @@ async def _output(
     wanted = LogQuery(stdout=choice.stdout, stderr=choice.stderr, raw=choice.raw)
     draining = asyncio.create_task(_drain(stream)) if stream is not None else None
     try:
-        async for data in read_log(env, record, wanted, follow=query.stream):
+        async for data in await open_log(env, record, wanted, follow=query.stream):
             yield data
     finally:
         if draining is not None:

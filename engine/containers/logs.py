@@ -44,7 +44,7 @@ async def logs(
     check_readable(env, record)
     if details:
         query = replace(query, details=details_of(record))
-    return read_log(env, record, replace(query, raw=record.config.Tty), follow=follow)
+    return await open_log(env, record, replace(query, raw=record.config.Tty), follow=follow)
 
 
 def details_of(record: ContainerRecord) -> bytes:
@@ -62,7 +62,7 @@ def check_readable(env: ContainersEnv, record: ContainerRecord) -> None:
         raise LogsUnreadable
 
 
-async def read_log(
+async def open_log(
     env: ContainersEnv,
     record: ContainerRecord,
     query: LogQuery,
@@ -70,10 +70,25 @@ async def read_log(
     follow: bool,
     renderer: LogRenderer | None = None,
 ) -> AsyncGenerator[bytes, None]:
-    """Yield a log's rendered chunks; closing the iterator closes the file.
+    """Open a log and return its rendered chunks; closing the iterator closes the files.
 
+    The files are open on return, so the container may be removed before they are read.
     renderer: one for this query, if the caller needs its position meanwhile.
     """
+    chunks = _read(env, record, query, renderer, follow=follow)
+    await anext(chunks, None)
+    return chunks
+
+
+async def _read(
+    env: ContainersEnv,
+    record: ContainerRecord,
+    query: LogQuery,
+    renderer: LogRenderer | None,
+    *,
+    follow: bool,
+) -> AsyncGenerator[bytes, None]:
+    """Yield an empty chunk once the log is open at the first wanted line, then its chunks."""
     if not record.log_path:
         return
     current = env.store.find(record.id)
@@ -86,6 +101,7 @@ async def read_log(
         exited.add_done_callback(partial(_end, ends, cursor))
         if query.tail is not None:
             await cursor.seek_tail(query.tail)
+        yield b""
         async with aclosing(_chunks(env, cursor, query, ends, renderer)) as chunks:
             async for chunk in chunks:
                 yield chunk

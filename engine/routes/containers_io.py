@@ -34,6 +34,7 @@ _COUNT = re.compile(r"[0-9]{1,18}")
 @router.get("/containers/{ref:path}/logs")
 async def container_logs(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Stream a container's log: 400 without a stream, 501 if the log driver cannot be read."""
+    tty = env.store.resolve(ref).config.Tty
     chunks = await logs(
         env,
         ref,
@@ -41,7 +42,6 @@ async def container_logs(request: Request, ref: str, query: Query, env: Containe
         follow=query.boolean("follow"),
         details=query.boolean("details"),
     )
-    tty = env.store.resolve(ref).config.Tty
     return StreamAnswer(chunks, media_type=stream_media_type(tty=tty, version=version_of(request)))
 
 

@@ -166,3 +166,26 @@ def _open_files() -> set[str]:
         except FileNotFoundError:
             continue
     return found
+
+
+async def test_log_outlives_a_removal_that_follows_the_answer(world: World) -> None:
+    """docker-py's `run(remove=True)` requests the log, removes the container, and then reads."""
+    world.add(Status.EXITED, TERMINAL)
+    write(world, "a")
+    chunks = await logs(world.env, "web", LogQuery(), follow=True)
+
+    world.log_path.unlink()
+
+    assert [b"a\n"] == [chunk async for chunk in chunks]
+
+
+async def test_tail_is_counted_before_the_answer(world: World) -> None:
+    """A client of `--tail 0 --follow` gets every line that it causes afterwards."""
+    world.add(config=TERMINAL)
+    write(world, "old")
+    chunks = await logs(world.env, "web", LogQuery(tail=0), follow=True)
+
+    write(world, "new")
+    world.exit()
+
+    assert [b"new\n"] == [chunk async for chunk in chunks]
