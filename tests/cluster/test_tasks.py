@@ -146,17 +146,18 @@ def test_why_a_task_failed_reaches_the_user(swarm: Cluster) -> None:
     assert "task: non-zero exit (137): out of memory" == starved
 
 
-def test_an_unhealthy_task_is_replaced(swarm: Cluster) -> None:
+def test_an_unhealthy_task_is_replaced(swarm: Cluster, tmp_path: Path) -> None:
     """It falls ill when it is told to, and so does no other: a busy machine has its time."""
     manager = swarm[0]
     serve(
-        manager, "sick", "--health-cmd", "test ! -e /tmp/sick", "--health-interval", "200ms",
-        "--health-retries", "1", "--restart-delay", "0s", *SLEEP,
+        manager, "sick", "--health-cmd", "test ! -e /signs/$(hostname)",
+        "--health-interval", "200ms", "--health-retries", "1", "--restart-delay", "0s",
+        "--mount", f"type=bind,source={tmp_path},target=/signs", *SLEEP,
     )  # fmt: skip
     (first,) = until_running(manager, "sick", 1)
     container = first["Status"]["ContainerStatus"]["ContainerID"]
 
-    host_of(swarm, first).docker("exec", container, "touch", "/tmp/sick")
+    (tmp_path / container[:12]).touch()
 
     failed = until_ended(manager, "sick", "failed")
     assert first["ID"] == failed["ID"]

@@ -70,14 +70,14 @@ def test_all_of_a_short_life_arrives(daemon: Node, server: SyslogServer) -> None
 def test_a_killed_daemon_loses_nothing(killable_daemon: Node, server: SyslogServer) -> None:
     """Nor do rotations; what was under way comes twice at most."""
     node = killable_daemon
-    script = "i=0; while [ ! -e /end ]; do i=$((i+1)); echo line $i; usleep 500; done"
+    script = "trap exit USR1; i=0; while :; do i=$((i+1)); echo line $i; usleep 500; done"
     flags = options(server.path, "cache-max-size=20k", "cache-max-file=1000")
     node.docker("run", "-d", "--name", "long", *flags, "busybox", "sh", "-c", script)
     wait_until(lambda: len(server.texts) > 500, "lines")
     node.kill()
     node.start()
 
-    node.docker("exec", "long", "touch", "/end")
+    node.docker("kill", "--signal", "USR1", "long")
     node.docker("wait", "long")
 
     written = node.docker("logs", "long").stdout.splitlines()

@@ -109,15 +109,16 @@ def test_terminal(remote: Remote) -> None:
 
 
 def test_exec_and_followed_logs(remote: Remote) -> None:
-    remote.run("run", "-d", "--name", "tls", "busybox", "sh", "-c",
-               "echo one; while [ ! -e /go ]; do sleep 0.05; done; echo two")  # fmt: skip
+    script = "trap 'echo two; exit' USR1; echo one; while :; do sleep 0.05; done"
+    remote.run("run", "-d", "--name", "tls", "busybox", "sh", "-c", script)
     follower = subprocess.Popen(
         remote.command("logs", "-f", "tls"), stdout=subprocess.PIPE, text=True
     )
 
     assert follower.stdout is not None
     assert "one\n" == follower.stdout.readline()
-    done = remote.run("exec", "-i", "tls", "sh", "-c", "cat; touch /go", stdin=b"given")
+    done = remote.run("exec", "-i", "tls", "cat", stdin=b"given")
+    remote.run("kill", "--signal", "USR1", "tls")
 
     assert (0, b"given") == (done.returncode, done.stdout)
     assert "two\n" == follower.communicate(timeout=20)[0]
