@@ -21,7 +21,6 @@ from engine.build.solve import solve
 from engine.build.sources import Sources
 from engine.core.build.checks import open_findings
 from engine.core.build.errors import DockerfileError
-from engine.core.build.options import CONTEXT
 from engine.core.build.steps import LocalFiles, Source, StepFiles
 from engine.ports.build_client import BuildClient
 from engine.ports.build_files import FileTree
@@ -68,7 +67,6 @@ async def _build(
     dockerfile, now_ns = definition.dockerfile, env.containers.host.clock.now_ns
     images = BaseImages(env, request, client, journal)
     folders = ClientFolders(client, journal, now_ns)
-    folders.ignored = {CONTEXT: definition.ignored}
 
     async def directory(source: Source) -> FileTree:
         assert not isinstance(source, StepFiles)
@@ -81,7 +79,7 @@ async def _build(
         plan = await checked_plan(definition, request.options, images, findings)
         tell_findings(findings, definition, journal)
         warn_of_unknown(request, definition, journal)
-        folders.paths = plan.local_paths
+        folders.fetch(plan.local_paths, definition.ignored)
         imported = ImportedCache(env, client, journal)
         await imported.load(request.cache_from)
         async with under_way(env, request.options, client, journal, directory, imported) as course:

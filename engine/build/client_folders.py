@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
+from functools import partial
 
 from engine.build.journal import Journal
 from engine.build.tell import Transfer, step_id, telling
@@ -16,11 +17,7 @@ from process.cancelling import cancel
 
 
 class ClientFolders:
-    """Each is asked for once, when a step first reads it, and lent until `close`.
-
-    `paths` are those that the plan reads of each folder, () for all; `ignored` the patterns of
-    files to leave out.
-    """
+    """Each folder is requested once, by `fetch`, and lent until `close`."""
 
     def __init__(self, client: BuildClient, journal: Journal, now_ns: Callable[[], int]) -> None:
         self._client = client
@@ -28,16 +25,22 @@ class ClientFolders:
         self._now_ns = now_ns
         self._lent: dict[str, asyncio.Future[FileTree]] = {}
         self._lenders: list[asyncio.Task[None]] = []
-        self.paths: Mapping[str, tuple[str, ...]] = {}
-        self.ignored: Mapping[str, Sequence[str]] = {}
+
+    def fetch(self, paths: Mapping[str, tuple[str, ...]], ignored: Sequence[str]) -> None:
+        """Begin the transfers, so that they run beside the steps that read no folder.
+
+        `paths` are those that the plan reads of each folder, () for all; `ignored` has the patterns
+        of files to leave out of the main context.
+        """
+        for name, read in paths.items():
+            wanted = FilesWanted(name, read, ignored if name == CONTEXT else ())
+            lent = self._lent[name] = asyncio.get_running_loop().create_future()
+            lender = asyncio.create_task(self._lend(wanted), name=f"folder:{name}")
+            lender.add_done_callback(partial(_pass_on, lent=lent))
+            self._lenders.append(lender)
 
     async def tree(self, name: str) -> FileTree:
-        """Return a folder's files. Errors: those of `BuildClient.folder`."""
-        if name not in self._lent:
-            self._lent[name] = asyncio.get_running_loop().create_future()
-            lender = asyncio.create_task(self._lend(name), name=f"folder:{name}")
-            lender.add_done_callback(lambda _: _pass_on(lender, self._lent[name]))
-            self._lenders.append(lender)
+        """Return a folder's files once they have arrived. Errors: those of `BuildClient.folder`."""
         return await asyncio.shield(self._lent[name])
 
     async def close(self) -> None:
@@ -45,21 +48,20 @@ class ClientFolders:
         for lender in self._lenders:
             await cancel(lender)
 
-    async def _lend(self, name: str) -> None:
+    async def _lend(self, wanted: FilesWanted) -> None:
         """Hold a folder until cancelled: the task that borrows it must be the one to return it."""
-        lent = self._lent[name]
+        name = wanted.name
         is_main = name == CONTEXT
         title = "[internal] load build context" if is_main else f"[context {name}] load from client"
         step = StepNews(id=step_id(title), name=title)
         line = "transferring context:" if is_main else f"transferring {name}:"
-        wanted = FilesWanted(name, self.paths.get(name, ()), self.ignored.get(name, ()))
         async with AsyncExitStack() as borrowed:
             with telling(self._journal, self._now_ns, step):
                 transfer = Transfer(self._journal, self._now_ns, step.id, line)
                 folder = self._client.folder(wanted, transfer.moved)
                 root = await borrowed.enter_async_context(folder)
                 transfer.end()
-            lent.set_result(FileTree(root, (root,)))
+            self._lent[name].set_result(FileTree(root, (root,)))
             await asyncio.Event().wait()
 
 

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import io
+import re
+import signal
 import subprocess
 import tarfile
+from pathlib import Path
 
 import pytest
 
 from tests.docker_plugins import needs_plugins
 from tests.root.build.conftest import Project
+from tests.root.node import wait_until
 
 pytestmark = needs_plugins
 
@@ -129,3 +133,19 @@ def test_link_out_of_the_context_reads_nothing_of_the_host(project: Project) -> 
         printed = project.docker("build", ".")
 
         assert (1, True) == (printed.code, "not found" in printed.err), printed.err
+
+
+def test_context_arrives_while_earlier_commands_run(project: Project, tmp_path: Path) -> None:
+    """As with BuildKit: the transfer adds no time, and later edits do not reach the build."""
+    project.write("FROM busybox\nRUN sleep 1000\nCOPY f /\n", f="early")
+    progress = tmp_path / "progress"
+    arrived = re.compile(r"^(#[0-9]+) \[internal\] load build context$.*^\1 DONE", re.M | re.S)
+
+    with progress.open("w") as output:
+        client = project.start("build", "--progress=plain", ".", output=output)
+        try:
+            wait_until(lambda: bool(arrived.search(progress.read_text())), "the context", 60)
+            assert client.poll() is None
+        finally:
+            client.send_signal(signal.SIGINT)
+            client.wait()

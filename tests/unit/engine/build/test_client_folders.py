@@ -45,8 +45,7 @@ class Client(FakeBuildClient):
 def folders_of(client: Client) -> tuple[ClientFolders, Journal]:
     journal = Journal()
     folders = ClientFolders(client, journal, lambda: 1)
-    folders.paths = {"context": ("a",)}
-    folders.ignored = {"context": ("*.tmp",)}
+    folders.fetch({"context": ("a",)}, ("*.tmp",))
     return folders, journal
 
 
