@@ -11,6 +11,7 @@ import structlog
 from fastapi import FastAPI
 
 from engine.adapters.build.files import BuildFilesOnDisk
+from engine.adapters.build.groups import KernelBuildGroups
 from engine.adapters.build.sources import BuildSourcesOnDisk
 from engine.adapters.build.step_mounts import DiskStepMounts
 from engine.adapters.build.step_runner import ForegroundRunner
@@ -178,6 +179,7 @@ async def start(settings: LiveSettings, cluster: Cluster | None = None) -> Engin
         resources.push_async_callback(shut_down_networks, env.networks)
         resources.push_async_callback(shut_down_containers, env)
         await restore_containers(env)
+        await engine.build.groups.sweep()
         await release_unused_layers(env.images)  # trees of interrupted steps held them until now
         resources.push_async_callback(engine.build.running.close)
         log.info(
@@ -371,6 +373,7 @@ def _builder(containers: ContainersEnv, resources: AsyncExitStack, records: Reco
         sources=sources,
         trees=trees,
         runner=ForegroundRunner(containers.settings),
+        groups=KernelBuildGroups(roots.exec_root / "build-groups"),
         mounts=mounts,
         cache=BuildCache(records, containers.images.store),
         folders=CacheFolders(records, mounts, containers.host.clock),

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from api.types.containers import Ulimit
 from api.types.resources import GenericResource
+from engine.core.build.group_limits import GroupLimits
 from engine.core.build.usage import PruneRule
 from engine.core.runtime.id_maps import IdMaps
 
@@ -30,7 +31,7 @@ class RuntimeBinary:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuilderSettings:
-    """Limits of the builder; 0 is none. A step is a command of a Dockerfile.
+    """Limits of the builder; 0 is none. A step is a command of a Dockerfile, a build all of them.
 
     All `rules` are applied to the cache after each build; None means a rule that depends on the
     size of the disk. Clients may give steps the host's network and all privileges only if the
@@ -41,6 +42,8 @@ class BuilderSettings:
     step_memory_bytes: int = 0
     step_cpus: float = 0
     step_pids: int = 0
+    build_timeout_s: int = 0
+    build_limits: GroupLimits = field(default_factory=GroupLimits)
     allows_host_network: bool = True
     allows_insecure: bool = False
     rules: tuple[PruneRule, ...] | None = None

@@ -9,6 +9,7 @@ from typing import Annotated
 import msgspec
 
 from api.errors import InvalidArgument
+from engine.core.build.group_limits import GroupLimits
 from engine.core.build.usage import PruneRule, check_filters
 from engine.settings import BuilderSettings
 from process.durations import duration_ns
@@ -53,7 +54,7 @@ class EntitlementsOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True
 
 
 class BuilderOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
-    """The key's values, with Docker's names, except for our own limits of steps."""
+    """The key's values, with Docker's names, except for our own limits."""
 
     gc: GcOption = GcOption()
     entitlements: EntitlementsOption = EntitlementsOption()
@@ -61,24 +62,42 @@ class BuilderOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, ren
     step_memory: str = ""
     step_cpus: float = 0
     step_pids: Annotated[int, msgspec.Meta(ge=0)] = 0
+    build_timeout: str = ""
+    build_memory: str = ""
+    build_cpus: float = 0
+    build_pids: Annotated[int, msgspec.Meta(ge=0)] = 0
 
 
 def builder_settings(option: BuilderOption) -> BuilderSettings:
     """Return the engine's settings. Errors: InvalidArgument."""
-    memory_bytes = _bytes(option.step_memory)
-    if 0 < memory_bytes < _LEAST_MEMORY_BYTES:
-        raise InvalidArgument("builder: step-memory must be at least 6MB")
-    if option.step_cpus and option.step_cpus < _LEAST_CPUS:
-        raise InvalidArgument(f"builder: step-cpus must be at least {_LEAST_CPUS}")
     return BuilderSettings(
-        step_memory_bytes=memory_bytes,
-        step_cpus=option.step_cpus,
+        step_memory_bytes=_memory_bytes("step-memory", option.step_memory),
+        step_cpus=_cpus("step-cpus", option.step_cpus),
         step_pids=option.step_pids,
         step_timeout_s=_span_ns("step-timeout", option.step_timeout) // 10**9,
+        build_timeout_s=_span_ns("build-timeout", option.build_timeout) // 10**9,
+        build_limits=GroupLimits(
+            memory_bytes=_memory_bytes("build-memory", option.build_memory),
+            cpus=_cpus("build-cpus", option.build_cpus),
+            pids=option.build_pids,
+        ),
         allows_host_network=option.entitlements.network_host,
         allows_insecure=option.entitlements.security_insecure,
         rules=_rules(option.gc),
     )
+
+
+def _memory_bytes(key: str, text: str) -> int:
+    found = _bytes(text)
+    if 0 < found < _LEAST_MEMORY_BYTES:
+        raise InvalidArgument(f"builder: {key} must be at least 6MB")
+    return found
+
+
+def _cpus(key: str, cpus: float) -> float:
+    if cpus and cpus < _LEAST_CPUS:
+        raise InvalidArgument(f"builder: {key} must be at least {_LEAST_CPUS}")
+    return cpus
 
 
 def _rules(gc: GcOption) -> tuple[PruneRule, ...] | None:

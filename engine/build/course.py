@@ -11,6 +11,7 @@ from api.types.containers import HostConfig
 from engine.build.env import BuildEnv
 from engine.build.import_cache import ImportedCache
 from engine.build.journal import Journal
+from engine.build.limits import in_own_group, in_time
 from engine.build.sandboxes import Sandboxes
 from engine.build.step_container import host_config_of
 from engine.core.build.options import BuildOptions
@@ -58,14 +59,17 @@ async def under_way(
 ) -> AsyncIterator[Course]:
     """Yield a new build; in the end its sandboxes are closed, and its layers free for others.
 
-    Errors:  InvalidArgument (limits, hosts), Forbidden (rights that the client did not allow).
+    Errors:  InvalidArgument (limits, hosts), Forbidden (rights that the client did not allow),
+             Expired (the operator's limit).
     """
     sandboxes = Sandboxes(env.containers)
-    host_config = host_config_of(env.containers, options)
-    course = Course(env, options, client, journal, host_config, sandboxes, directory, imported)
+    asked = host_config_of(env.containers, options)
     with env.running.counting():
-        try:
-            yield course
-        finally:
-            env.cache.end_use(course.used)
-            await asyncio.shield(sandboxes.close())
+        async with in_own_group(env, asked) as host:
+            course = Course(env, options, client, journal, host, sandboxes, directory, imported)
+            try:
+                async with in_time(env):
+                    yield course
+            finally:
+                env.cache.end_use(course.used)
+                await asyncio.shield(sandboxes.close())

@@ -9,6 +9,7 @@ from engine.build.folders import CacheFolders
 from engine.build.running import RunningSteps
 from engine.containers.env import ContainersEnv
 from engine.ports.build_files import BuildFiles
+from engine.ports.build_groups import BuildGroups
 from engine.ports.build_sources import BuildSources
 from engine.ports.step_mounts import StepMounts
 from engine.ports.step_runner import StepRunner
@@ -27,6 +28,7 @@ class BuildEnv:
     sources: BuildSources
     trees: StepTrees
     runner: StepRunner
+    groups: BuildGroups
     mounts: StepMounts
     cache: BuildCache
     folders: CacheFolders

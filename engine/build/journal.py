@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from engine.core.build.progress import LogNews, News
 
 _LOG_BYTES = 2 << 20  # of one step, as BuildKit cuts it; a note says so
+_BUILD_LOG_BYTES = 128 << 20
 
 
 class Journal:
@@ -18,6 +19,7 @@ class Journal:
         self._is_closed = False
         self._changed = asyncio.Event()
         self._logged: dict[str, int] = {}
+        self._kept_bytes = 0
 
     def add(self, news: News) -> None:
         """Append what happened, and wake those who follow."""
@@ -50,18 +52,25 @@ class Journal:
                 await changed.wait()
 
     def _may_log(self, news: LogNews) -> bool:
+        """Count output; a step that reaches its own limit or the build's gets a note instead."""
         before = self._logged.get(news.step, 0)
-        self._logged[news.step] = before + len(news.data)
         if before >= _LOG_BYTES:
             return False
         if before + len(news.data) >= _LOG_BYTES:
-            note = f"\n[output clipped, log limit {_LOG_BYTES >> 20}MiB reached]\n".encode()
-            self._news.append(
-                LogNews(step=news.step, stream=news.stream, data=note, at_ns=news.at_ns)
-            )
-            self._wake()
+            self._clip(news, _LOG_BYTES)
             return False
+        if self._kept_bytes + len(news.data) > _BUILD_LOG_BYTES:
+            self._clip(news, _BUILD_LOG_BYTES)
+            return False
+        self._logged[news.step] = before + len(news.data)
+        self._kept_bytes += len(news.data)
         return True
+
+    def _clip(self, news: LogNews, limit_bytes: int) -> None:
+        self._logged[news.step] = _LOG_BYTES
+        note = f"\n[output clipped, log limit {limit_bytes >> 20}MiB reached]\n".encode()
+        self._news.append(LogNews(step=news.step, stream=news.stream, data=note, at_ns=news.at_ns))
+        self._wake()
 
     def _wake(self) -> None:
         changed, self._changed = self._changed, asyncio.Event()

@@ -35,6 +35,8 @@ def host_config_of(env: ContainersEnv, options: BuildOptions) -> HostConfig:
     """
     allowed = env.settings.current.builder
     limits = options.limits.within(allowed.step_memory_bytes, allowed.step_cpus)
+    # Version 1 of control groups refuses a child with more processors than its parent.
+    limits = limits.within(allowed.build_limits.memory_bytes, allowed.build_limits.cpus)
     ulimits = [Ulimit(Name=name, Soft=soft, Hard=hard) for name, soft, hard in limits.ulimits]
     host = HostConfig(
         NetworkMode=_network_mode(env, options.network, options),

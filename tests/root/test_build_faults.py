@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from api.errors import Expired
 from engine.core.build.errors import DockerfileError
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.settings import BuilderSettings
@@ -142,6 +143,14 @@ async def test_a_command_that_runs_too_long_is_ended() -> None:
             await bed.solve(bed.chain().run("sleep 1000"))
 
         assert {} == left_by(bed)
+
+
+async def test_a_build_that_runs_too_long_is_ended() -> None:
+    async with build_bed(builder=BuilderSettings(build_timeout_s=1)) as bed:
+        with pytest.raises(Expired, match="the build ran longer than 1 seconds"):
+            await bed.solve(bed.chain("a").run("sleep 1000"), bed.chain("b").run("sleep 1001"))
+
+        await until_nothing_is_left(bed)
 
 
 @asynccontextmanager

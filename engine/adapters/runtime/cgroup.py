@@ -6,10 +6,11 @@ import asyncio
 import contextlib
 import os
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-_MOUNT = Path("/sys/fs/cgroup")
+MOUNT = Path("/sys/fs/cgroup")
 # The kernel's fast state lasts at least 10 ms; a runtime needs it 10 to 25 ms after its start.
 _EXTENDED_S = 0.008
 
@@ -52,10 +53,25 @@ def _own_members() -> Path:
     """Return the file that lists the processes of one of our groups. Errors: OSError."""
     for line in Path("/proc/self/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
-        members = Path(f"{_MOUNT}/{controllers.removeprefix('name=')}{path}", "cgroup.procs")
+        members = Path(f"{MOUNT}/{controllers.removeprefix('name=')}{path}", "cgroup.procs")
         if members.exists():
             return members
-    raise FileNotFoundError(_MOUNT)
+    raise FileNotFoundError(MOUNT)
+
+
+def is_unified(mount: Path = MOUNT) -> bool:
+    """Return whether the machine has version 2 of the interface."""
+    return (mount / "cgroup.controllers").exists()
+
+
+def hierarchies(mount: Path = MOUNT) -> Iterator[Path]:
+    """Yield the hierarchy of version 2, or each one of version 1 once."""
+    if is_unified(mount):
+        yield mount
+        return
+    for entry in os.scandir(mount):
+        if entry.is_dir(follow_symlinks=False) and Path(entry, "cgroup.procs").exists():
+            yield Path(entry)
 
 
 def memory_cgroup(pid: int) -> str:
@@ -68,9 +84,9 @@ def memory_cgroup(pid: int) -> str:
     for line in lines:
         _, controllers, path = line.split(":", 2)
         if "memory" in controllers.split(","):
-            return f"{_MOUNT}/memory{path}"
+            return f"{MOUNT}/memory{path}"
         if not controllers:
-            unified = f"{_MOUNT}{path}"
+            unified = f"{MOUNT}{path}"
     return unified
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from engine.core.images.manifest import Platform
 
 CONTEXT = "context"  # the name of the client's own context among the local ones
-_CPU_PERIOD_US = 100_000  # the kernel's default
+CPU_PERIOD_US = 100_000  # the kernel's default
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,9 +35,9 @@ class StepLimits:
         if memory_bytes:
             lower = min(self.memory_bytes or memory_bytes, memory_bytes)
             limits = replace(limits, memory_bytes=lower, memory_swap_bytes=lower)
-        if cpus and not 0 < self.cpu_quota_us / (self.cpu_period_us or _CPU_PERIOD_US) <= cpus:
-            quota_us = round(cpus * _CPU_PERIOD_US)
-            limits = replace(limits, cpu_period_us=_CPU_PERIOD_US, cpu_quota_us=quota_us)
+        if cpus and not 0 < self.cpu_quota_us / (self.cpu_period_us or CPU_PERIOD_US) <= cpus:
+            quota_us = round(cpus * CPU_PERIOD_US)
+            limits = replace(limits, cpu_period_us=CPU_PERIOD_US, cpu_quota_us=quota_us)
         return limits
 
 

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from agent.startup.config import InvalidConfiguration, make_config
+from engine.core.build.group_limits import GroupLimits
 from engine.core.build.usage import PruneRule
 from engine.settings import BuilderSettings
 
@@ -57,11 +58,23 @@ def test_rights_and_the_limit_in_time_are_the_operators() -> None:
     )  # fmt: skip
 
 
+def test_a_whole_build_has_limits_of_its_own() -> None:
+    found = settings(
+        **{"build-timeout": "2h", "build-memory": "8GB", "build-cpus": 1.5, "build-pids": 900}
+    )
+
+    limits = GroupLimits(memory_bytes=8 * GB, cpus=1.5, pids=900)
+    assert BuilderSettings(build_timeout_s=7200, build_limits=limits) == found
+
+
 @pytest.mark.parametrize(
     ("wrong", "words"),
     [
         ({"gc": {"defaultKeepStorage": "much"}}, "invalid size: 'much'"),
         ({"step-memory": "512"}, "at least 6MB"),
+        ({"build-memory": "512"}, "build-memory must be at least 6MB"),
+        ({"build-cpus": 0.001}, "build-cpus must be at least 0.01"),
+        ({"build-timeout": "soon"}, "build-timeout: invalid duration"),
         ({"step-cpus": -1}, "at least 0.01"),
         ({"step-timeout": "soon"}, "invalid duration: 'soon'"),
         ({"gc": {"policy": [{"filter": ["label=a"]}]}}, "invalid filter 'label'"),
