@@ -28,11 +28,8 @@ from engine.ports.step_runner import Output, StepOrder
 from engine.ports.step_trees import Place
 
 _ETC = ("hosts", "resolv.conf")
-# What the runtime mounts on, or the engine has it mount.
-_PLACES = (
-    *(Place(f"/{name}") for name in ("proc", "dev", "sys")),
-    *(Place(f"/etc/{name}", is_file=True) for name in _ETC),
-)
+# Mount points that stay out of the layer. The runtime's /dev, /proc and /sys stay, as in BuildKit.
+_PLACES = tuple(Place(f"/etc/{name}", is_file=True) for name in _ETC)
 
 
 async def run_command(
@@ -45,7 +42,7 @@ async def run_command(
     *,
     is_anew: bool = False,
 ) -> None:
-    """Run a command; the tree `tree_id` then holds what it changed, and nothing of ours.
+    """Run a command; the tree `tree_id` then holds what it changed.
 
     All that it was given is taken away again, also from a call that is cancelled; the tree is the
     caller's to keep or discard.

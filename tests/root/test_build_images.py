@@ -334,3 +334,11 @@ async def test_images_that_share_a_new_linked_layer_are_exported_at_once(bed: Be
         )
 
     assert 2 == len({each["containerimage.digest"] for each in said})
+
+
+async def test_a_command_on_scratch_leaves_the_runtimes_directories(bed: Bed) -> None:
+    """BuildKit's trees have them, and a root file system that is exported to boot needs them."""
+    dockerfile = 'FROM scratch\nCOPY --from=busybox /bin/busybox /true\nRUN ["/true"]\n'
+
+    async with bed.built(dockerfile) as built:
+        assert ["dev", "proc", "sys"] == bed.files(built.images[0].tree)
