@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import tracemalloc
 from collections.abc import Callable
 from pathlib import Path
 
@@ -160,3 +161,21 @@ def wait_for_the_next_tick(path: Path) -> None:
     changed = path.stat().st_ctime_ns
     while probe.stat().st_ctime_ns < changed + 30_000_000 if probe.exists() else True:
         probe.write_text("")
+
+
+@pytest.mark.parametrize("size", [(1 << 20) + 1, (24 << 20) + 1])
+async def test_large_file_counts_to_its_end_in_little_memory(tree: BuildTree, size: int) -> None:
+    """The daemon digests a few large files itself, in as many threads as there are processors."""
+    replace(tree.context / "large", "a" * size)
+    before = await tree.digest()
+    replace(tree.context / "large", "a" * (size - 1) + "b")
+
+    tracemalloc.start()
+    try:
+        after = await tree.digest()
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert before != after
+    assert peak_bytes < 4 << 20

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _PIECE = 8 << 20
+_READ_BYTES = 256 << 10  # what one thread holds in memory
 
 # What a file is known by (mode, size, time of its content in ns, inode), and its digest.
 Entry = tuple[int, int, int, int, bytes]
@@ -171,10 +172,7 @@ class Digester:
         if stat.S_ISREG(found.st_mode):
             opened = os.open(name, READ, dir_fd=parent)
             try:
-                if size < _PIECE:
-                    digest = sha256(os.read(opened, size + 1)).digest()
-                else:
-                    digest = _large(opened, size)
+                digest = _range(opened, 0, size) if size < _PIECE else _large(opened, size)
                 return self._with_attributes(digest, opened, found)
             finally:
                 os.close(opened)
@@ -216,6 +214,14 @@ def _large(opened: int, size: int) -> bytes:
 
     with ThreadPoolExecutor(os.cpu_count()) as threads:
         pieces = threads.map(
-            lambda at: sha256(os.pread(opened, _PIECE, at)).digest(), range(0, size, _PIECE)
+            lambda at: _range(opened, at, min(at + _PIECE, size)), range(0, size, _PIECE)
         )
         return sha256(b"".join(pieces)).digest()
+
+
+def _range(opened: int, start: int, end: int) -> bytes:
+    """Return the digest of a part of an open file."""
+    found = sha256()
+    for at in range(start, end, _READ_BYTES):
+        found.update(os.pread(opened, min(_READ_BYTES, end - at), at))
+    return found.digest()
