@@ -85,6 +85,7 @@ bench-rollouts: environment ## measure canaries and blue-green switches; ARGS=--
 bench-builds: environment ## compare built images with BuildKit's, file by file; ARGS=--help
 	@packaging/system_packages.sh bench
 	@packaging/docker_plugins.sh >/dev/null
+	@packaging/other_builders.sh docker-26.1
 	$(BIN)/python -m bench.builds $(ARGS)
 
 bench-build-speed: environment ## measure builds beside Docker's and Buildah's; ARGS=--help

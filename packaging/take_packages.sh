@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # take_packages.sh SUITE FOLDER PACKAGE...: unpack packages of a Debian suite into a folder, installing
 # nothing. It has an apt directory of its own, so that the system's lists stay as they are.
+# With SOURCES=1, each PACKAGE is a source package, whose upstream files go to FOLDER/PACKAGE.
 set -euo pipefail
 
 suite=$1 folder=$2
@@ -13,7 +14,7 @@ apt=$(mktemp -d)
 trap 'rm -rf "$apt"' EXIT
 mkdir -p "$apt/state/lists/partial" "$apt/cache/archives/partial" "$apt/files"
 touch "$apt/status"
-echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >"$apt/sources.list"
+echo "deb${SOURCES:+-src} [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >"$apt/sources.list"
 cat >"$apt/apt.conf" <<END
 Dir::State "$apt/state";
 Dir::State::status "$apt/status";
@@ -24,11 +25,28 @@ Acquire::Languages "none";
 Acquire::IndexTargets::deb::DEP-11::DefaultEnabled "false";
 APT::Sandbox::User "$(id -un)";
 END
+
+take_programs() {
+    apt-get download -q "$@" || return
+    for package in ./*.deb; do dpkg -x "$package" "$apt/tree" || return; done
+}
+
+take_sources() {
+    apt-get source -q --only-source --tar-only --download-only "$@" || return
+    mkdir "$apt/tree"
+    for package; do
+        mkdir "$package" && tar -C "$package" -xf "$package"_*.orig.tar.?z || return
+        top=("$package"/*) # most archives have one folder around their files
+        [ "${#top[@]}" = 1 ] || top=("$package")
+        mv "${top[0]}" "$apt/tree/$package"
+    done
+}
+
 (
     cd "$apt/files"
     export APT_CONFIG=$apt/apt.conf
-    apt-get update -q && apt-get download -q "$@"
-    for package in ./*.deb; do dpkg -x "$package" "$apt/tree"; done
+    apt-get update -q || exit
+    if [ -n "${SOURCES:-}" ]; then take_sources "$@"; else take_programs "$@"; fi
 ) >"$apt/log" 2>&1 || { tail -3 "$apt/log" >&2; exit 1; }
 mkdir -p "$(dirname "$folder")"
 rm -rf "$folder"

@@ -21,7 +21,7 @@ from bench.servers import Reference, Server, Skep
 from tests.docker_plugins import CONFIGS
 from tests.root.images import busybox_archive
 
-_FOLDER = Path(__file__).parents[2] / "build/builders"
+BUILDERS = Path(__file__).parents[2] / "build/builders"
 _TICKS = os.sysconf("SC_CLK_TCK")
 
 
@@ -51,7 +51,7 @@ def open_builders(stack: ExitStack, chosen: str) -> list[Builder]:
     """Start ours, and of those that `packaging/other_builders.sh` has unpacked the chosen ones."""
     builders: list[Builder] = []
     daemons: dict[str, Skep | Reference] = {"skep": Skep()}
-    for path in sorted(_FOLDER.glob("docker-*")):
+    for path in sorted(BUILDERS.glob("docker-*")):
         daemons[path.name] = Reference(path)
     for name, daemon in daemons.items():
         if name == "skep" or chosen in name:
@@ -59,7 +59,7 @@ def open_builders(stack: ExitStack, chosen: str) -> list[Builder]:
             # The builder that the release has for those who choose none.
             is_classic = name == "docker-20.10"
             builders.append(Docker(name, daemon.start(), is_classic=is_classic))
-    program = _FOLDER / "buildah/usr/bin/buildah"
+    program = BUILDERS / "buildah/usr/bin/buildah"
     if program.exists() and chosen in "buildah":
         root = Path(tempfile.mkdtemp(prefix="skep-buildah-"))
         buildah = Buildah(program, root)

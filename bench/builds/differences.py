@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
 from itertools import zip_longest
-from typing import Any
+from typing import Any, NamedTuple
 
 from bench.builds.saved_image import Entry, SavedImage
 
@@ -14,8 +14,19 @@ from bench.builds.saved_image import Entry, SavedImage
 _EMPTY = (None, "", False, 0, [], {})
 
 
-def differences(ours: SavedImage, theirs: SavedImage, begun_s: float) -> Iterator[str]:
-    """Yield a line for each difference; times count for files older than the build."""
+class Difference(NamedTuple):
+    """A field of the configuration or of a file, and its two values."""
+
+    subject: str
+    values: str
+
+    def __str__(self) -> str:
+        """Return a line for people."""
+        return f"{self.subject}: {self.values}"
+
+
+def differences(ours: SavedImage, theirs: SavedImage, begun_s: float) -> Iterator[Difference]:
+    """Yield each difference; times count for files older than the build."""
     for name in ("architecture", "os", "variant", "author"):
         yield from _differing(name, ours.config.get(name, ""), theirs.config.get(name, ""))
     mine, other = _given(ours.config["config"]), _given(theirs.config["config"])
@@ -27,16 +38,16 @@ def differences(ours: SavedImage, theirs: SavedImage, begun_s: float) -> Iterato
         yield from _files(path, ours.files.get(path), theirs.files.get(path), begun_s)
 
 
-def _differing(what: str, ours: object, theirs: object) -> Iterator[str]:
+def _differing(what: str, ours: object, theirs: object) -> Iterator[Difference]:
     if ours != theirs:
-        yield f"{what}: {ours!r} here, {theirs!r} there"
+        yield Difference(what, f"{ours!r} here, {theirs!r} there")
 
 
 def _given(config: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in config.items() if value not in _EMPTY}
 
 
-def _history(ours: Mapping[str, Any], theirs: Mapping[str, Any]) -> Iterator[str]:
+def _history(ours: Mapping[str, Any], theirs: Mapping[str, Any]) -> Iterator[Difference]:
     lines = [
         [
             (_same_form(entry.get("created_by", "")), entry.get("empty_layer", False))
@@ -71,9 +82,11 @@ def _is_new(ours: Entry, theirs: Entry, begun_s: float) -> bool:
     return (max(times) if ours.kind == "folder" else min(times)) >= int(begun_s)
 
 
-def _files(path: str, ours: Entry | None, theirs: Entry | None, begun_s: float) -> Iterator[str]:
+def _files(
+    path: str, ours: Entry | None, theirs: Entry | None, begun_s: float
+) -> Iterator[Difference]:
     if ours is None or theirs is None:
-        yield f"{path}: only {'there' if ours is None else 'here'}"
+        yield Difference(path, f"only {'there' if ours is None else 'here'}")
         return
     for each in fields(Entry):
         mine, other = getattr(ours, each.name), getattr(theirs, each.name)

@@ -78,7 +78,7 @@ def _apply(files: dict[str, Entry], layer: tarfile.TarFile) -> None:
         if not path.rpartition("/")[2].startswith(_WHITEOUT):
             target = str(PurePosixPath("/", member.linkname))
             here[path] = here[target] if member.islnk() else _entry(layer, member)
-            if not member.isdir():
+            if not member.isdir() and path in files and files[path].kind == "folder":
                 _remove(files, f"{path}/")
     files.update(here)
 

@@ -38,11 +38,16 @@ def package_for(system: str) -> Path:
 
 
 def _base_system(release: str, package: Path) -> Path:
-    """Return an archive of a minimal system with what the package depends on; made once."""
+    """Return an archive of a minimal system with what the package depends on."""
+    fields = _run("dpkg-deb", "--field", package, "Depends")
+    return minimal_system(release, "systemd-sysv", *re.findall(r"[a-z][a-z0-9.+-]+", fields))
+
+
+def minimal_system(release: str, *packages: str) -> Path:
+    """Return an archive of a minimal system with these packages; made once."""
     if not shutil.which("debootstrap"):
         pytest.skip("needs debootstrap")
-    fields = _run("dpkg-deb", "--field", package, "Depends")
-    wanted = ",".join(["systemd-sysv", *re.findall(r"[a-z][a-z0-9.+-]+", fields)])
+    wanted = ",".join(packages)
     archive = TREES / f"{release}-{hashlib.sha256(wanted.encode()).hexdigest()[:8]}.tar"
     if not archive.exists():
         TREES.mkdir(parents=True, exist_ok=True)

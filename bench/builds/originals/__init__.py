@@ -1,0 +1,1 @@
+"""Public projects that are built from their own Dockerfiles and sources."""

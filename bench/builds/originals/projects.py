@@ -1,0 +1,100 @@
+"""Download the projects of `projects.toml`, and prepare their contexts and base images."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import tomllib
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+import msgspec
+
+from bench.builds.comparison import Project, build
+from bench.servers import Server
+from tests.root.debian import REPOSITORY, minimal_system
+
+_HERE = Path(__file__).parent
+_DOWNLOADS = REPOSITORY / "build/originals"
+_GO = ("golang-1.24-go", "golang-1.24-src")
+
+
+class Original(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A table of `projects.toml`, which explains the fields."""
+
+    bases: dict[str, str]
+    file: str = "Dockerfile"
+    context: str = "."
+    flags: list[str] = []
+    packages: list[str] = []
+    adds: dict[str, str] = {}
+    modules: dict[str, str] = {}
+    tag: str = ""
+    known: tuple[str, ...] = ()
+
+
+def original_projects(folder: Path, servers: Sequence[Server]) -> list[Project]:
+    """Return all projects, with their contexts in `folder` and their bases on the servers."""
+    table = tomllib.loads((_HERE / "projects.toml").read_text())
+    originals = msgspec.convert(table, dict[str, Original])
+    modules = [name for each in originals.values() for name in each.modules.values()]
+    packages = [name for each in originals.values() for name in each.packages]
+    sources = _download("sources", [*originals, *modules], SOURCES="1")
+    programs = _download("programs", packages)
+    _load_stand_ins({base for each in originals.values() for base in each.bases.values()}, servers)
+    for name, original in originals.items():
+        shutil.copytree(sources / name, folder / name, symlinks=True)
+        _complete(folder / name, original, sources, programs)
+    return [_project(name, original, folder / name) for name, original in originals.items()]
+
+
+def _complete(top: Path, original: Original, sources: Path, programs: Path) -> None:
+    """Add what the build needs beside the project's source archive."""
+    for target, module in original.modules.items():
+        shutil.copytree(sources / module, top / target, symlinks=True, dirs_exist_ok=True)
+    for target, program in original.adds.items():
+        added = top / original.context / target
+        added.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(programs / program, added)
+    if original.tag:
+        _tag(top, original.tag)
+
+
+def _project(name: str, original: Original, top: Path) -> Project:
+    bases = [
+        f"--build-context={image}=docker-image://stand-in/{base}"
+        for image, base in original.bases.items()
+    ]
+    file, context = str(top / original.file), str(top / original.context)
+    return Project(name, ("-f", file, *bases, *original.flags, context), original.known)
+
+
+def _tag(top: Path, tag: str) -> None:
+    git = ["git", "-C", top, "-c", "user.name=bench", "-c", "user.email=bench@example.org"]
+    for words in (["init", "-q"], ["add", "."], ["commit", "-qm", tag], ["tag", tag]):
+        subprocess.run([*git, *words], check=True)
+
+
+def _download(name: str, packages: Iterable[str], **environment: str) -> Path:
+    """Return a folder with packages of Debian 13; it is kept for later runs."""
+    folder = _DOWNLOADS / name
+    if not folder.exists():
+        command = [REPOSITORY / "packaging/take_packages.sh", "trixie", folder, *packages]
+        subprocess.run(command, env={**os.environ, **environment}, check=True)
+    return folder
+
+
+def _load_stand_ins(bases: Iterable[str], servers: Sequence[Server]) -> None:
+    """Give all servers the same base images; the last server builds them once for all runs."""
+    archive = _DOWNLOADS / "stand-ins.tar"
+    if not archive.exists():
+        builder = servers[-1]
+        builder.docker("import", str(minimal_system("bookworm", "ca-certificates")), "bookworm")
+        contexts = (f"go={_download('go', _GO)}", "trusted=/usr/local/share/ca-certificates")
+        flags = [f"--build-context={each}" for each in contexts]
+        for base in bases:
+            build(builder, "--target", base, "-t", f"stand-in/{base}", *flags, f"{_HERE}/stand_ins")
+        builder.docker("save", "-o", str(archive), *(f"stand-in/{base}" for base in bases))
+    for server in servers:
+        server.docker("load", "-i", str(archive))
