@@ -28,7 +28,7 @@ from engine.ports.step_runner import Output, StepOrder
 from engine.ports.step_trees import Place
 
 _ETC = ("hosts", "resolv.conf")
-# Mount points that stay out of the layer. The runtime's /dev, /proc and /sys stay, as in BuildKit.
+# Mount points that are kept out of the layer. As with BuildKit, /dev, /proc and /sys are not.
 _PLACES = tuple(Place(f"/etc/{name}", is_file=True) for name in _ETC)
 
 

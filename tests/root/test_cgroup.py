@@ -34,7 +34,7 @@ async def test_preparing_moves_leaves_us_in_our_groups() -> None:
 
 
 async def test_a_host_without_groups_is_no_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("engine.adapters.runtime.cgroup._MOUNT", Path("/nonexistent"))
+    monkeypatch.setattr("engine.adapters.runtime.cgroup.MOUNT", Path("/nonexistent"))
     moves = QuickMoves()
 
     moves.prepare()
