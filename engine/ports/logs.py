@@ -79,4 +79,4 @@ class LogRotator(Protocol):
         """Keep the newest `keep` rotated files, compressed if asked. Errors: Internal."""
 
     async def finish(self, path: Path, max_files: int) -> None:
-        """Clear away what a rotation left that the monitor's end cut. Errors: Internal."""
+        """Complete a rotation that the monitor's end interrupted. Errors: Internal."""

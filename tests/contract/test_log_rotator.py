@@ -161,6 +161,23 @@ async def test_what_the_monitors_end_cut_is_cleared_away(
     assert path.with_name("x.log.1").read_text() == "two\n"
 
 
+async def test_a_rotation_that_the_monitors_end_cut_is_completed(
+    files: tuple[DiskLogFiles, DiskLogRotator], tmp_path: Path
+) -> None:
+    """`LogPath` names a file, and the same files stay at whatever moment a container ends."""
+    _, rotator = files
+    path = tmp_path / "x.log"
+    for text in ("one\n", "two\n"):
+        await _rotated(rotator, path, text)
+    path.write_text("three\n")
+    await rotator.set_aside(path)
+
+    await rotator.finish(path, 3)
+
+    kept = {each.name: each.read_text() for each in tmp_path.iterdir()}
+    assert kept == {"x.log": "", "x.log.1": "three\n", "x.log.2": "two\n"}
+
+
 @pytest.mark.parametrize(
     ("lines", "expected"), [(0, ""), (1, "P2F3"), (2, "F1P2F3"), (9, "F1P2F3")]
 )

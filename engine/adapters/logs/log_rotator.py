@@ -49,14 +49,14 @@ class DiskLogRotator:
 
     async def is_due(self, path: Path) -> bool:
         """Return whether a log was set aside and its monitor has not made a new one yet."""
-        return await _run(self._looks, lambda: _next(path).exists() and not path.exists())
+        return await _run(self._looks, lambda: _is_due(path))
 
     async def settle(self, path: Path, keep: int, *, compress: bool) -> None:
         """Delete all but the newest rotated files; compress these if asked. Errors: Internal."""
         await _run(self._folds, lambda: self._settle(path, keep, is_compressing=compress))
 
     async def finish(self, path: Path, max_files: int) -> None:
-        """Clear away what a rotation left that the monitor's end cut. Errors: Internal."""
+        """Complete a rotation that the monitor's end interrupted. Errors: Internal."""
         await _run(self._folds, lambda: self._finish(path, max_files))
 
     def close(self) -> None:
@@ -66,8 +66,8 @@ class DiskLogRotator:
             lane.shutdown(wait=False, cancel_futures=True)
 
     def _set_aside(self, path: Path) -> None:
-        os.close(os.open(_next(path), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, _LOG_MODE))
         with self._renaming:
+            os.close(os.open(_next(path), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, _LOG_MODE))
             aside = aside_numbers(path)
             first_free = next(n for n in range(1, len(aside) + 2) if n not in aside)
             for number in range(first_free - 1, 0, -1):
@@ -83,6 +83,10 @@ class DiskLogRotator:
                 compress(each, self._renaming)
 
     def _finish(self, path: Path, max_files: int) -> None:
+        with self._renaming:
+            # Take the monitor's step, unless the empty file would displace the only one with lines.
+            if max_files > 1 and _is_due(path):
+                _next(path).rename(path)
         for unfinished in path.parent.glob(f"{path.name}*.tmp"):
             unfinished.unlink(missing_ok=True)
         self._drop_oldest(path, max_files - path.exists())
@@ -106,6 +110,10 @@ async def _run(lane: ThreadPoolExecutor, work: Callable[[], T]) -> T:
 
 def _next(path: Path) -> Path:
     return path.with_name(f"{path.name}.tmp")
+
+
+def _is_due(path: Path) -> bool:
+    return _next(path).exists() and not path.exists()
 
 
 def _numbered(path: Path, aside: Path, number: int) -> Path:
