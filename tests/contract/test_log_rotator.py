@@ -174,7 +174,7 @@ async def test_a_rotation_that_the_monitors_end_cut_is_completed(
 
     await rotator.finish(path, 3)
 
-    kept = {each.name: each.read_text() for each in tmp_path.iterdir()}
+    kept = {name: (tmp_path / name).read_text() for name in _names(tmp_path)}
     assert kept == {"x.log": "", "x.log.1": "three\n", "x.log.2": "two\n"}
 
 
