@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.ports import free_port
 from tests.root.node import Node, wait_until
 
 SLEEPER = ("busybox", "sleep", "1000")
@@ -200,10 +201,10 @@ def test_many_at_once_all_run_and_all_go(daemon: Node) -> None:
 
 def test_a_start_that_fails_leaves_nothing_running(daemon: Node) -> None:
     """A port that is taken: the words, the state, and a later start that works."""
-    daemon.docker("run", "-d", "--name", "first", "-p", "127.0.0.1:49152:80", *SLEEPER)
+    published = f"127.0.0.1:{free_port()}:80"
+    daemon.docker("run", "-d", "--name", "first", "-p", published, *SLEEPER)
 
-    refused = daemon.docker("run", "--name", "second", "-p", "127.0.0.1:49152:80", *SLEEPER,
-                            check=False)  # fmt: skip
+    refused = daemon.docker("run", "--name", "second", "-p", published, *SLEEPER, check=False)
     daemon.docker("rm", "-f", "first")
     daemon.docker("start", "second")
 
