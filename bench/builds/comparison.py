@@ -22,13 +22,14 @@ class Project:
     name: str
     arguments: tuple[str, ...]
     known: tuple[str, ...] = ()
+    is_reproducible: bool = True
 
 
 def is_same(project: Project, skep: Server, reference: Server, begun_s: float) -> bool:
     """Print what differs, and return whether nothing does.
 
-    A field does not count if it also differs between two builds of the reference, as the content of
-    logs and compiled Python does. Neither does a time after `begun_s`, the start of the daemons.
+    Times after `begun_s`, the start of the daemons, do not count. In a project that is not
+    reproducible, neither do fields that differ between two builds of the reference, such as logs.
     """
     try:
         ours, theirs = _image(skep, project), _image(reference, project)
@@ -37,7 +38,8 @@ def is_same(project: Project, skep: Server, reference: Server, begun_s: float) -
             for each in differences(ours, theirs, begun_s)
             if not str(each).startswith(project.known)
         ]
-        again = _image(reference, project, "--no-cache") if found else theirs
+        may_vary = bool(found) and not project.is_reproducible
+        again = _image(reference, project, "--no-cache") if may_vary else theirs
     except RuntimeError as error:
         server, _, output = str(error).partition(":")
         print(f"{project.name:30} FAILED with {server}\n{output[-3000:]}", flush=True)

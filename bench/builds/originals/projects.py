@@ -67,7 +67,8 @@ def _project(name: str, original: Original, top: Path) -> Project:
         for image, base in original.bases.items()
     ]
     file, context = str(top / original.file), str(top / original.context)
-    return Project(name, ("-f", file, *bases, *original.flags, context), original.known)
+    arguments = ("-f", file, *bases, *original.flags, context)
+    return Project(name, arguments, original.known, is_reproducible=False)
 
 
 def _tag(top: Path, tag: str) -> None:
