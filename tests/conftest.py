@@ -8,9 +8,20 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.examples import FACTOR, scaled
+
 # A busy machine makes inputs late and tests slow: time is measured in bench/, not asserted here.
-settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("patient")
+# `make test` draws the same examples on every run; `make test-long` searches for new ones.
+settings.register_profile(
+    "skep",
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    max_examples=scaled(100),
+    derandomize=FACTOR == 1,
+    database=None,
+    print_blob=True,
+)
+settings.load_profile("skep")
 
 # Daemons and managers are started by the hundred: what Python compiles for one is kept for all.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)

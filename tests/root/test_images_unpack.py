@@ -22,6 +22,7 @@ from hypothesis import strategies as st
 from api.errors import InvalidArgument
 from engine.adapters.images.overlayfs import OverlaySnapshotter
 from engine.ports.storage import Layer
+from tests.examples import scaled
 from tests.root.node import wait_until
 
 PARENT = f"sha256:{'0' * 64}"
@@ -305,7 +306,7 @@ MEMBERS = st.lists(
 )
 
 
-@settings(max_examples=30, deadline=None, suppress_health_check=list(HealthCheck))
+@settings(max_examples=scaled(30), suppress_health_check=list(HealthCheck))
 @given(members=MEMBERS, parent=st.sampled_from([None, PARENT]))
 async def test_no_tar_touches_the_outside(
     members: list[tuple[str, bytes, str, bytes]], parent: str | None

@@ -10,6 +10,7 @@ from pathlib import Path
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 
+from tests.examples import scaled
 from tests.root.node import wait_until
 from tests.root.test_images_unpack import entry, packed
 from tests.root.test_unlisted_directories import Stack
@@ -76,7 +77,7 @@ def seen(root: Path) -> Seen:
     }
 
 
-@settings(max_examples=12, deadline=None, suppress_health_check=list(HealthCheck))
+@settings(max_examples=scaled(12), suppress_health_check=list(HealthCheck))
 @given(
     base=st.lists(STEPS.filter(lambda step: step[0] in "df"), min_size=1, max_size=4),
     uppers=st.lists(st.lists(STEPS, min_size=1, max_size=5), min_size=1, max_size=2),

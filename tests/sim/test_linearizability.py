@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.examples import scaled
 from tests.sim.linearizability import NEVER, Operation, Undecided, Violation, check
 
 
@@ -129,13 +130,13 @@ def operations(draw: st.DrawFn) -> Operation:
     return swap(expected, value, begin, end, is_done=is_done)
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=scaled(300))
 @given(st.lists(operations(), max_size=6))
 def test_small_histories_are_judged_as_by_trying_everything(history: list[Operation]) -> None:
     assert brute_force(history) == (check(history) is None)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=scaled(100))
 @given(st.lists(st.tuples(operations(), st.floats(0, 1.5), st.floats(0, 1.5)), max_size=30))
 def test_what_really_happened_in_some_order_always_passes(
     drawn: list[tuple[Operation, float, float]],

@@ -19,6 +19,7 @@ from manager.core.store.entry import EntryBuilder, EntryLimits
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
+from tests.examples import scaled
 from tests.unit.manager.core.store.builders import NOW_NS, service, task
 
 IDS = st.sampled_from(["aa1", "aa2", "ab1", "b1", "c1"])
@@ -166,5 +167,5 @@ class StoreModel(RuleBasedStateMachine):
         assert list(dump(self.state)) == list(dump(self.other))
 
 
-StoreModel.TestCase.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)
+StoreModel.TestCase.settings = settings(max_examples=scaled(60), stateful_step_count=40)
 TestStoreModel = StoreModel.TestCase

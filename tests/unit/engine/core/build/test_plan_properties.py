@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from engine.core.build.cache_keys import reads_of
 from engine.core.build.errors import DockerfileError
 from engine.core.build.steps import Plan, StepFiles
+from tests.examples import scaled
 from tests.unit.engine.core.build.plans import image, planned
 
 WORD = st.sampled_from(
@@ -67,7 +68,7 @@ def attempt(text: str) -> Plan | None:
         return None
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=scaled(300))
 @given(FILE)
 def test_steps_stand_on_steps_before_them(text: str):
     plan = attempt(text)
@@ -82,7 +83,7 @@ def test_steps_stand_on_steps_before_them(text: str):
         seen.add(step.id)
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=scaled(300))
 @given(FILE)
 def test_each_layer_has_an_entry_in_the_history(text: str):
     plan = attempt(text)
@@ -93,7 +94,7 @@ def test_each_layer_has_an_entry_in_the_history(text: str):
         assert target.tree == (target.layers[-1] if target.layers else target.tree)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=scaled(100))
 @given(FILE)
 def test_a_file_has_one_plan(text: str):
     assert attempt(text) == attempt(text)

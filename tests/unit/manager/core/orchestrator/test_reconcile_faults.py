@@ -17,6 +17,7 @@ from api.types.services import ServiceMode, UpdateConfig
 from api.types.tasks import RestartPolicy, TaskState
 from manager.core.orchestrator.actions import RollBack
 from manager.core.orchestrator.reconcile import reconcile
+from tests.examples import scaled
 from tests.unit.manager.core.orchestrator.world import GLOBAL, World, replicas, spec
 
 S = TaskState
@@ -148,4 +149,4 @@ class Faults(RuleBasedStateMachine):
 
 
 TestFaults = Faults.TestCase
-TestFaults.settings = settings(max_examples=150, stateful_step_count=30, deadline=None)
+TestFaults.settings = settings(max_examples=scaled(150), stateful_step_count=30)

@@ -13,6 +13,7 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import CreateTask
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.draft import SlotKey, slot_of
+from tests.examples import scaled
 from tests.unit.manager.core.orchestrator.world import GLOBAL, World, replicas, spec
 
 S = TaskState
@@ -67,7 +68,7 @@ def _is_over(task: Task) -> bool:
     return task.status.State > S.RUNNING
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=scaled(30))
 @given(
     mode=st.one_of(st.just(GLOBAL), st.integers(1, 4).map(replicas)),
     policy=POLICIES,

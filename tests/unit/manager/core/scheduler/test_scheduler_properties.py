@@ -14,6 +14,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.place import Assignment, Unplaced
 from manager.core.scheduler.scheduler import Scheduler
+from tests.examples import scaled
 from tests.unit.manager.core.scheduler.samples import (
     CPU,
     changed,
@@ -196,4 +197,4 @@ class Choices(RuleBasedStateMachine):
 
 
 TestChoices = Choices.TestCase
-TestChoices.settings = settings(max_examples=60, stateful_step_count=30, deadline=None)
+TestChoices.settings = settings(max_examples=scaled(60), stateful_step_count=30)
