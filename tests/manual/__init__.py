@@ -1,0 +1,1 @@
+"""Tests that run the examples of the manual, from the text of its pages."""
