@@ -1,7 +1,7 @@
 """Read JSON as Go's decoder does: null means absent, and field names ignore case.
 
 A key that differs from a field's name only by case stands for that field. If the object also has
-the exact name, the field is named twice, which is refused.
+the exact name, the field is named twice, which is refused unless the values are equal.
 
 Clients written in Go send null for every empty list and map. A null is dropped if the field's type
 has no None, so that the default applies. Inside a map or list, it becomes the zero value of its
@@ -82,19 +82,19 @@ class _Cleaners:
             if not isinstance(value, dict):
                 return value
             kept = {}
-            seen = set()
+            seen: dict[str, Any] = {}
             for given, item in value.items():
-                key = given
-                if key not in fields:
-                    key = names.get(folded(given), given)
-                if key in seen:
+                key = given if given in fields else names.get(folded(given))
+                if key is None:
+                    kept[given] = item
+                    continue
+                accepts_none, inner = fields[key]
+                cleaned = None if item is None else inner(item)
+                if key in seen and _canonical(seen[key]) != _canonical(cleaned):
                     raise DuplicateKey(given)
-                seen.add(key)
-                accepts_none, inner = fields.get(key, (True, _keep))
-                if item is not None:
-                    kept[key] = inner(item)
-                elif accepts_none:
-                    kept[key] = None
+                seen[key] = cleaned
+                if item is not None or accepts_none:
+                    kept[key] = cleaned
             return kept
 
         self._structs[kind.cls] = clean
@@ -137,6 +137,11 @@ class _Cleaners:
             return value
 
         return clean if cleaners else _keep
+
+
+def _canonical(value: Any) -> bytes:
+    """Encode a value for comparison: in Python, 1 equals True."""
+    return msgspec.json.encode(value, order="deterministic")
 
 
 def _keep(value: Any) -> Any:

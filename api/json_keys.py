@@ -1,18 +1,21 @@
-"""Check the keys of a request's JSON: no duplicates, and the spelling of fields.
+"""Check the keys of a request's JSON: no conflicting duplicates, and the spelling of fields.
 
 Go's decoder ignores the case of field names, and of two keys for one field it takes the last. A
-filter in front of the daemon may have checked the other one, so duplicates are refused.
+filter in front of the daemon may have checked the other one, so duplicates whose values differ are
+refused. Equal values deceive no filter, and docker-java sends such a pair.
 """
 
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
 from msgspec.inspect import (
     CollectionType,
     DictType,
+    Metadata,
     StructType,
     Type,
     UnionType,
@@ -23,10 +26,12 @@ from api.errors import InvalidArgument
 
 
 class DuplicateKey(InvalidArgument):
-    """An object has the same key twice."""
+    """An object has the same key twice, with different values."""
 
     def __init__(self, key: str) -> None:
-        super().__init__(f"invalid JSON: duplicate key {json.dumps(key[:64])}")
+        super().__init__(
+            f"invalid JSON: duplicate key {json.dumps(key[:64])} with different values"
+        )
 
 
 def folded(key: str) -> str:
@@ -40,11 +45,18 @@ class KeyScanner:
     """Checks the keys of JSON for a `kind`."""
 
     def __init__(self, kind: Any) -> None:
-        self._names = frozenset(_field_names(type_info(kind), set()))
-        self._folded_names = frozenset(map(folded, self._names))
-        # Numbers are the other decoder's business.
+        names = set(_field_names(type_info(kind), set()))
+        spellings = Counter(map(folded, names))
+        # The scanner does not know which struct an object is. If one struct has `name` and
+        # another `Name`, either key may be misspelled where it stands.
+        self._names = frozenset(name for name in names if spellings[folded(name)] == 1)
+        self._folded_names = frozenset(spellings)
+        # Numbers stay bytes: they are only compared, and 1 must differ from true and "1".
         self._decoder = json.JSONDecoder(
-            object_pairs_hook=self._look, parse_int=len, parse_float=len, parse_constant=len
+            object_pairs_hook=self._check_object,
+            parse_int=str.encode,
+            parse_float=str.encode,
+            parse_constant=str.encode,
         )
         self._is_plain = True
 
@@ -57,22 +69,18 @@ class KeyScanner:
         self._decoder.decode(text)
         return self._is_plain
 
-    def _look(self, pairs: list[tuple[str, Any]]) -> None:
-        if len({key.lower() for key, _ in pairs}) != len(pairs):
-            _refuse_duplicates(pairs)
+    def _check_object(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        members = dict(pairs)
+        if len(members) != len(pairs):
             self._is_plain = False
-        elif self._is_plain:
-            others = [key for key, _ in pairs if key not in self._names]
-            if others:
-                self._is_plain = self._folded_names.isdisjoint(map(folded, others))
-
-
-def _refuse_duplicates(pairs: list[tuple[str, Any]]) -> None:
-    seen: set[str] = set()
-    for key, _ in pairs:
-        if key in seen:
-            raise DuplicateKey(key)
-        seen.add(key)
+            for key, value in pairs:
+                if members[key] != value:
+                    raise DuplicateKey(key)
+        elif self._is_plain and not self._names.issuperset(members):
+            self._is_plain = self._folded_names.isdisjoint(
+                map(folded, members.keys() - self._names)
+            )
+        return members
 
 
 def _field_names(kind: Type, seen: set[type]) -> Iterator[str]:
@@ -83,6 +91,8 @@ def _field_names(kind: Type, seen: set[type]) -> Iterator[str]:
             for field in kind.fields:
                 yield field.encode_name
                 yield from _field_names(field.type, seen)
+        case Metadata():
+            yield from _field_names(kind.type, seen)
         case DictType():
             yield from _field_names(kind.value_type, seen)
         case CollectionType():

@@ -44,8 +44,8 @@ class BodyTooLarge(SkepError):
 def body(kind: type[Any], *, optional: bool = False) -> Any:
     """Return the dependency that decodes a request's JSON body into `kind`, a Struct.
 
-    Null means absent, and field names ignore case; a repeated key is refused. An optional body
-    defaults to `kind()`.
+    Null means absent, and field names ignore case; a key with two values is refused. An optional
+    body defaults to `kind()`.
     Use:     `Annotated[ContainerCreateRequest, body(ContainerCreateRequest)]`.
     Errors:  InvalidArgument with the field's path; BodyTooLarge.
     """

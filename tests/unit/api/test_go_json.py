@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from typing import Any
+
 import msgspec
 import pytest
 from msgspec import UNSET, UnsetType
 
 from api.errors import InvalidArgument
 from api.http.bodies import json_decoder
+from api.types.containers import ContainerCreateRequest
+from api.types.networks import NetworkCreateRequest
+from api.types.services import ServiceSpec
+from api.types.swarm import SwarmSpec
 
 
 class _Leaf(msgspec.Struct):
@@ -78,11 +85,67 @@ def test_the_case_of_field_names_does_not_matter(raw: bytes, expected: _Tree) ->
         b'{"Text":"a","text":"b"}',
         b'{"text":null,"Text":"b"}',
         b'{"Leaf":{"Count":1,"COUNT":2}}',
-        b'{"leaf":{},"Leaves":{"a":{"Count":1,"count":1}}}',
+        b'{"leaf":{},"Leaves":{"a":{"Count":1,"count":2}}}',
+        b'{"Leaf":{"Count":true,"Count":1}}',
+        b'{"Leaf":{"count":true,"Count":1}}',
+        b'{"Leaf":{"Count":1},"Leaf":{"Count":2}}',
+        b'{"Text":"a","Text":"b","Text":"a"}',
         b'{"Options":{"a":"b","a":"c"}}',
     ],
 )
-def test_a_field_that_is_named_twice_is_refused(raw: bytes) -> None:
+def test_a_field_with_two_different_values_is_refused(raw: bytes) -> None:
     """Whoever checked the request before may have seen the other value (case variants)."""
     with pytest.raises(InvalidArgument, match="duplicate key"):
         _decode(raw)
+
+
+@pytest.mark.parametrize(
+    ("raw", "expected"),
+    [
+        (b'{"Text":"a","Text":"a"}', _Tree(Text="a")),
+        (b'{"text":"a","Text":"a"}', _Tree(Text="a")),
+        (b'{"maybe":null,"Maybe":null}', _Tree(Maybe=None)),
+        (b'{"leaf":{"count":1},"Leaf":{"Count":1}}', _Tree(Leaf=_Leaf(1))),
+        (b'{"Options":{"a":"b","a":"b"}}', _Tree(Options={"a": "b"})),
+    ],
+)
+def test_duplicate_keys_with_equal_values_are_accepted(raw: bytes, expected: _Tree) -> None:
+    assert _decode(raw) == expected
+
+
+@pytest.mark.parametrize("value", [b"null", b"true"])
+def test_network_request_of_docker_java_is_accepted(value: bytes) -> None:
+    decode = json_decoder(NetworkCreateRequest)
+
+    request = decode(b'{"enableIPv6":%b,"Name":"n","EnableIPv6":%b}' % (value, value))
+
+    assert request == decode(b'{"Name":"n","EnableIPv6":%b}' % value)
+
+
+def _one_field_documents(kind: Any) -> Iterator[tuple[Any, Any]]:
+    """Yield, for each text field of a type, a document and the same with that key respelled."""
+    match kind:
+        case msgspec.inspect.StructType():
+            for field in kind.fields:
+                name = field.encode_name
+                if isinstance(field.type, msgspec.inspect.StrType):
+                    for spelling in (name.lower(), name.upper(), name.title()):
+                        yield {name: "x"}, {spelling: "x"}
+                for exact, other in _one_field_documents(field.type):
+                    yield {name: exact}, {name: other}
+        case msgspec.inspect.UnionType():
+            for part in kind.types:
+                yield from _one_field_documents(part)
+        case msgspec.inspect.ListType():
+            for exact, other in _one_field_documents(kind.item_type):
+                yield [exact], [other]
+
+
+@pytest.mark.parametrize(
+    "kind", [ServiceSpec, SwarmSpec, ContainerCreateRequest, NetworkCreateRequest]
+)
+def test_each_field_is_read_in_any_case_when_it_is_the_only_key(kind: type) -> None:
+    decode = json_decoder(kind)
+
+    for exact, other in _one_field_documents(msgspec.inspect.type_info(kind)):
+        assert decode(msgspec.json.encode(other)) == decode(msgspec.json.encode(exact)), other
