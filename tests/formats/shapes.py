@@ -15,6 +15,7 @@ from typing import Any
 
 from msgspec import Struct, structs
 
+from agent.core.migration.journal import Journal
 from agent.core.node_state import NodeState
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
@@ -38,6 +39,7 @@ FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
         StepRecord, CacheFolderRecord,
     ),
     "build history": (PastBuild, StepNews, StatusNews, LogNews, WarningNews),
+    "migration journal": (Journal,),
     "tasks.db": (AssignedTask, TaskStatus, ClusterNetwork),
     "node.json": (NodeState,),
     "keys.json": (KeyFile,),

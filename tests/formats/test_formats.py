@@ -51,6 +51,12 @@ def shapes_in(release: Path) -> dict[str, Shape]:
     return found
 
 
+def _added(before: Shape, now: Shape) -> set[str]:
+    """Return the new fields of Structs that a release already had."""
+    structs = {field.partition(".")[0] for field in before}
+    return {field for field in now if field not in before and field.partition(".")[0] in structs}
+
+
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.stem)
 @pytest.mark.parametrize("name", FORMATS)
 def test_what_a_release_wrote_is_still_read(release: Path, name: str) -> None:
@@ -63,18 +69,15 @@ def test_what_a_release_wrote_is_still_read(release: Path, name: str) -> None:
 @pytest.mark.parametrize("name", FORMATS)
 def test_a_new_field_may_lack_in_what_is_there(release: Path, name: str) -> None:
     before, now = shapes_in(release)[name], shape_of(FORMATS[name])
-    structs = {field.partition(".")[0] for field in before}
-    added = {field for field in now if field not in before and field.partition(".")[0] in structs}
 
-    assert set() == {field for field in added if not now[field].endswith("?")}
+    assert {field for field in _added(before, now) if not now[field].endswith("?")} == set()
 
 
 @pytest.mark.parametrize("name", NAMED)
 def test_a_field_that_older_nodes_do_not_know_is_named_with_its_version(name: str) -> None:
     """Without that, it would be lost on them without a word."""
-    first, now = shapes_in(RELEASES[0])[name], shape_of(FORMATS[name])
-    structs = {field.partition(".")[0] for field in first}
-    added = {field for field in now if field not in first and field.partition(".")[0] in structs}
+    now = shape_of(FORMATS[name])
+    added = {field for path in RELEASES for field in _added(shapes_in(path)[name], now)}
     named = {f"{kind.__name__}.{field}" for kind, fields in NAMED[name].items() for field in fields}
 
     assert added == named
