@@ -101,7 +101,8 @@ def install(part: SwarmPart, app: FastAPI, engine: Engine) -> SwarmEnv:
         return Machine(await list_interfaces(), subnets, part.config.default_advertise)
 
     async def describe_node() -> NodeDescription:
-        return describe(await info(replace(engine.system, cluster=NoCluster())))
+        system = replace(engine.system, cluster=NoCluster())
+        return describe(await info(system), system.version)
 
     async def new_node(state: NodeState) -> Node:
         root = await asyncio.to_thread(_node_root)

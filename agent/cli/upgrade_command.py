@@ -16,6 +16,7 @@ from agent.cli.unix_http import ask
 from agent.core.upgrade import Cluster, File, Finding, Manager, Node, check_cluster, check_node
 from api.errors import SkepError
 from api.formats import CLUSTER_SCHEMA, FILES
+from api.versions import OWN_COMPONENT
 from engine.settings import Settings
 from process.version import own_version
 
@@ -61,7 +62,7 @@ def _findings(socket: Path, data_root: Path | None) -> Iterator[Finding]:
     yield from check_node(
         Node(
             installed=own_version(),
-            running=info.get("ServerVersion", ""),
+            running=_running_version(socket) if info else "",
             files=[*_files(root)],
             containers=info.get("ContainersRunning", 0),
             is_live_restore=info.get("LiveRestoreEnabled", True),
@@ -82,6 +83,14 @@ def _info(socket: Path) -> dict[str, Any]:
     with ask(socket, "GET", "/info") as answer:
         found: dict[str, Any] = json.loads(answer.read())
     return found
+
+
+def _running_version(socket: Path) -> str:
+    """Return the daemon's own version; releases up to 0.2.0 have no component for it."""
+    with ask(socket, "GET", "/version") as answer:
+        found = json.loads(answer.read())
+    versions = {component["Name"]: component["Version"] for component in found["Components"]}
+    return str(versions.get(OWN_COMPONENT, found["Version"]))
 
 
 def _cluster(socket: Path) -> Cluster:

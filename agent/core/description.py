@@ -10,9 +10,10 @@ from api.wire_version import as_plugins
 _NANOS = 1_000_000_000
 
 
-def describe(info: SystemInfo) -> NodeDescription:
+def describe(info: SystemInfo, version: str) -> NodeDescription:
     """Return the description, except for facts that only the certificate has.
 
+    `version` is Skep's own, so that `docker node ls` shows the progress of an upgrade.
     If the configuration sets a label twice, the last value counts.
     """
     plugins = {
@@ -31,7 +32,7 @@ def describe(info: SystemInfo) -> NodeDescription:
             GenericResources=info.GenericResources or [],
         ),
         Engine=EngineDescription(
-            EngineVersion=info.ServerVersion,
+            EngineVersion=version,
             Labels={name: value for name, _, value in labels},
             Plugins=sorted(
                 (

@@ -21,6 +21,7 @@ from api.types.system import (
     Runtime,
     SystemInfo,
 )
+from api.versions import DOCKER_RELEASE
 from engine.core.images.registry_endpoints import is_range
 from engine.core.logs.log_options import DRIVERS as LOG_DRIVERS
 from engine.core.networks.network_options import DRIVERS as NETWORK_DRIVERS
@@ -113,7 +114,7 @@ async def info(env: SystemEnv) -> SystemInfo:
         NoProxy=_environment("NO_PROXY"),
         Name=env.host.hostname(),
         Labels=list(settings.labels),
-        ServerVersion=env.version,
+        ServerVersion=DOCKER_RELEASE,
         Runtimes=_runtimes(env, settings),
         DefaultRuntime=settings.default_runtime,
         Swarm=await env.cluster.info(),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.system import ComponentVersion, PlatformName, SystemVersion
-from api.versions import CURRENT, MINIMUM, spell
+from api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, OWN_COMPONENT, spell
 from engine.ports.host import Machine
 from engine.system.env import SystemEnv
 
@@ -28,8 +28,12 @@ async def version(env: SystemEnv) -> SystemVersion:
     }
     return SystemVersion(
         Platform=PlatformName("Skep"),
-        Components=[ComponentVersion("Engine", env.version, engine), *_tools(env, machine)],
-        Version=env.version,
+        Components=[
+            ComponentVersion("Engine", DOCKER_RELEASE, engine),
+            ComponentVersion(OWN_COMPONENT, env.version, {"GitCommit": machine.revision}),
+            *_tools(env, machine),
+        ],
+        Version=DOCKER_RELEASE,
         ApiVersion=NEWEST_API,
         MinAPIVersion=OLDEST_API,
         GitCommit=machine.revision,

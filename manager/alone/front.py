@@ -28,7 +28,7 @@ from api.types.system import (
     SystemInfo,
     SystemVersion,
 )
-from api.versions import CURRENT, MINIMUM, spell, split_version
+from api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, OWN_COMPONENT, spell, split_version
 from manager.ports.leadership import Request as Asked
 from manager.routes.local_call import serve_own
 from process.version import own_version, revision
@@ -140,8 +140,8 @@ def _first_word(path: str) -> str:
 def _version() -> SystemVersion:
     return SystemVersion(
         Platform=PlatformName("Skep"),
-        Components=[ComponentVersion("Manager", own_version())],
-        Version=own_version(),
+        Components=[ComponentVersion(name, own_version()) for name in ("Manager", OWN_COMPONENT)],
+        Version=DOCKER_RELEASE,
         ApiVersion=spell(CURRENT),
         MinAPIVersion=spell(MINIMUM),
         GitCommit=revision(),
@@ -187,7 +187,7 @@ def _info(swarm: SwarmInfo) -> SystemInfo:
         MemTotal=0,
         DockerRootDir="",
         Name=socket.gethostname(),
-        ServerVersion=own_version(),
+        ServerVersion=DOCKER_RELEASE,
         Runtimes={},
         DefaultRuntime="",
         Swarm=swarm,

@@ -91,7 +91,8 @@ async def test_info_and_version_answer(client: Client) -> None:
     version = (await client.request("GET", "/version")).json()
 
     assert (1, "node-1") == (info["Containers"], info["Name"])
-    assert ("0.1.0", "1.56") == (version["Version"], version["ApiVersion"])
+    assert (version["Version"], version["ApiVersion"]) == ("29.8.0", "1.56")
+    assert info["ServerVersion"] == "29.8.0"
 
 
 @pytest.mark.parametrize(("version", "is_old"), [("1.49", True), ("1.50", False)])

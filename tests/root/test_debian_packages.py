@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from process.version import own_version
 from tests.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.cluster.releases import FIRST_RELEASE, unpack
 from tests.root.booted import Booted
@@ -124,7 +125,8 @@ def test_package_takes_over_a_running_node_of_the_first_release(machine: Booted)
 
     machine.run(*INSTALL)
 
-    assert "0.1.0" != _docker(machine, "version", "-f", "{{.Server.Version}}")
+    own = '{{range .Server.Components}}{{if eq .Name "Skep"}}{{.Version}}{{end}}{{end}}'
+    assert _docker(machine, "version", "-f", own) == own_version()
     assert before == _docker(machine, "inspect", "-f", "{{.State.Pid}}", "db")
     assert "rows" == _docker(machine, "exec", "db", "ls", "/data")
 

@@ -1,0 +1,30 @@
+"""`skep upgrade --check` names the version of the daemon that runs."""
+
+from __future__ import annotations
+
+import io
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from agent.cli import upgrade_command
+
+
+@pytest.mark.parametrize(
+    ("components", "running"),
+    [({"Engine": "0.2.0"}, "0.2.0"), ({"Engine": "29.8.0", "Skep": "0.3.0"}, "0.3.0")],
+)
+def test_running_version_is_skeps_own(
+    monkeypatch: pytest.MonkeyPatch, components: dict[str, str], running: str
+) -> None:
+    @contextmanager
+    def ask(_socket: Path, _method: str, _target: str) -> Iterator[io.StringIO]:
+        listed = [{"Name": name, "Version": version} for name, version in components.items()]
+        yield io.StringIO(json.dumps({"Version": components["Engine"], "Components": listed}))
+
+    monkeypatch.setattr(upgrade_command, "ask", ask)
+
+    assert upgrade_command._running_version(Path("skep.sock")) == running
