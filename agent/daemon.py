@@ -23,7 +23,7 @@ from agent.startup.system_stop import are_containers_to_stop
 from agent.swarm.resume import resume
 from api.errors import SkepError
 from api.http.app import Api, fixed_headers
-from api.http.listeners import Listener, listen
+from api.http.listeners import Listener, listen, socket_paths
 from api.http.server import ApiServer
 from engine.engine import Engine, start
 from engine.settings import LiveSettings, Settings
@@ -59,6 +59,8 @@ def run(given: DaemonConfig, read_config: ReadConfig) -> None:
     with DataRoot(data_root, exec_root, _inner(config.settings)), PidFile(config.pidfile):
         listeners = listen(config.addresses, config.access)
         _warn_of_strangers(config, listeners)
+        settings = replace(config.settings, api_sockets=socket_paths(listeners))
+        config = replace(config, settings=settings)
         try:
             uvloop.run(_serve(config, read_config, listeners))
         finally:

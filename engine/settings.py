@@ -63,12 +63,13 @@ DEFAULT_POOLS = (
 class Settings:
     """The engine's configuration; names follow daemon.json, paths are absolute.
 
-    `id_maps` are the maps that `userns_remap` gives on this machine, determined at the daemon's
-    start.
+    `id_maps` are the maps that `userns_remap` gives on this machine, and `api_sockets` the real
+    paths of the API's unix sockets; both are determined at the daemon's start.
     """
 
     data_root: Path = Path("/var/lib/skep")
     exec_root: Path = Path("/run/skep")
+    api_sockets: tuple[str, ...] = ()
     debug: bool = False
     labels: tuple[str, ...] = ()
     generic_resources: tuple[GenericResource, ...] = ()

@@ -80,7 +80,7 @@ class EngineExecutor:
         """Create the container."""
         hidden = {each.target: each.source for each in files}
         async with self._starts:
-            made = await create(self._env, container.request, container.name, hidden)
+            made = await create(self._env, container.request, container.name, hidden, is_task=True)
         return made.Id
 
     async def start(self, container_id: str) -> None:

@@ -148,6 +148,13 @@ def listen(addresses: Sequence[Address], access: Access) -> list[Listener]:
     return listeners
 
 
+def socket_paths(listeners: Sequence[Listener]) -> tuple[str, ...]:
+    """Return the real paths of the listeners' socket files, also of those passed by systemd."""
+    names = (listener.socket.getsockname() for listener in listeners)
+    # The name of a TCP socket is a tuple, that of an abstract one is bytes.
+    return tuple(os.path.realpath(name) for name in names if isinstance(name, str) and name)
+
+
 def _listen_unix(path: Path, group: str) -> Listener:
     try:
         path.parent.mkdir(parents=True, exist_ok=True)

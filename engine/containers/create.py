@@ -20,6 +20,7 @@ from api.types.containers import (
     LogConfig,
 )
 from api.types.networks import EndpointSettings, NetworkingConfig
+from engine.containers.api_socket import redirect_docker_socket
 from engine.containers.endpoints import by_name
 from engine.containers.env import ContainersEnv
 from engine.containers.host_checks import check_host, default_cgroupns_mode
@@ -29,6 +30,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.store import NameInUse
 from engine.core.containers import create_checks
 from engine.core.containers.container_state import State
+from engine.core.containers.docker_paths import data_root_hint
 from engine.core.containers.merge import command_line, merge
 from engine.core.containers.names import check_name, random_name
 from engine.core.images.manifest import Platform
@@ -60,11 +62,14 @@ async def create(
     name: str = "",
     files: Mapping[str, str] | None = None,
     platform: str = "",
+    *,
+    is_task: bool = False,
 ) -> ContainerCreateResponse:
     """Create a container, completely or not at all.
 
     `files` maps paths in the container to files of the host, mounted read-only and not shown by
     inspect. An image for another platform gives a warning, unless `platform` requests it.
+    `is_task`: the container belongs to a service; see `redirect_docker_socket`.
 
     The record is durable before anything else is created, and the writable tree comes last: a
     record without a tree is an interrupted creation, which the next start of the daemon undoes.
@@ -82,7 +87,9 @@ async def create(
             [] if asked or fits(image.platform, machine) else [_platform_warning(image, machine)]
         )
         undo.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
-        record, warnings = await _make_record(env, request, image, container_id, taken)
+        record, warnings = await _make_record(
+            env, request, image, container_id, taken, is_task=is_task
+        )
         record = replace(record, mounts=with_hidden_files(record.mounts, files or {}))
         await _make(env, record, undo)
         env.store.set(record)
@@ -120,6 +127,8 @@ async def _make_record(
     image: ImageRecord,
     container_id: str,
     name: str,
+    *,
+    is_task: bool,
 ) -> tuple[ContainerRecord, list[str]]:
     """Return the record for a request, its image and the settings; create nothing."""
     asked = convert(to_builtins(request), ContainerConfig)
@@ -132,7 +141,8 @@ async def _make_record(
     others = {ref: _other(env, ref).mounts for ref in volumes_from_names(host_config)}
     mounts = _named(plan_mounts(host_config, config.Volumes, others))
     mounts = [_with_image(env, mount) for mount in mounts]
-    await _check_sources(env, mounts)
+    mounts, socket_warnings = await redirect_docker_socket(env, mounts, is_task=is_task)
+    warnings += [*socket_warnings, *await _check_sources(env, mounts)]
     host_config = _with_joined_ids(env, host_config)
     check_links(env, host_config)
     wishes = _endpoints(host_config, request.NetworkingConfig, asked.MacAddress or "")
@@ -224,16 +234,21 @@ def _with_image(env: ContainersEnv, mount: MountRecord) -> MountRecord:
     return replace(mount, image_id=image.id, chain_ids=image.chain_ids)
 
 
-async def _check_sources(env: ContainersEnv, mounts: list[MountRecord]) -> None:
+async def _check_sources(env: ContainersEnv, mounts: list[MountRecord]) -> list[str]:
+    """Refuse or create missing sources of bind mounts; return warnings."""
     binds = [mount for mount in mounts if mount.kind == "bind"]
+    data_root = str(env.settings.current.data_root)
+    hints = {mount.source: data_root_hint(mount.source, data_root) for mount in binds}
     strict = [mount.source for mount in binds if not mount.make_source]
     for path in await env.host.files.missing(strict) if strict else []:
         raise InvalidArgument(
             f'invalid mount config for type "bind": bind source path does not exist: {path}'
+            + (f" ({hints[path]})" if hints[path] else "")
         )
     lenient = [mount.source for mount in binds if mount.make_source]
     if lenient:
         await env.host.files.make_directories(lenient)
+    return [hint for hint in hints.values() if hint]
 
 
 def _other(env: ContainersEnv, ref: str) -> ContainerRecord:

@@ -12,6 +12,7 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import Internal, SkepError, Unavailable
+from engine.containers.api_socket import remount_api_sockets
 from engine.containers.attachments import remove_unrecorded
 from engine.containers.dispose import auto_remove, erase
 from engine.containers.env import ContainersEnv
@@ -168,6 +169,7 @@ async def _settle(env: ContainersEnv, record: ContainerRecord, monitored: Monito
     for mount in record.mounts:
         if mount.volume:
             await mount_volume(env.volumes, mount.volume, record.id, mount.destination)
+    await remount_api_sockets(env, record)
     supervise(env, record.id, monitored)
 
 

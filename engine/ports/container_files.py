@@ -37,6 +37,14 @@ class ContainerFiles(Protocol):
     async def missing(self, paths: Sequence[str]) -> list[str]:
         """Return those host paths that do not exist."""
 
+    async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
+        """Return the real path of each host path that leads to a socket."""
+
+    async def remount_socket(
+        self, pid: int, source: str, destination: str, *, read_only: bool
+    ) -> None:
+        """Mount a host socket in a process's container, unless it is there. Errors: Internal."""
+
     async def make_directories(self, paths: Sequence[str]) -> None:
         """Create missing host directories with their parents. Errors: Internal."""
 

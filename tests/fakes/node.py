@@ -255,6 +255,7 @@ class _Files:
         self._machine = machine
         self.written = machine.texts
         self.present: set[str] = set()
+        self.sockets: dict[str, str] = {}
 
     def directory(self, container_id: str) -> Path:
         return Path("/data/containers") / container_id
@@ -275,6 +276,9 @@ class _Files:
 
     async def missing(self, paths: Sequence[str]) -> list[str]:
         return [each for each in paths if each not in self.present]
+
+    async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
+        return {path: self.sockets[path] for path in paths if path in self.sockets}
 
     async def make_directories(self, paths: Sequence[str]) -> None:
         self.present.update(paths)

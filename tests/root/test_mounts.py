@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from tests.root.node import Node, wait_until
+from tests.root.node import Node, answers_ping, wait_until
 
 
 def _mount(node: Node, spec: str, script: str) -> str:
@@ -190,3 +191,27 @@ def test_a_volume_over_proc_is_refused(daemon: Node) -> None:
 
     assert done.returncode != 0
     assert done.stdout == ""
+
+
+def _socket_in(node: Node, container: str, path: str) -> Path:
+    """Return the host's way to a path in a running container."""
+    pid = node.docker("inspect", "-f", "{{.State.Pid}}", container).stdout.strip()
+    return Path(f"/proc/{pid}/root{path}")
+
+
+@pytest.mark.parametrize("end", [Node.stop, Node.kill])
+def test_mounted_api_socket_works_after_daemon_restart(
+    killable_daemon: Node, end: Callable[[Node], None]
+) -> None:
+    node = killable_daemon
+    mounts = ("-v", f"{node.socket}:/rw.sock", "-v", f"{node.socket}:/link/ro.sock:ro")
+    node.docker("run", "-d", "--name", "proxy", *mounts, "busybox", "sleep", "600")
+    sockets = [_socket_in(node, "proxy", path) for path in ("/rw.sock", "/link/ro.sock")]
+
+    end(node)
+    node.start()
+
+    assert [answers_ping(path) for path in sockets] == [True, True]
+    table = node.docker("exec", "proxy", "awk", "/\\.sock / {print $2, $4}", "/proc/mounts").stdout
+    modes = sorted(line.partition(",")[0] for line in table.splitlines())
+    assert modes == ["/link/ro.sock ro", "/rw.sock rw"]

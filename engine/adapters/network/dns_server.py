@@ -20,8 +20,9 @@ import structlog
 from api.errors import Internal
 from engine.adapters.network.dns_forwarder import Forwarder
 from engine.adapters.network.dns_probe import unanswered
-from engine.adapters.network.netns import enter_network, in_own_thread
+from engine.adapters.network.netns import enter_network
 from engine.adapters.network.nftables import run_here
+from engine.adapters.own_thread import in_own_thread
 from engine.core.networks.dns import ADDRESS, Forward, refusal
 from engine.core.networks.dns_message import REFUSED
 from engine.ports.name_server import Ask

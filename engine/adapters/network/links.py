@@ -18,16 +18,11 @@ from engine.adapters.network import namespaces, netlink
 from engine.adapters.network.host_links import delete, exists, explained
 from engine.adapters.network.link_parents import ensure_parent, plug_child
 from engine.adapters.network.netlink import NetlinkError, NetlinkSocket
-from engine.adapters.network.netns import (
-    enter_network,
-    in_own_thread,
-    is_pinned,
-    unpin_namespace,
-    unshare_network,
-)
+from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
 from engine.adapters.network.overlay_links import plug_into_overlay
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import make_namespaces
+from engine.adapters.own_thread import in_own_thread
 from engine.ports.network import BridgeOrder, LinkOrder, Route, UserNamespace
 
 log = structlog.get_logger(__name__)

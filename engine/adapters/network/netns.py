@@ -2,46 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
 import ctypes
 import errno
 import os
-import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
-
-from process.cancelling import to_the_end
-
-T = TypeVar("T")
 
 _CLONE_NEWNET = 0x40000000
 _MS_BIND = 4096
 _MNT_DETACH = 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
-
-
-async def in_own_thread(work: Callable[[], T]) -> T:
-    """Run work in a new thread and return its result.
-
-    The thread ends with the call, since one that has changed its namespace cannot be reused. A
-    cancelled call waits for the thread, so that no work continues in the background.
-    """
-    loop = asyncio.get_running_loop()
-    done: asyncio.Future[T] = loop.create_future()
-
-    def run() -> None:
-        try:
-            result = work()
-        except BaseException as error:
-            loop.call_soon_threadsafe(done.set_exception, error)
-        else:
-            loop.call_soon_threadsafe(done.set_result, result)
-
-    threading.Thread(target=run, name="netns", daemon=True).start()
-    return await to_the_end(done)
 
 
 def unshare_network(path: Path) -> None:

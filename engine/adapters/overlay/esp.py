@@ -13,8 +13,8 @@ from engine.adapters.network.host_links import explained
 from engine.adapters.network.netlink import Message, NetlinkError, NetlinkSocket
 from engine.adapters.network.netlink_overlay import GONE
 from engine.adapters.network.netlink_xfrm import NETLINK_XFRM
-from engine.adapters.network.netns import in_own_thread
 from engine.adapters.network.nftables import NO_SUCH_THING, FirewallFailed, NftContext, run_here
+from engine.adapters.own_thread import in_own_thread
 from engine.core.networks.nft_batch import removal
 from engine.core.overlay.esp import Associations, Change, guard_text
 

@@ -13,8 +13,9 @@ from weakref import WeakValueDictionary
 
 from api.errors import SkepError
 from engine.adapters.network.host_links import explained
-from engine.adapters.network.netns import enter_network, in_own_thread
+from engine.adapters.network.netns import enter_network
 from engine.adapters.network.nftables import NO_SUCH_THING, FirewallFailed, NftContext
+from engine.adapters.own_thread import in_own_thread
 from engine.core.networks.nft_batch import BRIDGE, INET
 from engine.ports.overlay import Transaction
 

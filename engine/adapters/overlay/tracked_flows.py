@@ -15,8 +15,9 @@ from pathlib import Path
 
 from api.errors import SkepError
 from engine.adapters.network.host_links import explained
-from engine.adapters.network.netns import enter_network, in_own_thread
+from engine.adapters.network.netns import enter_network
 from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow, conntrack
+from engine.adapters.own_thread import in_own_thread
 from engine.core.networks.dns import ADDRESS
 from engine.core.overlay.stuck_flows import Suspects
 from engine.ports.flows import FlowKind

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import socket
+import stat
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
@@ -14,6 +15,8 @@ import structlog
 
 from api.errors import Internal
 from engine.adapters.mounts import detach, mount
+from engine.adapters.own_thread import in_own_thread
+from engine.adapters.runtime.socket_mount import remount_socket
 
 log = structlog.get_logger(__name__)
 
@@ -86,6 +89,23 @@ class DiskContainerFiles:
             lambda: [each for each in paths if not os.path.lexists(each)]
         )
 
+    async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
+        """Return the real path of each host path that leads to a socket."""
+        return await asyncio.to_thread(
+            lambda: {path: os.path.realpath(path) for path in paths if _is_socket(path)}
+        )
+
+    async def remount_socket(
+        self, pid: int, source: str, destination: str, *, read_only: bool
+    ) -> None:
+        """Mount a host socket in a process's container, unless it is there. Errors: Internal."""
+        try:
+            await in_own_thread(
+                lambda: remount_socket(pid, source, destination, read_only=read_only)
+            )
+        except OSError as error:
+            raise Internal(f"cannot mount {source} at {destination}: {error.strerror}") from error
+
     async def make_directories(self, paths: Sequence[str]) -> None:
         """Create missing host directories with their parents. Errors: Internal."""
         await asyncio.to_thread(_make_directories, paths, self._owner)
@@ -146,6 +166,13 @@ def _mount_shm(path: Path, size: int, owner: tuple[int, int]) -> None:
             mount("shm", path, "tmpfs", flags, options)
     except OSError as error:
         raise Internal(f"cannot mount {path}: {error}") from error
+
+
+def _is_socket(path: str) -> bool:
+    try:
+        return stat.S_ISSOCK(os.stat(path).st_mode)
+    except OSError:
+        return False
 
 
 def _text(path: Path) -> str:

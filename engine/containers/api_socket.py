@@ -1,0 +1,67 @@
+"""Give containers the daemon's API socket: in place of Docker's, and again after a restart."""
+
+from __future__ import annotations
+
+import structlog
+
+from api.errors import Internal
+from engine.containers.env import ContainersEnv
+from engine.containers.record import ContainerRecord
+from engine.core.containers.docker_paths import (
+    is_docker_socket,
+    may_be_socket,
+    other_engine_warning,
+    with_socket,
+)
+from engine.core.runtime.mount_points import MountRecord
+
+log = structlog.get_logger(__name__)
+
+
+async def redirect_docker_socket(
+    env: ContainersEnv, mounts: list[MountRecord], *, is_task: bool
+) -> tuple[list[MountRecord], list[str]]:
+    """Return the mounts with the daemon's socket in place of Docker's, and warnings.
+
+    A task always gets the daemon's socket: a service must see the same engine on every node. A
+    plain container keeps the socket of another engine on this host, as its user may mean that one.
+    """
+    own = env.settings.current.api_sockets
+    asked = sorted({mount.source for mount in mounts if is_docker_socket(mount)})
+    if not own or not asked:
+        return mounts, []
+    present = await env.host.files.resolve_sockets(asked)
+    foreign = [] if is_task else [path for path, real in present.items() if real not in own]
+    replaced = {path for path in asked if path not in foreign and present.get(path) not in own}
+    redirected = [
+        with_socket(mount, own[0])
+        if is_docker_socket(mount) and mount.source in replaced
+        else mount
+        for mount in mounts
+    ]
+    return redirected, [other_engine_warning(path, own[0]) for path in foreign]
+
+
+async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> None:
+    """Replace the previous daemon's socket in a running container by the present one.
+
+    A bind mount holds an inode, and each start of the daemon binds a new one.
+    """
+    own = env.settings.current.api_sockets
+    binds = [mount for mount in record.mounts if may_be_socket(mount, own)]
+    if not binds:
+        return
+    sockets = await env.host.files.resolve_sockets([mount.source for mount in binds])
+    for mount in binds:
+        if sockets.get(mount.source) not in own:
+            continue
+        try:
+            await env.host.files.remount_socket(
+                record.state.pid, mount.source, mount.destination, read_only=mount.read_only
+            )
+        except Internal as error:
+            log.warning(
+                "container.api_socket_stale",
+                container_id=record.id,
+                reason=f"{error.message}: restart the container",
+            )

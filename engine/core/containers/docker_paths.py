@@ -1,0 +1,51 @@
+"""Docker's well-known host paths in bind mounts: its API socket and its data root."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import PurePosixPath
+
+from msgspec.structs import replace
+
+from engine.core.runtime.mount_points import MountRecord
+
+_DOCKER_SOCKETS = frozenset({"/var/run/docker.sock", "/run/docker.sock"})
+_DOCKER_DATA_ROOT = PurePosixPath("/var/lib/docker")
+
+
+def is_docker_socket(mount: MountRecord) -> bool:
+    """Return whether a mount's source is the usual path of Docker's API socket."""
+    return mount.kind == "bind" and mount.source in _DOCKER_SOCKETS
+
+
+def may_be_socket(mount: MountRecord, api_sockets: Sequence[str]) -> bool:
+    """Return whether a mount's source is named like an API socket.
+
+    Only such sources are examined at the daemon's start, which a dead file server must not block.
+    """
+    name = PurePosixPath(mount.source).name
+    names = {PurePosixPath(path).name for path in api_sockets}
+    return mount.kind == "bind" and not mount.hidden and (name.endswith(".sock") or name in names)
+
+
+def with_socket(mount: MountRecord, api_socket: str) -> MountRecord:
+    """Return the mount with the daemon's API socket as its source."""
+    # A directory created in place of a missing socket would keep the daemon from starting.
+    return replace(mount, source=api_socket, make_source=False)
+
+
+def other_engine_warning(source: str, api_socket: str) -> str:
+    """Return the warning for a container that mounts the socket of another engine."""
+    return (
+        f"{source} is the socket of another engine on this host, so the container will not see "
+        f"Skep's containers: mount {api_socket} to reach Skep"
+    )
+
+
+def data_root_hint(source: str, data_root: str) -> str:
+    """Return the advice for a source inside Docker's data root; "" for any other source."""
+    path, own = PurePosixPath(source), PurePosixPath(data_root)
+    if not path.is_relative_to(_DOCKER_DATA_ROOT) or own.is_relative_to(_DOCKER_DATA_ROOT):
+        return ""
+    counterpart = own / path.relative_to(_DOCKER_DATA_ROOT)
+    return f"{source} is Docker's path and has none of Skep's data: mount {counterpart} instead"
