@@ -7,7 +7,7 @@ import structlog
 from api.errors import Internal
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.containers.docker_paths import (
+from engine.core.runtime.docker_paths import (
     is_docker_socket,
     may_be_socket,
     other_engine_warning,

@@ -30,11 +30,11 @@ from engine.containers.record import ContainerRecord
 from engine.containers.store import NameInUse
 from engine.core.containers import create_checks
 from engine.core.containers.container_state import State
-from engine.core.containers.docker_paths import data_root_hint
 from engine.core.containers.merge import command_line, merge
 from engine.core.containers.names import check_name, random_name
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import fits, parse_platform, write_platform
+from engine.core.runtime.docker_paths import data_root_hint
 from engine.core.runtime.mount_points import (
     MountRecord,
     plan_mounts,
