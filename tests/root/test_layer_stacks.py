@@ -7,7 +7,7 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from hypothesis import HealthCheck, assume, given, settings
+from hypothesis import HealthCheck, assume, example, given, settings
 from hypothesis import strategies as st
 
 from tests.examples import scaled
@@ -38,6 +38,8 @@ def applied(lower: Seen, steps: list[Step]) -> Seen:
         assume(all(own.get(each, 0) is not None for each in needed))  # else it is refused
         own.update({each: -1 for each in needed if each not in own})
         if kind == "d":
+            if own.get(path, 0) is None:  # the file has already replaced the lower directory
+                emptied.add(path)
             own[path] = mode
         elif kind == "f":
             own = {each: own[each] for each in own if path not in {each, *above(each)}}
@@ -78,6 +80,15 @@ def seen(root: Path) -> Seen:
 
 
 @settings(max_examples=scaled(12), suppress_health_check=list(HealthCheck))
+@example(
+    base=[("f", "b/c", 0o700)],
+    uppers=[[("w", "b/c", 0o700), ("f", "b", 0o700), ("d", "b", 0o700)]],
+)
+@example(base=[("f", "b/c", 0o700)], uppers=[[("f", "b", 0o700), ("d", "b", 0o700)]])
+@example(
+    base=[("f", "b/c/d/e", 0o700)],
+    uppers=[[("o", "b/c", 0o700), ("f", "b", 0o700), ("d", "b", 0o700), ("d", "b/c", 0o700)]],
+)
 @given(
     base=st.lists(STEPS.filter(lambda step: step[0] in "df"), min_size=1, max_size=4),
     uppers=st.lists(st.lists(STEPS, min_size=1, max_size=5), min_size=1, max_size=2),

@@ -161,7 +161,8 @@ class Tree:
             if not stat.S_ISDIR(os.lstat(path).st_mode):
                 remove(path)
                 os.mkdir(path, 0o700)
-                if path in self._whiteouts:
+                # The whiteout or file that stood here hid the lower directory, and so must this.
+                if self._over_lower:
                     self._hide_content(path)
         os.chown(path, entry.uid, entry.gid)
         os.chmod(path, entry.mode)
