@@ -43,7 +43,9 @@ async def vanish(
     record = replace(record, state=state)
     env.store.set(record)
     if durable:
-        await env.store.save(record.id)
+        # The next start finishes an interrupted removal, with all volumes marked as anonymous.
+        mounts = [replace(each, anonymous=each.anonymous and volumes) for each in record.mounts]
+        await env.store.write(replace(record, mounts=mounts))
     await _let_volumes_go(env, record, remove=volumes)
     env.store.hide(record.id)
     live = env.live.of(record.id)
