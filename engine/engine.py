@@ -192,7 +192,9 @@ async def _compose(settings: LiveSettings, resources: AsyncExitStack, cluster: C
     roots = settings.current
     for directory in (roots.data_root, roots.exec_root):
         directory.mkdir(mode=0o711, parents=True, exist_ok=True)
-    records = await open_records(roots.data_root / "engine.db")
+    records = await open_records(
+        roots.data_root / "engine.db", [roots.data_root / "images", roots.data_root / "layers"]
+    )
     resources.push_async_callback(records.close)
     clock = SystemClock()
     events = EventBus(clock)

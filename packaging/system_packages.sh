@@ -48,6 +48,7 @@ if [ "$purpose" != run ]; then
     need git has git
     need prometheus has prometheus
     need debootstrap has debootstrap
+    need e2fsprogs has_server mkfs.ext4
     need xfsprogs has_server mkfs.xfs
 fi
 [ ${#missing[@]} -eq 0 ] && exit 0

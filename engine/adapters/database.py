@@ -1,9 +1,9 @@
 """The engine's records in SQLite.
 
 One thread does all the writing. Changes that arrive while it is busy are committed together, so
-that a hundred containers started at once cost a few transactions and not hundreds. WAL with
-synchronous=NORMAL: after `apply` returns, its changes survive the death of the process; a power cut
-may lose the last moments, but never leaves half a transaction.
+that a hundred containers started at once cost a few transactions and not hundreds. A transaction
+that changes one of `SYNCED_KINDS` ends with an fsync of the write-ahead log. Any other survives the
+death of the process; a power cut may lose it, but never leaves half of it.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 from api.errors import Internal
 from engine.adapters.migrate import migrate
 from engine.adapters.reserve import DiskReserve
-from engine.ports.records import Change, Kind
+from engine.adapters.syncfs import sync_filesystems
+from engine.ports.records import SYNCED_KINDS, Change, Kind
 
 log = structlog.get_logger(__name__)
 
@@ -37,7 +38,15 @@ _DELETE = "DELETE FROM records WHERE kind = ? AND key = ?"
 class DatabaseRecords:
     """Fulfils `Records`; created by `open_records`, ended by `close`."""
 
-    def __init__(self, engine: Engine, connection: Connection, lane: ThreadPoolExecutor) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        connection: Connection,
+        lane: ThreadPoolExecutor,
+        file_directories: Sequence[Path],
+    ) -> None:
+        self._file_directories = file_directories
+        self._synchronous = "NORMAL"
         self._engine = engine
         self._connection = connection
         self._lane = lane
@@ -61,6 +70,14 @@ class DatabaseRecords:
         if self._writer is None:
             self._writer = asyncio.create_task(self._drain(), name="records.writer")
         await done
+
+    async def sync_files(self) -> None:
+        """Flush blobs and layers to disk, before a record names them. Errors: Internal."""
+        try:
+            # Not in the writer's thread: this may take seconds, and other records must not wait.
+            await asyncio.to_thread(sync_filesystems, *self._file_directories)
+        except OSError as error:
+            raise Internal(f"cannot write {error.filename} to disk: {error.strerror}") from error
 
     async def close(self) -> None:
         """Finish pending writes and close the file. Idempotent."""
@@ -110,7 +127,12 @@ class DatabaseRecords:
 
     def _commit(self, changes: Sequence[Change]) -> None:
         """Write all or nothing; successive changes of a kind become a single statement."""
+        synchronous = "FULL" if any(each.kind in SYNCED_KINDS for each in changes) else "NORMAL"
         with self._connection.begin():
+            # SQLite's own transaction begins with the first write, so it still accepts the pragma.
+            if synchronous != self._synchronous:
+                self._connection.exec_driver_sql(f"PRAGMA synchronous = {synchronous}")
+                self._synchronous = synchronous
             for statement, rows in _batches(changes):
                 self._connection.exec_driver_sql(statement, rows)
 
@@ -120,9 +142,10 @@ class DatabaseRecords:
         self._engine.dispose()
 
 
-async def open_records(path: Path) -> DatabaseRecords:
+async def open_records(path: Path, file_directories: Sequence[Path] = ()) -> DatabaseRecords:
     """Open the database; create or migrate it if necessary.
 
+    `file_directories` hold the files that records name; `sync_files` flushes them.
     Errors:  Internal if the file is damaged, from a newer Skep, or cannot be opened. The file stays
              unchanged, so that its content can still be rescued.
     """
@@ -132,7 +155,7 @@ async def open_records(path: Path) -> DatabaseRecords:
     except BaseException:
         lane.shutdown(wait=False)
         raise
-    return DatabaseRecords(engine, connection, lane)
+    return DatabaseRecords(engine, connection, lane, file_directories)
 
 
 def _open(path: Path) -> tuple[Engine, Connection]:

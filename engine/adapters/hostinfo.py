@@ -17,6 +17,7 @@ from engine.core.runtime.tool_version import parse_version
 from engine.ports.host import Limits, Machine, ToolVersion
 from engine.settings import LiveSettings
 from process.version import revision
+from protos.identity.durable import replace_file
 
 log = structlog.get_logger(__name__)
 
@@ -152,10 +153,7 @@ def _engine_id(path: Path) -> str:
     fresh = str(uuid.uuid4())
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        temporary = path.with_name(".engine-id")
-        temporary.write_text(fresh, encoding="ascii")
-        temporary.chmod(0o600)
-        temporary.rename(path)
+        replace_file(path, fresh.encode("ascii"))
     except OSError as error:
         raise Internal(f"cannot keep the engine's identity in {path}: {error}") from error
     return fresh

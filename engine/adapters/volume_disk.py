@@ -15,6 +15,7 @@ import structlog
 
 from api.errors import Internal
 from engine.adapters.openat2 import open_in_root
+from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.tree_copy import copy_tree
 from engine.adapters.tree_copy_process import copy_in_process, is_big
 from engine.adapters.tree_delete import delete_tree
@@ -26,6 +27,7 @@ from engine.core.volume import (
     with_server_address,
     without_secrets,
 )
+from protos.identity.durable import sync_directory
 
 log = structlog.get_logger(__name__)
 
@@ -141,6 +143,7 @@ class LocalVolumeDisk:
             path.rename(discarded)
         except FileNotFoundError:
             return None
+        sync_directory(self._root)  # files that outlived their record would block the name
         return discarded
 
     def _copy_up(self, name: str, subpath: str, root: Path, destination: str, alone: bool) -> None:
@@ -167,6 +170,7 @@ class LocalVolumeDisk:
         try:
             with _opened(staged, None) as opened:
                 _copy(source, opened)
+            sync_filesystems(staged)  # a volume with empty files would never be filled again
             staged.rename(target)
         except BaseException:
             _delete(staged)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -35,6 +36,8 @@ class BuildCache:
         self._users: Counter[str] = Counter()
         self._noted_ns: dict[str, int] = {}
         self._unwritten: dict[str, None] = {}
+        self._synced: dict[str, str] = {}  # layers whose files are on disk, each with its blob
+        self._writing = asyncio.Lock()  # keeps changes in order while one waits for the disk
         self.doubles: set[str] = set()
         self.bases: list[ImageRecord] = []
         self.has_grown = True
@@ -46,6 +49,7 @@ class BuildCache:
             record = msgspec.json.decode(document, type=StepRecord)
             self._set(record)
             self._noted_ns[record.id] = record.used_ns
+            self._synced[record.id] = record.blob
 
     def all(self) -> list[StepRecord]:
         """Return every record, in no order."""
@@ -83,17 +87,20 @@ class BuildCache:
 
     async def write(self) -> None:
         """Write what was added. Errors: Internal; the next call tries again."""
-        records = self.unwritten()
-        waiting, self._unwritten = self._unwritten, {}
-        try:
-            await self._write(records)
-        except BaseException:
-            self._unwritten = {**waiting, **self._unwritten}
-            raise
+        async with self._writing:  # steps that end during one sync share the next
+            records = self.unwritten()
+            waiting, self._unwritten = self._unwritten, {}
+            try:
+                await self._write(records)
+            except BaseException:
+                self._unwritten = {**waiting, **self._unwritten}
+                raise
 
     async def write_ahead(self, records: Sequence[StepRecord]) -> None:
         """Write records that are to be true in a moment; readers still see those before."""
-        await self._write(records)
+        if records:
+            async with self._writing:
+                await self._write(records)
 
     def adopt(self, record: StepRecord) -> None:
         """Let readers see what `write_ahead` wrote."""
@@ -109,8 +116,10 @@ class BuildCache:
             record = replace(record, used_ns=now_ns, uses=record.uses + 1)
             self._steps[layer_id] = record
             if now_ns - self._noted_ns.get(layer_id, 0) >= _USE_NS:
-                late.append(record)
-        await self._write(late)
+                late.append(layer_id)
+        if late:
+            async with self._writing:
+                await self._write([self._steps[each] for each in late if each in self._steps])
 
     async def drop(self, layer_ids: Sequence[str]) -> list[str]:
         """Forget records; return the layers that they held, as they are on disk.
@@ -128,7 +137,11 @@ class BuildCache:
             for key in record.keys:
                 if self._by_key.get(key) == record.id:
                     del self._by_key[key]
-        await self._records.apply([Change("build step", each.id, None) for each in gone])
+        if gone:
+            async with self._writing:
+                for record in gone:
+                    self._synced.pop(record.id, None)
+                await self._records.apply([Change("build step", each.id, None) for each in gone])
         return list(dict.fromkeys(freed))
 
     @contextmanager
@@ -183,6 +196,10 @@ class BuildCache:
         if not records:
             return
         changes = [Change("build step", each.id, msgspec.json.encode(each)) for each in records]
+        # After a power cut, a record without its files would put empty files into images.
+        if any(self._synced.get(each.id) != each.blob for each in records):
+            await self._records.sync_files()
+            self._synced.update({each.id: each.blob for each in records})
         await self._records.apply(changes)
         self._noted_ns.update({each.id: each.used_ns for each in records})
 

@@ -29,7 +29,7 @@ async def fetch_layer(
     Errors:  InvalidArgument (wrong digest), and what the registry and the unpacking raise.
     """
     item = short_id(plan.blob.digest)
-    if not env.blobs.has(plan.blob.digest):
+    if not env.blobs.has(plan.blob.digest) or env.blobs.size(plan.blob.digest) < plan.blob.size:
         bar = Bar(progress, item, plan.blob.size, "Downloading", last="Verifying Checksum")
         await env.transfers.share(plan.blob.digest, _download(env, reference, plan.blob, auth), bar)
     progress.step("Download complete", item)

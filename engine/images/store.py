@@ -36,6 +36,7 @@ class ImageStore:
         self._of_image: dict[str, set[str]] = {}
         self._layers: dict[str, LayerRecord] = {}
         self._compressed: dict[str, CompressedForm] = {}
+        self._unsynced_layers: set[str] = set()
         self._held: Counter[str] = Counter()
         self.indexes = Indexes()
         self._chain_locks: dict[str, asyncio.Lock] = {}
@@ -166,9 +167,11 @@ class ImageStore:
     def note(self, layer: LayerRecord) -> None:
         """Record a newly unpacked layer; it becomes durable with the first image that uses it."""
         self._layers[layer.chain_id] = layer
+        self._unsynced_layers.add(layer.chain_id)
 
     def forget_layer(self, chain_id: str) -> None:
         """Forget a layer that was noted and is removed, if known."""
+        self._unsynced_layers.discard(chain_id)
         self._layers.pop(chain_id, None)
 
     def compressed(self, digest: str) -> CompressedForm | None:
@@ -197,6 +200,9 @@ class ImageStore:
         Returns the references that named another image before, with its id.
         """
         layers = list(layers)
+        if self._has_new_files(image, index):
+            await self._records.sync_files()
+            self._unsynced_layers.difference_update(image.chain_ids)
         changes = [Change("layer", each.chain_id, msgspec.json.encode(each)) for each in layers]
         changes.append(Change("image", image.id, msgspec.json.encode(image)))
         changes += [Change("reference", name, image.id.encode()) for name in references]
@@ -317,6 +323,16 @@ class ImageStore:
     def by_reference(self) -> Mapping[str, str]:
         """Return every full reference with its image id; not to be changed."""
         return self._references
+
+    def _has_new_files(self, image: ImageRecord, index: IndexRecord | None) -> bool:
+        """Return whether an image needs a blob or layer that may not be on disk yet."""
+        known = self._images.get(image.id)
+        return (
+            known is None
+            or not {*image.blobs} <= {*known.blobs}
+            or not self._unsynced_layers.isdisjoint(image.chain_ids)
+            or (index is not None and not {*index.blobs} <= self.indexes.digests())
+        )
 
     def _forgotten(self, references: Iterable[str]) -> Iterator[Change]:
         """Yield what deletes references from the records."""

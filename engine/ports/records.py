@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Literal, Protocol
+from typing import Final, Literal, Protocol
 
 Kind = Literal[
     "container",
@@ -23,6 +23,11 @@ Kind = Literal[
     "cluster network",
 ]
 
+SYNCED_KINDS: Final[frozenset[Kind]] = frozenset(
+    {"container", "image", "reference", "index", "network", "volume"}
+)
+"""Objects that users made. The other kinds are caches, or are rebuilt after a reboot."""
+
 
 @dataclass(frozen=True, slots=True)
 class Change:
@@ -34,10 +39,17 @@ class Change:
 
 
 class Records(Protocol):
-    """A table of documents. After `apply` returns, its changes survive kill -9 of the process."""
+    """A table of documents.
+
+    After `apply` returns, its changes survive kill -9 of the process; those of `SYNCED_KINDS`
+    survive a power cut too.
+    """
 
     async def load(self, kind: Kind) -> dict[str, bytes]:
         """Return all documents of a kind, by key."""
 
     async def apply(self, changes: Sequence[Change]) -> None:
         """Write all changes in one transaction, in order of call. Errors: Internal."""
+
+    async def sync_files(self) -> None:
+        """Flush blobs and layers to disk, before a record names them. Errors: Internal."""

@@ -18,6 +18,7 @@ class FakeRecords:
         self.on_apply = on_apply
         self.documents: dict[tuple[str, str], bytes] = {}
         self.is_failing = False
+        self.syncs = 0
 
     async def load(self, kind: Kind) -> dict[str, bytes]:
         """Return every document of a kind by key."""
@@ -33,3 +34,7 @@ class FakeRecords:
                 self.documents.pop((change.kind, change.key), None)
             else:
                 self.documents[change.kind, change.key] = change.document
+
+    async def sync_files(self) -> None:
+        """Count the call."""
+        self.syncs += 1

@@ -18,6 +18,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.trash import Trash
 from engine.ports.build_files import FileTree
 from engine.ports.build_sources import KeptSource, LentFiles
@@ -137,4 +138,5 @@ class KeptSources:
 def _write(made: Path, about: About) -> None:
     new = made / "about.new"
     new.write_bytes(msgspec.json.encode(about))
+    sync_filesystems(made)  # about.json marks the files as complete, also after a power cut
     os.replace(new, made / "about.json")

@@ -170,5 +170,8 @@ def _clean(name: bytes) -> str:
 
 
 def _keep(source: Path, target: Path) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        if target.stat().st_size != source.stat().st_size:  # cut short by a power cut
+            target.unlink()
     with contextlib.suppress(FileExistsError):
         os.link(source, target)

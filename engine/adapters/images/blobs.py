@@ -188,17 +188,26 @@ class FileBlobStore:
         }
 
     async def sweep(self, keep: set[str]) -> None:
-        """Delete partly written files and all blobs but `keep`; for the start of the daemon."""
+        """Delete partly written files, emptied blobs and all blobs but `keep`, at start."""
         await asyncio.to_thread(self._sweep, keep)
 
     def _sweep(self, keep: set[str]) -> None:
-        _unlink(self.path(digest) for digest in self.digests() - keep)
+        _unlink(
+            self.path(digest)
+            for digest in self.digests()
+            if digest not in keep or self._is_emptied(digest)
+        )
         for left in (*self._incoming.iterdir(), *self._partial.iterdir()):
             if left.is_dir():
                 _unlink(left.iterdir())
                 left.rmdir()
             else:
                 left.unlink(missing_ok=True)
+
+    def _is_emptied(self, digest: str) -> bool:
+        """Return whether a power cut took a blob's content; a load or pull then replaces it."""
+        of_nothing = hashlib.new(algorithm_of(digest)).hexdigest()
+        return self.size(digest) == 0 and hex_of(digest) != of_nothing
 
 
 def storage_error(error: OSError) -> Internal:

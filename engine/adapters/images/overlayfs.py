@@ -40,6 +40,7 @@ from engine.core.images.chain import chain_id
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.storage import Layer
 from process.cancelling import to_the_end
+from protos.identity.durable import replace_file
 
 log = structlog.get_logger(__name__)
 
@@ -124,7 +125,7 @@ class OverlaySnapshotter:
     async def prepare(self, container_id: str, chain_ids: Sequence[str]) -> None:
         """Make an empty writable tree over the layers, base first."""
         links = [self._link(chain) for chain in reversed(chain_ids)]
-        await self._prepare(container_id, links, [_MARK])
+        await self._prepare(container_id, links, [_MARK], durable=True)
 
     async def mount(self, container_id: str) -> Path:
         """Mount a container's tree; return its root. Idempotent."""
@@ -200,11 +201,13 @@ class OverlaySnapshotter:
         self._trash.close()
         self._lane.shutdown(wait=False, cancel_futures=True)
 
-    async def _prepare(self, tree_id: str, links: list[str], marks: Sequence[str]) -> None:
+    async def _prepare(
+        self, tree_id: str, links: list[str], marks: Sequence[str], *, durable: bool = False
+    ) -> None:
         self._trees[tree_id] = links
         try:
             await self._settle(links)
-            await self._run(self._make_tree, tree_id, links, marks)
+            await self._run(self._make_tree, tree_id, links, marks, durable)
         except BaseException:
             await asyncio.shield(self.remove(tree_id))
             raise
@@ -246,7 +249,12 @@ class OverlaySnapshotter:
         found: dict[str, str] = {}
         for directory in self._layers.iterdir():
             if len(directory.name) == 64 and (directory / "link").is_file():
-                link = found[f"sha256:{directory.name}"] = (directory / "link").read_text()
+                link = (directory / "link").read_text()
+                if not link:  # a power cut came before its files reached the disk
+                    log.warning("storage.layer_incomplete", path=str(directory))
+                    self._trash.take(directory)
+                    continue
+                found[f"sha256:{directory.name}"] = link
                 if not is_settled(directory):
                     self._unsettled.add(link)
         return found
@@ -283,11 +291,17 @@ class OverlaySnapshotter:
         self._trash.take(self._layers / chain.removeprefix("sha256:"))
         (self._links / link).unlink(missing_ok=True)
 
-    def _make_tree(self, container_id: str, links: Sequence[str], marks: Sequence[str]) -> None:
+    def _make_tree(
+        self, container_id: str, links: Sequence[str], marks: Sequence[str], durable: bool
+    ) -> None:
         staging = staging_in(self._roots)
         try:
             self._stage_tree(staging, links, marks)
+            if durable:
+                _fsync(staging / "layers", staging)
             staging.rename(self._roots / container_id)
+            if durable:  # the next start removes a container that has no tree
+                _fsync(self._roots)
         except OSError:
             self._trash.take(staging)
             raise
@@ -340,7 +354,7 @@ class OverlaySnapshotter:
         return self._known[chain_id]
 
     def _write_views(self, container_id: str, links: Sequence[str]) -> None:
-        (self._roots / container_id / "views").write_text("\n".join(links))
+        replace_file(self._roots / container_id / "views", "\n".join(links).encode())
 
     def _mount_view(self, links: Sequence[str], target: Path) -> None:
         # Without a writable directory the kernel wants two trees at least.
@@ -386,6 +400,15 @@ def _translated() -> Iterator[None]:
         if error.errno in {errno.ENOSPC, errno.EDQUOT}:
             raise NoSpaceLeft(str(error.filename)) from error
         raise Internal(f"overlay storage: {error}") from error
+
+
+def _fsync(*paths: Path) -> None:
+    for path in paths:
+        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
 
 
 def _links_in(file: Path) -> list[str]:
