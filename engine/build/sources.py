@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from api.errors import InvalidArgument
 from api.ids import new_id
 from engine.build.env import BuildEnv
 from engine.build.journal import Journal
@@ -67,8 +68,10 @@ class Sources:
 
         async def fetch() -> LentFiles:
             title = "[internal] load remote build context"
+            authorization = await self._authorization(address)
             return await self._receive(
-                title, lambda progress: sources.context(address, dockerfile, progress)
+                title,
+                lambda progress: sources.context(address, dockerfile, progress, authorization),
             )
 
         return await self._once(f"{address} {dockerfile}", fetch, address)
@@ -94,8 +97,10 @@ class Sources:
             case InlineFiles():
                 return await sources.inline(source)
             case RemoteFile():
+                authorization = await self._authorization(source.url)
                 return await self._receive(
-                    without_password(source.url), lambda shown: sources.download(source, shown)
+                    without_password(source.url),
+                    lambda shown: sources.download(source, shown, authorization),
                 )
             case GitFiles():
                 address = parse_git_address(
@@ -136,6 +141,20 @@ class Sources:
                 yield GitAccess()
             else:
                 yield GitAccess(agent=await self._agent(undo))
+
+    async def _authorization(self, url: str) -> str:
+        """Return the Authorization header that the client's secrets give a download, "" for none.
+
+        Errors:  InvalidArgument (a malformed URL).
+        """
+        try:
+            host = urlsplit(url).hostname
+        except ValueError:
+            raise InvalidArgument(f"invalid URL {without_password(url)[:200]}") from None
+        if token := await self._client.secret(f"HTTP_AUTH_TOKEN_{host}"):
+            return f"Bearer {token.decode(errors='replace').strip()}"
+        header = await self._client.secret(f"HTTP_AUTH_HEADER_{host}")
+        return header.decode(errors="replace").strip() if header else ""
 
     async def _header(self, host: str) -> str:
         """Return the header that the client's secrets make, the host's own before others."""

@@ -58,10 +58,13 @@ class BuildSources(Protocol):
     async def inline(self, source: InlineFiles) -> LentFiles:
         """Provide here-documents as files."""
 
-    async def download(self, source: RemoteFile, progress: Progress) -> LentFiles:
+    async def download(
+        self, source: RemoteFile, progress: Progress, authorization: str = ""
+    ) -> LentFiles:
         """Provide a directory with one file, mode 0600, with the server's name and time for it.
 
-        A cached file is downloaded again only if the server has a newer one.
+        A cached file is downloaded again only if the server has a newer one. `authorization` is
+        the value of that header for the URL's host.
         Errors:  InvalidArgument (another checksum, too large), NotFound, Unavailable, NoSpaceLeft.
         """
 
@@ -72,7 +75,9 @@ class BuildSources(Protocol):
                  message), Unsupported (git is not installed), NoSpaceLeft.
         """
 
-    async def context(self, url: str, dockerfile: str, progress: Progress) -> LentFiles:
+    async def context(
+        self, url: str, dockerfile: str, progress: Progress, authorization: str = ""
+    ) -> LentFiles:
         """Provide a build context from an HTTP address: an unpacked archive, or one Dockerfile.
 
         The Dockerfile gets the name `dockerfile`. Errors: as `download`.

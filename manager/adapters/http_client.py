@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from collections.abc import Mapping
+from functools import cache
 
 import aiohttp
+
+from api.exact_url import exact_url
+from api.trust import trust_as_named
 
 _ANSWER_LIMIT_BYTES = 1 << 20
 
@@ -23,10 +28,13 @@ async def request(
 ) -> tuple[int, bytes]:
     """Return status and body of the answer; `order` is sent as JSON. Errors: Failed."""
     try:
+        target = exact_url(url)
+        if context is None and target.scheme == "https":
+            context = await asyncio.to_thread(_default_context)
         async with (
             aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=timeout_s)) as session,
             session.request(
-                method, url, json=order, ssl=context or True, allow_redirects=False
+                method, target, json=order, ssl=context or True, allow_redirects=False
             ) as response,
         ):
             return response.status, await _content(response)
@@ -34,6 +42,13 @@ async def request(
         raise Failed("no answer in time") from error
     except (aiohttp.ClientError, OSError, ValueError) as error:
         raise Failed(str(error) or type(error).__name__) from error
+
+
+@cache
+def _default_context() -> ssl.SSLContext:
+    context = ssl.create_default_context()
+    trust_as_named(context)
+    return context
 
 
 async def _content(response: aiohttp.ClientResponse) -> bytes:

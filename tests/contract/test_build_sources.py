@@ -21,7 +21,7 @@ from engine.core.build.git_address import parse_git_address
 from engine.core.build.steps import InlineFiles, RemoteFile
 from engine.ports.build_sources import GitAccess, LentFiles
 from process.clock import SystemClock
-from tests.root.build_servers import CONTENT, GitServer, Site, listening, serving
+from tests.root.build_servers import CONTENT, GitServer, Site, listening, serving, serving_git
 from tests.root.build_tree import fill, listing
 from tests.root.test_images_unpack import entry, packed
 
@@ -293,3 +293,99 @@ async def test_missing_git_is_said(
 
     with pytest.raises(Unsupported, match="git is not installed"):
         await tree_of(sources, "git://127.0.0.1:1/repo")
+
+
+async def test_download_keeps_escapes_of_url_and_redirect(
+    site: Site, sources: BuildSourcesOnDisk
+) -> None:
+    site.redirects = {"/first": "/signed/a%2Fb c?key=KEY%2F2026%3A1%2C"}
+
+    await sources.download(RemoteFile(f"{site.url('/first')}?a=b%2Fc"), nothing)
+
+    targets = [target for target, _ in site.requests]
+    assert targets == ["/first?a=b%2Fc", "/signed/a%2Fb%20c?key=KEY%2F2026%3A1%2C"]
+
+
+async def test_authorization_is_sent_to_the_first_server_only(
+    site: Site, sources: BuildSourcesOnDisk
+) -> None:
+    async with serving() as storage:
+        site.redirects = {"/first": "/second", "/second": storage.url("/file")}
+
+        await sources.download(RemoteFile(site.url("/first")), nothing, "Bearer token")
+
+    assert site.requests == [("/first", "Bearer token"), ("/second", "Bearer token")]
+    assert storage.requests == [("/file", "")]
+
+
+async def test_redirect_loop_is_refused(site: Site, sources: BuildSourcesOnDisk) -> None:
+    site.redirects = {"/loop": "/loop"}
+
+    with pytest.raises(InvalidArgument, match="stopped after 10 redirects"):
+        await sources.download(RemoteFile(site.url("/loop")), nothing)
+
+
+def files_containing(root: Path, text: bytes) -> list[Path]:
+    """Return the regular files below a directory that contain a text."""
+    return [path for path in root.rglob("*") if path.is_file() and text in path.read_bytes()]
+
+
+async def test_download_password_is_sent_but_not_stored(
+    site: Site, sources: BuildSourcesOnDisk, tmp_path: Path
+) -> None:
+    await sources.download(RemoteFile(site.url("/file").replace("//", "//ci:s3cret@")), nothing)
+
+    assert site.requests == [("/file", "Basic Y2k6czNjcmV0")]
+    assert files_containing(tmp_path / "sources", b"s3cret") == []
+
+
+async def test_git_password_is_in_no_file_and_no_error(
+    server: GitServer, sources: BuildSourcesOnDisk, tmp_path: Path
+) -> None:
+    server.commit("inner", {"x": "x"})
+    server.git("repo", "submodule", "-q", "add", "../inner", "sub")
+    server.commit("repo", {"c": "c"})
+    async with serving_git(server.root, "ci:s3cret") as host:
+        url = f"http://ci:s3cret@{host}/repo"
+
+        lent = await sources.clone(parse_git_address(url, keeps_git_dir=True), GitAccess())
+        (server.root / "inner").rename(server.root / "gone")
+        with pytest.raises(InvalidArgument) as failure:
+            await sources.clone(parse_git_address(url), GitAccess())
+
+    assert (lent.tree.root / "sub/x").read_text() == "x"
+    assert files_containing(tmp_path / "sources", b"s3cret") == []
+    assert "s3cret" not in failure.value.message
+
+
+@pytest.mark.parametrize(
+    ("fragment", "described"),
+    [("#v1.0", "tags/v1.0"), ("#light", "tags/light"), ("#main", "heads/main"), ("", "heads/main")],
+)
+async def test_kept_git_directory_has_the_requested_ref(
+    server: GitServer, sources: BuildSourcesOnDisk, fragment: str, described: str
+) -> None:
+    server.git("repo", "tag", "-a", "v1.0", "-m", "first")
+    server.git("repo", "tag", "light")
+    for each in ("#v1.0", fragment):  # the same commit under another ref is another checkout
+        address = parse_git_address(f"{server.url}/repo{each}", keeps_git_dir=True)
+        lent = await sources.clone(address, GitAccess())
+
+    assert server.git(str(lent.tree.root), "describe", "--all") == described
+
+
+async def test_full_checksum_is_compared_with_the_ref(
+    server: GitServer, sources: BuildSourcesOnDisk
+) -> None:
+    first = server.git("repo", "rev-parse", "HEAD")
+    server.git("repo", "tag", "-a", "v1", "-m", "first")
+    server.commit("repo", {"a": "2"})
+    pinned = f"{server.url}/repo?checksum={first}"
+    files = await tree_of(sources, f"{pinned}#v1")
+
+    with pytest.raises(NotFound, match="does not contain ref nosuchtag"):
+        await tree_of(sources, f"{pinned}#nosuchtag")
+    with pytest.raises(InvalidArgument, match="expected checksum to match"):
+        await tree_of(sources, f"{pinned}#main")
+    (server.root / "repo").rename(server.root / "gone")
+    assert await tree_of(sources, f"{pinned}#v1") == files

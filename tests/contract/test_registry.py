@@ -6,9 +6,11 @@ import hashlib
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path
+from urllib.parse import unquote
 
 import pytest
 import pytest_asyncio
+from aiohttp import web
 
 from api.errors import Forbidden, InvalidArgument, NotFound, SkepError, Unsupported
 from api.references import Reference, parse_normalized
@@ -58,7 +60,7 @@ async def test_a_token_is_fetched_once_and_kept(client: Registry, server: TokenR
     assert MANIFEST == first.document
     assert digest_of(MANIFEST) == first.digest
     tokens = [path for path, _ in server.seen if path.startswith("/token")]
-    assert ["/token?account=ann&scope=repository:x:pull&service=test"] == tokens
+    assert ["/token?account=ann&scope=repository%3Ax%3Apull&service=test"] == tokens
     assert 4 == len(server.seen)
 
 
@@ -141,7 +143,7 @@ async def test_a_refused_mount_is_no_mount(client: Registry, server: TokenRegist
 
     assert "" == await client.mount(image(server), digest_of(b""), ["gone", "y"], ANN)
 
-    tokens = [path for path, _ in server.seen if path.startswith("/token")]
+    tokens = [unquote(path) for path, _ in server.seen if path.startswith("/token")]
     assert "&scope=repository:x:pull,push&scope=repository:gone:pull&" in tokens[0]
     assert "&scope=repository:x:pull,push&scope=repository:y:pull&" in tokens[1]
 
@@ -265,3 +267,48 @@ async def test_a_manifest_is_proved_by_the_algorithm_that_names_it(
     assert (true, MANIFEST) == (found.digest, found.document)
     with pytest.raises(InvalidArgument, match="manifest verification failed for digest sha512"):
         await client.manifest(image(server).bare().with_digest(false), ANN)
+
+
+async def test_signed_redirect_keeps_its_escapes(client: Registry, server: TokenRegistry) -> None:
+    signed = "/elsewhere/a%2Fb?X-Amz-Credential=KEY%2F2026%3A1%2C~%7e&name=a+b%20c"
+    blob = Descriptor(digest=digest_of(b"blob"), size=4)
+    server.answers = {f"/v2/x/blobs/{blob.digest}": signed, signed: b"blob"}
+
+    assert await client.read_blob(image(server), blob, ANN) == b"blob"
+
+
+def failure(status: int, retry_after: str = "") -> web.Response:
+    """Return an error response in the form that distribution uses."""
+    headers = {"Retry-After": retry_after} if retry_after else {}
+    return web.json_response({"errors": [{"code": "UNKNOWN"}]}, status=status, headers=headers)
+
+
+@pytest.mark.parametrize("status", [429, 500, 503])
+async def test_temporary_failure_is_retried(
+    client: Registry, server: TokenRegistry, tmp_path: Path, status: int
+) -> None:
+    config, layer = (Descriptor(digest=digest_of(each), size=1) for each in (b"c", b"l"))
+    paths = [f"/v2/x/blobs/{each.digest}" for each in (config, layer)]
+    server.answers = {**server.answers, paths[0]: b"c", paths[1]: b"l"}
+    server.failures = {path: [failure(status, "0")] for path in [*paths, "/v2/x/manifests/latest"]}
+
+    assert (await client.manifest(image(server), ANN)).document == MANIFEST
+    assert await client.read_blob(image(server), config, ANN) == b"c"
+    await client.download(image(server), layer, ANN, tmp_path / "layer", lambda _: None)
+    assert (tmp_path / "layer").read_bytes() == b"l"
+
+
+async def test_token_server_failure_is_retried(client: Registry, server: TokenRegistry) -> None:
+    server.failures = {"/token": [failure(503)]}
+
+    assert (await client.manifest(image(server), ANN)).document == MANIFEST
+
+
+@pytest.mark.parametrize(("status", "retry_after"), [(429, ""), (429, "3600"), (503, "61")])
+async def test_pull_quota_and_long_retry_after_fail_at_once(
+    client: Registry, server: TokenRegistry, status: int, retry_after: str
+) -> None:
+    server.failures = {"/v2/x/manifests/latest": [failure(status, retry_after)]}
+
+    with pytest.raises(RegistryRefused):
+        await client.manifest(image(server), ANN)

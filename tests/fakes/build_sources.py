@@ -24,7 +24,9 @@ class FakeBuildSources:
         """Lend an empty place."""
         return self._lend(source)
 
-    async def download(self, source: RemoteFile, progress: Progress) -> LentFiles:
+    async def download(
+        self, source: RemoteFile, progress: Progress, authorization: str = ""
+    ) -> LentFiles:
         """Lend an empty place, after half of the file and all of it."""
         progress(5, 10)
         progress(10, 10)
@@ -35,7 +37,9 @@ class FakeBuildSources:
         self.accesses.append(access)
         return self._lend(address)
 
-    async def context(self, url: str, dockerfile: str, progress: Progress) -> LentFiles:
+    async def context(
+        self, url: str, dockerfile: str, progress: Progress, authorization: str = ""
+    ) -> LentFiles:
         """Lend an empty place."""
         return self._lend((url, dockerfile))
 

@@ -13,7 +13,10 @@ from aiohttp import web
 
 @dataclass
 class TokenRegistry:
-    """Holds answers by path; what it was sent is in `seen`, as (path and query, Authorization)."""
+    """Holds answers by path; what it was sent is in `seen`, as (path and query, Authorization).
+
+    `failures` are sent first, once each.
+    """
 
     user: str
     password: str
@@ -21,6 +24,7 @@ class TokenRegistry:
     content_types: Mapping[str, str] = field(default_factory=dict)
     links: Mapping[str, str] = field(default_factory=dict)
     seen: list[tuple[str, str]] = field(default_factory=list)
+    failures: dict[str, list[web.Response]] = field(default_factory=dict)
     is_open: bool = False
     hides: bool = False
     realm: str = ""
@@ -32,6 +36,11 @@ class TokenRegistry:
         authorization = request.headers.get("Authorization", "")
         self.seen.append((request.path_qs, authorization))
         self.proxy_authorization = request.headers.get("Proxy-Authorization", "")
+        if self.failures.get(request.path):
+            return self.failures[request.path].pop(0)
+        return await self._answer(request, authorization)
+
+    async def _answer(self, request: web.Request, authorization: str) -> web.StreamResponse:
         if request.path == "/token":
             return await self._token(request, authorization)
         is_open = self.is_open or request.path.startswith("/elsewhere")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import base64
 import os
 import socket
 import subprocess
@@ -26,9 +28,14 @@ class Site:
         self.content = CONTENT
         self.etag = '"1"'
         self.sent = 0
+        self.redirects: dict[str, str] = {}
+        self.requests: list[tuple[str, str]] = []  # target and Authorization header
         self.server: TestServer | None = None
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
+        self.requests.append((request.raw_path, request.headers.get("Authorization", "")))
+        if request.path in self.redirects:
+            return web.Response(status=302, headers={"Location": self.redirects[request.path]})
         match request.path:
             case "/moved/file":
                 raise web.HTTPFound("/file.tar")
@@ -89,6 +96,35 @@ class GitServer:
         self.git(name, "add", "-A")
         self.git(name, "commit", "-q", "-m", "some")
         return self.git(name, "rev-parse", "HEAD")
+
+
+@asynccontextmanager
+async def serving_git(root: Path, login: str) -> AsyncIterator[str]:
+    """Serve repositories over HTTP to the user `name:password`; yield the host and port."""
+    expected = f"Basic {base64.b64encode(login.encode()).decode()}"
+
+    async def answer(request: web.Request) -> web.Response:
+        if request.headers.get("Authorization") != expected:
+            return web.Response(status=401, headers={"WWW-Authenticate": 'Basic realm="git"'})
+        variables = {
+            "PATH": os.environ["PATH"], "GIT_PROJECT_ROOT": str(root), "GIT_HTTP_EXPORT_ALL": "1",
+            "PATH_INFO": request.path, "QUERY_STRING": request.query_string,
+            "REQUEST_METHOD": request.method, "CONTENT_TYPE": request.content_type,
+        }  # fmt: skip
+        done = await asyncio.to_thread(
+            subprocess.run, ["git", "http-backend"], input=await request.read(), env=variables,
+            capture_output=True,
+        )  # fmt: skip
+        head, _, body = done.stdout.partition(b"\r\n\r\n")
+        headers = dict(line.split(": ", 1) for line in head.decode().splitlines())
+        return web.Response(
+            status=int(headers.pop("Status", "200")[:3]), headers=headers, body=body
+        )
+
+    app = web.Application()
+    app.router.add_route("*", "/{path:.*}", answer)
+    async with TestServer(app, host="127.0.0.1") as server:
+        yield f"127.0.0.1:{server.port}"
 
 
 @contextmanager

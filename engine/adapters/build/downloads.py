@@ -5,22 +5,26 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import os
+import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from pathlib import Path
-from urllib.parse import unquote, urlsplit
+from urllib.parse import unquote, urljoin, urlsplit
 from weakref import WeakValueDictionary
 
 import aiohttp
+from yarl import URL
 
 from api.errors import InvalidArgument, NotFound, SkepError, Unavailable
+from api.exact_url import exact_url
 from api.references import is_digest
+from api.trust import trust_as_named
 from engine.adapters.build.kept_sources import About, KeptSources
 from engine.adapters.registry.registry_download import BlobFile
 from engine.adapters.registry.registry_session import translated
-from engine.core.build.git_address import without_password
+from engine.core.build.git_address import address_key, without_password
 from engine.core.build.steps import RemoteFile
 from engine.core.images.proxies import proxy_for, read_proxies
 from engine.ports.build_sources import LentFiles, Progress
@@ -30,6 +34,8 @@ _MAX_BYTES = 100 << 30
 _CONNECT_S, _SILENCE_S = 15, 60
 _UNNAMED = "__unnamed__"
 _MODE = 0o600
+_REDIRECTS = frozenset({301, 302, 303, 307, 308})
+_MAX_REDIRECTS = 10
 _SECOND_NS = 1_000_000_000
 
 
@@ -46,40 +52,83 @@ class Downloads:
     def __init__(self, kept: KeptSources, max_bytes: int = _MAX_BYTES) -> None:
         self._kept = kept
         self._max_bytes = max_bytes
+        self._tls: ssl.SSLContext | None = None
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
-    async def lend(self, source: RemoteFile, progress: Progress) -> LentFiles:
+    async def lend(
+        self, source: RemoteFile, progress: Progress, authorization: str = ""
+    ) -> LentFiles:
         """Lend a directory with the file. Errors: as `BuildSources.download`."""
         wanted = source.checksum
         if wanted and not (is_digest(wanted) and wanted.startswith("sha256:")):
             raise InvalidArgument(
                 f"unsupported checksum {wanted[:100]!r}: it is sha256:<64 digits>"
             )
-        key = f"http {source.url}"
+        key = f"http {address_key(source.url)}"
         async with self._locks.setdefault(key, asyncio.Lock()):
             known = self._kept.find(key)
             if known is None or not wanted or known.digest != wanted:
-                known = await self._renew(key, source, known, progress)
+                known = await self._renew(key, source, known, progress, authorization)
             _verify(known.digest, source)
             return self._kept.lend(key)
 
     async def _renew(
-        self, key: str, source: RemoteFile, known: About | None, progress: Progress
+        self,
+        key: str,
+        source: RemoteFile,
+        known: About | None,
+        progress: Progress,
+        authorization: str,
     ) -> About:
         """Ask the server for the file, unless it is the kept one still."""
-        url = source.url
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT_S, sock_read=_SILENCE_S)
         session = aiohttp.ClientSession(
             timeout=timeout, auto_decompress=False, trust_env=False,
             headers={"User-Agent": "skep", "Accept-Encoding": "identity"},
         )  # fmt: skip
-        proxy = proxy_for(read_proxies(os.environ), url) or None
-        with translated(without_password(url)):
-            async with session, session.get(url, headers=_conditions(known), proxy=proxy) as answer:
+        with translated(without_password(source.url)):
+            async with (
+                session,
+                await self._get(session, source.url, _conditions(known), authorization) as answer,
+            ):
                 if answer.status == HTTPStatus.NOT_MODIFIED and known is not None:
                     return known
-                _check(url, answer.status)
+                _check(source.url, answer.status)
                 return await self._receive(key, source, answer, progress)
+
+    async def _get(
+        self,
+        session: aiohttp.ClientSession,
+        url: str,
+        headers: Mapping[str, str],
+        authorization: str,
+    ) -> aiohttp.ClientResponse:
+        """Follow redirects, each through its own proxy; only the first host gets credentials."""
+        target = url
+        for _ in range(_MAX_REDIRECTS + 1):
+            exact, sent = exact_url(target), dict(headers)
+            if authorization and _may_authorize(exact_url(url), exact):
+                exact, sent["Authorization"] = exact.with_user(None), authorization
+            answer = await session.get(
+                exact,
+                headers=sent,
+                proxy=proxy_for(read_proxies(os.environ), target) or None,
+                ssl=await self._tls_context() if exact.scheme == "https" else True,
+                allow_redirects=False,
+            )
+            if answer.status not in _REDIRECTS or "Location" not in answer.headers:
+                return answer
+            answer.close()
+            target = urljoin(target, answer.headers["Location"])
+        raise InvalidArgument(
+            f"failed to download {without_password(url)}: stopped after {_MAX_REDIRECTS} redirects"
+        )
+
+    async def _tls_context(self) -> ssl.SSLContext:
+        if self._tls is None:
+            self._tls = await asyncio.to_thread(ssl.create_default_context)
+            trust_as_named(self._tls)
+        return self._tls
 
     async def _receive(
         self, key: str, source: RemoteFile, answer: aiohttp.ClientResponse, progress: Progress
@@ -122,6 +171,13 @@ class _Received:
         async for chunk in self._chunks:
             self.digest.update(chunk)
             yield chunk
+
+
+def _may_authorize(first: URL, target: URL) -> bool:
+    """Return whether a redirect's target is the first server, or that host over default HTTPS."""
+    is_upgrade = target.scheme == "https" and target.is_default_port() and first.is_default_port()
+    is_same = (target.scheme, target.port) == (first.scheme, first.port)
+    return target.host == first.host and (is_same or is_upgrade)
 
 
 def _conditions(known: About | None) -> Mapping[str, str]:

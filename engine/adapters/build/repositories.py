@@ -13,7 +13,7 @@ import shlex
 import shutil
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
@@ -25,8 +25,11 @@ from engine.adapters.openat2 import open_beneath
 from engine.adapters.tree_delete import delete_tree
 from engine.core.build.git_address import (
     GitAddress,
+    address_key,
     choose_commit,
+    choose_ref,
     is_part_of_commit,
+    strip_credentials,
     without_password,
 )
 from engine.ports.build_sources import GitAccess, LentFiles
@@ -54,9 +57,8 @@ class GitFailed(InvalidArgument):
 
     def __init__(self, remote: str, complaints: str) -> None:
         lines = [each for each in complaints.splitlines() if each.strip()][-3:]
-        super().__init__(
-            f"git: {without_password(remote)}: {' '.join(lines) or 'it failed'}"[:1000]
-        )
+        message = f"git: {remote}: {' '.join(lines) or 'it failed'}"
+        super().__init__(without_password(message)[:1000])
 
 
 class NoGit(Unsupported):
@@ -64,6 +66,15 @@ class NoGit(Unsupported):
 
     def __init__(self) -> None:
         super().__init__("git is not installed on this machine: install it to read repositories")
+
+
+@dataclass(frozen=True, slots=True)
+class _Revision:
+    """A commit, the full name of the ref that led to it, and the object that the ref points to."""
+
+    commit: str
+    ref: str = ""
+    tag_object: str = ""
 
 
 class Repositories:
@@ -78,16 +89,20 @@ class Repositories:
         """Lend a commit's tree. Errors: as `BuildSources.clone`."""
         if shutil.which("git") is None:
             raise NoGit
-        commit = address.commit
-        if not commit:
-            commit = await in_thread(self._lane, lambda git: _Git(git, address, access).find())
-        if not commit.startswith(address.checksum):
+        revision = _Revision(address.commit)
+        # A pinned ref is verified once: the key of its checkout has both the ref and the commit.
+        is_known = address.commit and (
+            address.ref == address.commit or self._kept.find(_key(address, address.commit))
+        )
+        if not is_known:
+            revision = await in_thread(self._lane, lambda git: _Git(git, address, access).find())
+        commit = revision.commit
+        if not any(each.startswith(address.checksum) for each in (commit, revision.tag_object)):
             raise InvalidArgument(f"expected checksum to match {address.checksum}, got {commit}")
-        flags = f"{address.keeps_git_dir:d}{address.has_submodules:d}"
-        key = f"git {address.remote} {commit} {flags}"
+        key = _key(address, commit)
         async with self._locks.setdefault(key, asyncio.Lock()):
             if self._kept.find(key) is None:
-                await self._check_out(key, commit, address, access)
+                await self._check_out(key, revision, address, access)
         lent = self._kept.lend(key)
         try:
             folder = await asyncio.to_thread(_folder, lent.tree.root, address.folder)
@@ -100,18 +115,18 @@ class Repositories:
         self._lane.shutdown(wait=False, cancel_futures=True)
 
     async def _check_out(
-        self, key: str, commit: str, address: GitAddress, access: GitAccess
+        self, key: str, revision: _Revision, address: GitAddress, access: GitAccess
     ) -> None:
         made = await asyncio.to_thread(self._kept.begin)
         try:
             files = made / "files"
 
             def work(git: Processes) -> int:
-                _Git(git, address, access).check_out(commit, files)
+                _Git(git, address, access).check_out(revision, files)
                 return _usage(files)
 
             size = await in_thread(self._lane, work)
-            name = f"git snapshot for {without_password(address.remote)}#{commit}"
+            name = f"git snapshot for {without_password(address.remote)}#{revision.commit}"
             await self._kept.keep(made, About(key=key, kind=_KIND, description=name, size=size))
         except BaseException:
             self._kept.drop(made)
@@ -124,16 +139,20 @@ class _Git:
     def __init__(self, processes: Processes, address: GitAddress, access: GitAccess) -> None:
         self._processes = processes
         self._address = address
+        self._remote = strip_credentials(address.remote)
         self._environment = _environment(address.remote, access)
 
-    def find(self) -> str:
-        """Return the commit that the address means."""
+    def find(self) -> _Revision:
+        """Return the revision that the address names."""
         address = self._address
-        listed = {}
-        for line in self._ask("ls-remote", "--", address.remote).splitlines():
-            commit, _, name = line.partition("\t")
-            listed[name] = commit
-        commit = choose_commit(address.ref, listed)
+        listed, head = {}, ""
+        for line in self._ask("ls-remote", "--symref", "--", self._remote).splitlines():
+            target, _, name = line.partition("\t")
+            if not target.startswith("ref: "):
+                listed[name] = target
+            elif name == "HEAD":
+                head = target.removeprefix("ref: ")
+        name, commit = choose_ref(address.ref, listed), choose_commit(address.ref, listed)
         if not commit and is_part_of_commit(address.ref):
             commit = self._find_part()
         if not commit:
@@ -141,17 +160,22 @@ class _Git:
                 f"repository {without_password(address.remote)} does not contain ref"
                 f" {address.ref or 'HEAD'}"
             )
-        return commit
+        return _Revision(commit, head if name == "HEAD" else name, listed.get(name, ""))
 
-    def check_out(self, commit: str, directory: Path) -> None:
+    def check_out(self, revision: _Revision, directory: Path) -> None:
         """Make an empty directory the tree of a commit, with its submodules."""
         self._begin(directory)
         place = ("-C", str(directory))
+        ref = revision.ref if self._address.keeps_git_dir else ""
+        is_tag = ref.startswith("refs/tags/")
+        wanted = [revision.commit, f"+{ref}:{ref}"] if is_tag else [revision.commit]
         try:
-            self._ask(*place, "fetch", "-q", "--depth=1", "--no-tags", "origin", commit)
+            self._ask(*place, "fetch", "-q", "--depth=1", "--no-tags", "origin", *wanted)
         except GitFailed:  # servers may refuse what is no branch's or tag's last commit
             self._fetch_all(directory)
-        self._ask(*place, "checkout", "-q", "--detach", commit, "--")
+        self._ask(*place, "checkout", "-q", "--detach", revision.commit, "--")
+        if ref.startswith("refs/") and not is_tag:
+            self._ask(*place, "update-ref", ref, revision.commit)
         if self._address.has_submodules and (directory / ".gitmodules").exists():
             self._ask(*place, "submodule", "-q", "update", "--init", "--recursive", "--depth=1")
         if not self._address.keeps_git_dir:
@@ -173,7 +197,7 @@ class _Git:
 
     def _begin(self, directory: Path) -> None:
         self._ask("init", "-q", "--template=", str(directory))
-        self._ask("-C", str(directory), "remote", "add", "origin", self._address.remote)
+        self._ask("-C", str(directory), "remote", "add", "origin", self._remote)
 
     def _fetch_all(self, directory: Path) -> None:
         self._ask("-C", str(directory), "fetch", "-q", "--tags", "origin", _ALL_BRANCHES)
@@ -183,19 +207,30 @@ class _Git:
             ["git", *words], environment=self._environment
         )
         if code != 0:
-            remote = self._address.remote
-            text = complaints.decode(errors="replace").replace(remote, without_password(remote))
-            raise GitFailed(remote, text)
+            raise GitFailed(self._address.remote, complaints.decode(errors="replace"))
         return output.decode(errors="replace")
+
+
+def _key(address: GitAddress, commit: str) -> str:
+    """Return the cache key of a checkout."""
+    flags = f"{address.keeps_git_dir:d}{address.has_submodules:d}"
+    ref = f" ref={address.ref}" if address.keeps_git_dir or address.checksum else ""
+    return f"git {address_key(address.remote)} {commit} {flags}{ref}"
 
 
 def _environment(remote: str, access: GitAccess) -> dict[str, str]:
     """Return all that git finds around it."""
     settings = dict(_SETTINGS)
-    if access.header and remote.startswith(("http://", "https://")):
+    if remote.startswith(("http://", "https://")):
         parts = urlsplit(remote)
         # For this server alone: submodules may be elsewhere.
-        settings[f"http.{parts.scheme}://{parts.netloc}/.extraHeader"] = access.header
+        origin = f"{parts.scheme}://{parts.netloc}/"
+        public = strip_credentials(origin)
+        if public != origin:
+            # Git adds the credentials when it connects, and so never writes them into `.git`.
+            settings[f"url.{origin}.insteadOf"] = public
+        if access.header:
+            settings[f"http.{public}.extraHeader"] = access.header
     agent = str(access.agent) if access.agent else "none"
     options = {
         "BatchMode": "yes", "StrictHostKeyChecking": "accept-new", "LogLevel": "ERROR",

@@ -44,9 +44,11 @@ class BuildSourcesOnDisk:
         root = made / "files"
         return LentFiles(FileTree(root, (root,)), lambda: self._kept.drop(made))
 
-    async def download(self, source: RemoteFile, progress: Progress) -> LentFiles:
+    async def download(
+        self, source: RemoteFile, progress: Progress, authorization: str = ""
+    ) -> LentFiles:
         """Lend a directory with one file."""
-        return await (await self._downloads()).lend(source, progress)
+        return await (await self._downloads()).lend(source, progress, authorization)
 
     async def _downloads(self) -> Downloads:
         """Return the client for http, loaded at its first use: few builds need it."""
@@ -62,10 +64,12 @@ class BuildSourcesOnDisk:
         """Lend the tree of a commit."""
         return await self._repositories.lend(address, access)
 
-    async def context(self, url: str, dockerfile: str, progress: Progress) -> LentFiles:
+    async def context(
+        self, url: str, dockerfile: str, progress: Progress, authorization: str = ""
+    ) -> LentFiles:
         """Lend a build context behind an http address; it is kept as long as the file is."""
         part = CopyPart(source=RemoteFile(url))
-        lent = await self.download(RemoteFile(url), progress)
+        lent = await self.download(RemoteFile(url), progress, authorization)
         try:
             is_archive = await asyncio.to_thread(_is_archive, lent.tree.root)
             digest = await self._files.digest(lent.tree, part)

@@ -10,6 +10,7 @@ from engine.adapters.buildkit.history import BuildHistory, PastBuild, PastExport
 from engine.adapters.buildkit.past_content import LOG_TYPE, describe
 from engine.adapters.buildkit.past_provenance import provenance_of, to_results
 from engine.adapters.buildkit.progress import moment
+from engine.core.build.git_address import without_password
 from engine.core.build.progress import StepNews, WarningNews
 from process.cancelling import cancel
 from protos.buildkit.control_pb2 import (
@@ -41,11 +42,11 @@ async def to_past(
     past = PastBuild(
         ref=build.ref,
         frontend=request.Frontend,
-        attributes=dict(request.FrontendAttrs),
+        attributes={name: without_password(text) for name, text in request.FrontendAttrs.items()},
         exports=[PastExport(each.Type, dict(each.Attrs)) for each in request.Exporters],
         response={} if isinstance(outcome, Status) else dict(outcome),
         code=error.code,
-        message=error.message,
+        message=without_password(error.message),
         begun_ns=build.begun_ns,
         ended_ns=ended_ns,
         steps=len(steps),

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from api.errors import Internal, Unavailable
+from api.trust import trust_as_named
 from engine.adapters.logs.datagram_link import DatagramLink
 from engine.adapters.logs.log_growth import LogGrowth
 from engine.adapters.logs.stream_link import StreamLink
@@ -77,6 +78,7 @@ class LogServers:
 def _context(options: TlsOptions) -> ssl.SSLContext:
     """Return the TLS settings of a client. Errors: OSError, which ssl.SSLError is."""
     context = ssl.create_default_context(cafile=options.ca or None)
+    trust_as_named(context)
     if options.cert:
         context.load_cert_chain(options.cert, options.key or None)
     if not options.verify:

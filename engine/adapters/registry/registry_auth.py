@@ -9,6 +9,7 @@ from urllib.parse import urlsplit, urlunsplit
 
 from api.errors import InvalidArgument
 from api.types.registry import AuthConfig
+from engine.adapters.registry.registry_retry import with_retry_after
 from engine.adapters.registry.registry_session import RegistrySession, read_limited, translated
 from engine.adapters.short_memory import ShortMemory
 from engine.core.images.auth import (
@@ -26,6 +27,7 @@ from engine.core.images.registry_endpoints import Endpoint
 from engine.core.images.registry_errors import (
     NoCredentials,
     NotLoggedIn,
+    RegistryBusy,
     RegistryRefused,
     TokenRefused,
 )
@@ -111,7 +113,10 @@ class Authorizer:
             if response.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
                 raise TokenRefused
             if response.status != HTTPStatus.OK:
-                raise RegistryRefused(f"the token server {parts.netloc} answered {response.status}")
+                is_busy = response.status >= 500 or response.status == 429
+                kind = RegistryBusy if is_busy else RegistryRefused
+                failure = kind(f"the token server {parts.netloc} answered {response.status}")
+                raise with_retry_after(failure, response)
             with translated(realm):
                 body = await read_limited(response, _ANSWER_LIMIT, "token")
         try:

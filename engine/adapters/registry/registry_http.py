@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 from pathlib import Path
+from typing import TypeVar
 
 import aiohttp
 import msgspec
-import structlog
 
 from api.errors import InvalidArgument
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
 from engine.adapters.registry.registry_download import BlobFile
 from engine.adapters.registry.registry_requests import RegistryRequests
+from engine.adapters.registry.registry_retry import with_retries
 from engine.adapters.registry.registry_session import read_limited, translated
 from engine.adapters.registry.registry_upload import Uploader
 from engine.core.images.auth import basic, registry_domain
@@ -27,19 +27,19 @@ from engine.core.images.media_types import ACCEPTED_MANIFESTS, bare_type
 from engine.core.images.registry_endpoints import Endpoint
 from engine.core.images.registry_errors import (
     LoginFailed,
-    RegistryBusy,
     RegistryRefused,
     RegistryUnreachable,
 )
+from engine.core.images.registry_retry import is_temporary, is_temporary_for_manifest
 from engine.core.images.registry_search import NoSearch, SearchResult, read_results
 from engine.ports.registry import FetchedManifest
 from engine.settings import LiveSettings
 
-log = structlog.get_logger(__name__)
+Result = TypeVar("Result")
 
 _TAGS_LIMIT = 8 << 20
 _SEARCH_LIMIT = 1 << 20
-_BACKOFF_S = (0.2, 1.0, 3.0, 6.0)
+_MANIFEST_ATTEMPTS = 3
 _CONTENT_RANGE = re.compile(r"bytes (\d+)-\d+/(?:\d+|\*)")
 
 
@@ -61,6 +61,12 @@ class HttpRegistry:
 
     async def manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
         """Fulfil `Registry.manifest`."""
+        attempts = min(_MANIFEST_ATTEMPTS, self._settings.current.max_download_attempts)
+        return await with_retries(
+            lambda: self._manifest(reference, auth), attempts, is_temporary_for_manifest
+        )
+
+    async def _manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
         wanted = reference.digest or reference.tag
         headers = {"Accept": ", ".join(ACCEPTED_MANIFESTS)}
         async with self._requests.get(reference, f"manifests/{wanted}", auth, headers) as response:
@@ -75,8 +81,12 @@ class HttpRegistry:
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None
     ) -> bytes:
         """Fulfil `Registry.read_blob`."""
-        async with self._requests.get(reference, f"blobs/{blob.digest}", auth, {}) as response:
-            return await read_limited(response, blob.size, f"blob {blob.digest}")
+
+        async def read() -> bytes:
+            async with self._requests.get(reference, f"blobs/{blob.digest}", auth, {}) as response:
+                return await read_limited(response, blob.size, f"blob {blob.digest}")
+
+        return await self._retry(read)
 
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
         """Fulfil `Registry.tags`."""
@@ -106,20 +116,17 @@ class HttpRegistry:
     ) -> None:
         """Fulfil `Registry.download`."""
         async with BlobFile.open(path, blob.size, progress) as file:
-            attempt = 0
-            while not file.is_whole:
-                try:
-                    await self._download_rest(reference, blob, auth, file)
-                except (RegistryUnreachable, RegistryBusy) as error:
-                    attempt += 1
-                    if attempt >= self._settings.current.max_download_attempts:
-                        raise
-                    log.info("pull.retry", digest=blob.digest, attempt=attempt, error=str(error))
-                    await asyncio.sleep(_BACKOFF_S[min(attempt, len(_BACKOFF_S)) - 1])
+            await self._retry(lambda: self._download_rest(reference, blob, auth, file))
+
+    async def _retry(self, request: Callable[[], Awaitable[Result]]) -> Result:
+        attempts = self._settings.current.max_download_attempts
+        return await with_retries(request, attempts, is_temporary)
 
     async def _download_rest(
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None, file: BlobFile
     ) -> None:
+        if file.is_whole:  # the connection broke after the last byte
+            return
         offset = file.size
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         async with self._requests.get(reference, f"blobs/{blob.digest}", auth, headers) as response:

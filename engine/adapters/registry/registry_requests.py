@@ -10,11 +10,12 @@ from urllib.parse import urljoin, urlsplit
 
 import aiohttp
 
-from api.errors import Forbidden, SkepError
+from api.errors import Forbidden, NotFound, SkepError
 from api.references import Reference
 from api.types.registry import AuthConfig
 from engine.adapters.registry.registry_auth import Authorizer
 from engine.adapters.registry.registry_hosts import RegistryHosts
+from engine.adapters.registry.registry_retry import with_retry_after
 from engine.adapters.registry.registry_session import (
     SILENCE_S,
     RegistrySession,
@@ -86,7 +87,7 @@ class RegistryRequests:
                 response = await self._read(endpoint, reference, order, auth)
             except RegistryUnreachable as error:
                 self.hosts.note_failure(reference.domain, endpoint, error.message)
-                failure = error
+                failure = _after_unreachable(failure, error, path)
                 continue
             except SkepError as error:
                 if not endpoint.is_mirror:
@@ -129,7 +130,7 @@ class RegistryRequests:
             with translated(url):
                 if response.status not in order.expected:
                     body = await read_head(response, _ERROR_BODY_LIMIT)
-                    raise push_error(response.status, url, body)
+                    raise with_retry_after(push_error(response.status, url, body), response)
                 yield response
         finally:
             response.release() if response.content.at_eof() else response.close()
@@ -162,7 +163,7 @@ class RegistryRequests:
                 body = await read_head(response, _ERROR_BODY_LIMIT)
         finally:
             response.close()
-        raise registry_error(reference, response.status, url, body)
+        raise with_retry_after(registry_error(reference, response.status, url, body), response)
 
     async def _send(
         self, endpoint: Endpoint, url: str, order: Order, auth: AuthConfig | None
@@ -236,6 +237,18 @@ class RegistryRequests:
             target = urljoin(target, location)
             _check_redirect(target, endpoint)
         raise RegistryRefused(f'stopped after {_REDIRECTS} redirects of "{url}"')
+
+
+def _after_unreachable(
+    earlier: SkepError | None, error: RegistryUnreachable, path: str
+) -> SkepError:
+    """Return the error to report: a mirror's 404 for a manifest outranks a later network error.
+
+    For blobs the network error counts, so that the download is repeated.
+    """
+    if isinstance(earlier, NotFound) and path.startswith("manifests/"):
+        return NotFound(f"{earlier.message} (a mirror's answer; {error.message})")
+    return error
 
 
 def _check_redirect(target: str, endpoint: Endpoint) -> None:

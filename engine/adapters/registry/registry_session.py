@@ -13,8 +13,10 @@ from urllib.parse import urlsplit
 import aiohttp
 
 from api.errors import InvalidArgument
+from api.exact_url import exact_url
 from engine.adapters.registry.registry_certificates import ROOTS, RegistryCertificates
 from engine.adapters.short_memory import ShortMemory
+from engine.core.build.git_address import without_password
 from engine.core.images.proxies import proxy_for, read_proxies
 from engine.core.images.registry_endpoints import Endpoint
 from engine.core.images.registry_errors import RegistryRefused, RegistryUnreachable
@@ -71,7 +73,7 @@ class RegistrySession:
         with translated(url):
             return await self._session.request(
                 method,
-                url,
+                exact_url(url),
                 headers=headers,
                 data=content,
                 allow_redirects=False,
@@ -131,7 +133,7 @@ def _reason(error: Exception) -> str:
         case aiohttp.ClientPayloadError() | aiohttp.ServerDisconnectedError():
             return "unexpected EOF"
         case _:
-            return str(error) or type(error).__name__
+            return without_password(str(error)) or type(error).__name__
 
 
 def _connect_reason(error: aiohttp.ClientConnectorError) -> str:

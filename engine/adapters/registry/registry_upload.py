@@ -6,10 +6,9 @@ Source:  OCI distribution specification, "Push".
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import contextmanager
 from http import HTTPStatus
-from typing import TypeVar
 from urllib.parse import quote, urljoin
 
 import structlog
@@ -18,22 +17,21 @@ from api.errors import Forbidden, SkepError
 from api.references import Reference
 from api.types.registry import AuthConfig
 from engine.adapters.registry.registry_requests import Order, RegistryRequests
+from engine.adapters.registry.registry_retry import with_retries
 from engine.core.images.registry_errors import (
     NoCredentials,
-    RegistryBusy,
     RegistryRefused,
     RegistryUnreachable,
     TokenRefused,
 )
+from engine.core.images.registry_retry import is_temporary
 from engine.ports.registry import Upload
 
 log = structlog.get_logger(__name__)
 
-_BACKOFF_S = (0.2, 1.0, 3.0, 6.0)
+_ATTEMPTS = 5
 _STALL_S = 60
 _FINISH_S = 300
-
-Result = TypeVar("Result")
 
 
 class Uploader:
@@ -85,7 +83,9 @@ class Uploader:
     async def upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
         """Upload a blob; after a broken connection start again from its beginning."""
         with _told_plainly():
-            await _retried(lambda: self._upload(reference, content, auth))
+            await with_retries(
+                lambda: self._upload(reference, content, auth), _ATTEMPTS, is_temporary
+            )
 
     async def put_manifest(
         self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None
@@ -105,7 +105,7 @@ class Uploader:
                 pass
 
         with _told_plainly():
-            await _retried(put)
+            await with_retries(put, _ATTEMPTS, is_temporary)
 
     async def _upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
         scope = _scope(reference)
@@ -180,14 +180,3 @@ def _told_plainly() -> Iterator[None]:
         yield
     except NoCredentials as error:
         raise RegistryRefused("no basic auth credentials") from error
-
-
-async def _retried(work: Callable[[], Awaitable[Result]]) -> Result:
-    """Repeat the work a few times until it succeeds, for errors that may be temporary."""
-    for wait_s in _BACKOFF_S:
-        try:
-            return await work()
-        except (RegistryUnreachable, RegistryBusy) as error:
-            log.info("push.retry", error=error.message)
-            await asyncio.sleep(wait_s)
-    return await work()

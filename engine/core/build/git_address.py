@@ -5,6 +5,7 @@ Source:  the Dockerfile reference, `ADD`; the manual of `docker build`, "Git rep
 
 from __future__ import annotations
 
+import hashlib
 import posixpath
 import re
 from collections.abc import Mapping
@@ -22,6 +23,8 @@ _BAD_REF = re.compile(r"-|.*([\x00-\x20\x7f~^:?*\[\\]|\.\.|@\{)", re.DOTALL)
 _FLAGS = {"1": True, "t": True, "true": True, "": True, "0": False, "f": False, "false": False}
 
 _REPOSITORY = re.compile(r"(?:git|ssh)://|git@|https?://[^?#]*\.git/?(?:[?#]|$)")
+# Over HTTP a user name alone may be a token.
+_CREDENTIALS = re.compile(r"(https?://)[^/?#\s]*@|((?:ssh|git)://)[^/?#\s:]*:[^/?#\s]*@", re.I)
 
 
 class BadGitAddress(InvalidArgument):
@@ -83,16 +86,19 @@ def parse_git_address(
     return found
 
 
-def choose_commit(ref: str, listed: Mapping[str, str]) -> str:
-    """Return the commit that a ref means among those of a repository (name -> commit), "" for none.
+def choose_ref(ref: str, listed: Mapping[str, str]) -> str:
+    """Return the full name of a ref among those of a repository (name -> object), "" for none.
 
     A branch goes before a tag of the same name, as for `git checkout`.
     """
-    if not ref:
-        return listed.get("HEAD", "")
-    bare = ref.removeprefix("refs/")
-    names = [f"{ref}^{{}}", ref, f"refs/{bare}", f"refs/heads/{ref}", f"refs/tags/{ref}^{{}}"]
-    return next((listed[name] for name in [*names, f"refs/tags/{ref}"] if name in listed), "")
+    names = [ref or "HEAD", f"refs/{ref}", f"refs/heads/{ref}", f"refs/tags/{ref}"]
+    return next((name for name in names if name in listed), "")
+
+
+def choose_commit(ref: str, listed: Mapping[str, str]) -> str:
+    """Return the commit of the ref that `choose_ref` finds, "" for none."""
+    name = choose_ref(ref, listed)
+    return listed.get(f"{name}^{{}}") or listed.get(name, "")
 
 
 def is_part_of_commit(ref: str) -> bool:
@@ -100,12 +106,23 @@ def is_part_of_commit(ref: str) -> bool:
     return _PART_OF_COMMIT.fullmatch(ref) is not None
 
 
-def without_password(address: str) -> str:
-    """Return an address for people: without what is before the host."""
-    parts = urlsplit(address)
-    if "@" not in parts.netloc or parts.scheme not in {"http", "https"}:
+def without_password(text: str) -> str:
+    """Return a text in which `xxxxx` replaces the credentials of every URL."""
+    return _CREDENTIALS.sub(r"\1\2xxxxx@", text)
+
+
+def strip_credentials(address: str) -> str:
+    """Return an HTTP address without its user and password; other addresses stay unchanged."""
+    found = _CREDENTIALS.match(address)
+    return found[1] + address[found.end() :] if found and found[1] else address
+
+
+def address_key(address: str) -> str:
+    """Return a cache key that tells credentials apart without containing them."""
+    public = without_password(address)
+    if public == address:
         return address
-    return urlunsplit(parts._replace(netloc=f"xxxxx@{parts.netloc.rpartition('@')[2]}"))
+    return f"{public} {hashlib.sha256(address.encode(errors='replace')).hexdigest()}"
 
 
 def _split(address: str) -> tuple[str, str, str]:

@@ -34,7 +34,13 @@ class NotLoggedIn(RegistryRefused):
     grpc = "UNAUTHENTICATED"
 
 
-class TooManyRequests(RegistryRefused):
+class RegistryBusy(RegistryRefused):
+    """The registry cannot answer now; `retry_after_s` is the delay that it requests, if any."""
+
+    retry_after_s: float | None = None
+
+
+class TooManyRequests(RegistryBusy):
     """The registry's limit of pulls is reached: 429."""
 
     http = 429
@@ -45,10 +51,6 @@ class TokenRefused(NotLoggedIn):
 
     def __init__(self) -> None:
         super().__init__("unauthorized: incorrect username or password")
-
-
-class RegistryBusy(RegistryRefused):
-    """The registry cannot answer now; worth another try."""
 
 
 class NoCredentials(Internal):
@@ -107,6 +109,8 @@ class _Body(Struct):
 def registry_error(reference: Reference, status: int, url: str, body: bytes) -> SkepError:
     """Return the exception for an error answer; `body` may be truncated."""
     code, cause = _first(body)
+    if code and (status >= 500 or status == 429):
+        return TooManyRequests(cause) if status == 429 else RegistryBusy(cause)
     match code:
         case "MANIFEST_UNKNOWN":
             return ManifestUnknown(reference, cause)

@@ -6,7 +6,6 @@ Source:  SLSA provenance v0.2 and v1, and how BuildKit's documentation ("SLSA de
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -34,7 +33,6 @@ _LEFT_OUT_PREFIXES = (
     "sharedkey:", _VCS,
 )  # fmt: skip
 _PRIVATE_PREFIXES = ("build-arg:", "label:")
-_LOGIN = re.compile(r"(https?://)[^/?#\s]*@", re.IGNORECASE)
 
 Json = dict[str, Any]
 
@@ -96,7 +94,7 @@ def _facts(
     }
     shown = arguments if options.is_full else public
     vcs = {
-        name.removeprefix(_VCS): _public(value)
+        name.removeprefix(_VCS): without_password(value)
         for name, value in recipe.attributes.items()
         if name.startswith(_VCS) and value
     }
@@ -192,15 +190,10 @@ def _config(recipe: Recipe) -> Json:
 def _arguments(recipe: Recipe) -> dict[str, str]:
     """Return what the client chose."""
     return {
-        name: _public(value)
+        name: without_password(value)
         for name, value in sorted(recipe.attributes.items())
         if name not in _LEFT_OUT and not name.startswith(_LEFT_OUT_PREFIXES)
     }
-
-
-def _public(text: str) -> str:
-    """Return a text without the logins of addresses in it, such as those of proxies."""
-    return _LOGIN.sub(r"\1xxxxx@", text)
 
 
 def _request(recipe: Recipe, arguments: dict[str, str], found: MadeFrom, *, is_full: bool) -> Json:

@@ -6,7 +6,7 @@ import re
 from dataclasses import replace
 
 from api.errors import InvalidArgument
-from engine.core.build.git_address import is_download, is_repository
+from engine.core.build.git_address import is_download, is_repository, without_password
 from engine.core.build.instructions import Add, Copy, Heredoc, Words
 from engine.core.build.options import CONTEXT
 from engine.core.build.plan_checks import check_source, check_workdir
@@ -59,15 +59,18 @@ def copy(state: StageState, instruction: Copy) -> StageState:
         mode=mode,
         exclude=tuple(map(state.fill, instruction.exclude)),
         keeps_parents=instruction.parents,
-        # Names are looked up in the tree below, so that such a copy cannot stand alone.
-        is_link=instruction.link and _NUMBERS.fullmatch(owner) is not None,
+        # Names are looked up in the tree below, so that such a copy cannot stand alone. BuildKit
+        # does not link a copy with --chmod either, so existing directories keep their owners.
+        is_link=instruction.link and not mode and _NUMBERS.fullmatch(owner) is not None,
         is_add=is_add,
         unpack=instruction.unpack if isinstance(instruction, Add) else False,
     )
     flags = ["--parents"] if instruction.parents else []
     flags += [f"--chown={owner}"] if owner else []
     flags += [f"--chmod={mode}"] if mode else []
-    text = " ".join([instruction.name, *flags, *sources, target, "# buildkit"])
+    text = " ".join(
+        [instruction.name, *flags, *map(without_password, sources), target, "# buildkit"]
+    )
     _check_ignored(state, instruction, action)
     return state.stepped(action, instruction).recorded(text, has_layer=True)
 

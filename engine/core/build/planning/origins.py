@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.errors import InvalidArgument
 from api.references import parse_normalized
-from engine.core.build.git_address import is_repository
+from engine.core.build.git_address import is_repository, without_password
 from engine.core.build.options import CONTEXT, BuildOptions
 from engine.core.build.steps import (
     GitFiles,
@@ -58,7 +58,9 @@ def _image(name: str, platform: Platform) -> ImageWanted:
 def _at_address(name: str, address: str, platform: Platform) -> Origin:
     kind, colon, rest = address.partition(":")
     if not colon:
-        raise InvalidArgument(f"invalid context specifier {address[:200]} for {name}")
+        raise InvalidArgument(
+            f"invalid context specifier {without_password(address)[:200]} for {name}"
+        )
     if is_repository(address):
         return GitFiles(address)
     match kind:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 
 from api.errors import InvalidArgument
+from engine.core.build.git_address import without_password
 from engine.core.build.heredocs import script
 from engine.core.build.instructions import Instruction, Run
 from engine.core.dockerfile.expand import expand
@@ -28,7 +29,7 @@ def step_name(
     """Return an instruction's text behind its stage and its number, padded to the total's width."""
     place = f"{number:{len(str(total))}}/{total}"
     words = " ".join(word for word in (platforms, label, place) if word)
-    return f"[{words}] {'ONBUILD ' if is_trigger else ''}{shown}"
+    return f"[{words}] {'ONBUILD ' if is_trigger else ''}{without_password(shown)}"
 
 
 def shown_platforms(platform: Platform, variables: Mapping[str, str]) -> str:

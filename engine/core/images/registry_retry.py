@@ -1,0 +1,49 @@
+"""Decide whether and when to repeat a failed registry request.
+
+Source:  RFC 9110, section 10.2.3 (Retry-After).
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+from api.errors import SkepError
+from engine.core.images.registry_errors import RegistryBusy, RegistryUnreachable, TooManyRequests
+
+_BACKOFF_S = (0.2, 1.0, 3.0, 6.0)
+_MAX_DELAY_S = 60
+_HTTP_DATE = "%a, %d %b %Y %H:%M:%S GMT"
+
+
+def is_temporary(error: SkepError) -> bool:
+    """Return whether a transfer may succeed at the next attempt."""
+    return isinstance(error, (RegistryUnreachable, RegistryBusy))
+
+
+def is_temporary_for_manifest(error: SkepError) -> bool:
+    """Return whether to repeat the first request of a pull.
+
+    A wrong host name fails at once, and so does a pull quota, which lasts for hours.
+    """
+    if isinstance(error, TooManyRequests):
+        return error.retry_after_s is not None
+    return isinstance(error, RegistryBusy)
+
+
+def retry_delay_s(error: SkepError, attempt: int) -> float | None:
+    """Return the delay after a failed attempt (from 1); None if the registry asks for too long."""
+    requested_s = (error.retry_after_s or 0) if isinstance(error, RegistryBusy) else 0
+    if requested_s > _MAX_DELAY_S:
+        return None
+    return max(requested_s, _BACKOFF_S[min(attempt, len(_BACKOFF_S)) - 1])
+
+
+def parse_retry_after(header: str, now_s: float) -> float | None:
+    """Return the seconds that a Retry-After header requests, None if it is absent or invalid."""
+    if header.isascii() and header.isdecimal():
+        return float(header)
+    try:
+        moment = datetime.strptime(header, _HTTP_DATE).replace(tzinfo=UTC)
+    except ValueError:
+        return None
+    return max(0.0, moment.timestamp() - now_s)
