@@ -1,0 +1,44 @@
+"""The ranges in pyproject.toml are true: `pipx install` reads nothing else."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from importlib.metadata import packages_distributions, version
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+ROOT = Path(__file__).parents[2]
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
+PACKAGES = PROJECT["tool"]["mypy"]["packages"]
+REQUIREMENTS = [Requirement(text) for text in PROJECT["project"]["dependencies"]]
+_IMPORT = re.compile(r"^ *(?:from (\w+)[\w.]* import |import (\w+)[\w.]*(?: as \w+)?$)", re.M)
+
+
+@pytest.mark.parametrize("requirement", REQUIREMENTS, ids=lambda requirement: requirement.name)
+def test_suite_runs_on_the_lowest_version(requirement: Requirement) -> None:
+    bounds = {bound.operator: bound.version for bound in requirement.specifier}
+
+    assert bounds[">="] == version(requirement.name)
+
+
+def test_every_imported_library_is_declared() -> None:
+    declared = {canonicalize_name(requirement.name) for requirement in REQUIREMENTS}
+    providers = packages_distributions()
+    imported = {
+        "".join(names)
+        for package in PACKAGES
+        for file in (ROOT / package).rglob("*.py")
+        for names in _IMPORT.findall(file.read_text())
+    } - {*PACKAGES}
+
+    undeclared = [
+        name
+        for name in imported & providers.keys()
+        if declared.isdisjoint(map(canonicalize_name, providers[name]))
+    ]
+
+    assert undeclared == []
