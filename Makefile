@@ -1,15 +1,17 @@
 # The verbs to know. Each does its own set-up; see packaging/ for how.
 .DEFAULT_GOAL := help
-.PHONY: help up down upgrade test test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up down upgrade test test-environment test-long flaky test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
 # Three on two cores: tests wait for other processes a third of their time.
 WORKERS ?= 3
+SPREAD = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+WITH_DOCKER = docker=$$(packaging/docker_cli.sh) && export PATH="$$(dirname "$$docker"):$$PATH";
 export PYTHON
 
 help: ## say what there is
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
 
 up: ## start a node on this machine and show that it works (root)
 	@packaging/system_packages.sh run
@@ -25,13 +27,22 @@ upgrade: ## restart the node with what is checked out, or TO=COMMIT; containers 
 environment:
 	@packaging/environment.sh dev
 
-test: ## run all tests; TESTS=tests/unit for some
+test-environment:
 	@packaging/system_packages.sh test
 	@packaging/environment.sh dev
 	@packaging/docker_plugins.sh >/dev/null || echo "Without docker's plugins buildx and compose, tests of docker build are skipped." >&2
 	@packaging/other_builders.sh docker-26.1
-	@docker=$$(packaging/docker_cli.sh) && export PATH="$$(dirname "$$docker"):$$PATH"; \
-	timeout --foreground -s INT -k 60 4500 $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(TESTS)
+
+test: test-environment ## run all tests; TESTS=tests/unit for some
+	@$(WITH_DOCKER) timeout --foreground -s INT -k 60 4500 $(BIN)/pytest $(SPREAD) $(TESTS)
+
+test-long: test-environment ## run the property tests with fresh seeds and FACTOR=20 times the examples; TESTS=...
+	@$(WITH_DOCKER) SKEP_EXAMPLES_FACTOR=$(or $(FACTOR),20) \
+		$(BIN)/pytest $(SPREAD) -m hypothesis $(TESTS)
+
+flaky: test-environment ## repeat tests under CPU load and list those that failed; RUNS=10 LOAD=2 TESTS=...
+	@$(WITH_DOCKER) $(BIN)/python -m tests.flaky --runs $(or $(RUNS),10) --load $(or $(LOAD),2) \
+		-- $(SPREAD) $(TESTS)
 
 test-vm: environment ## run kernel-dependent tests in a virtual machine with Debian's kernel (root); TESTS=...
 	@packaging/system_packages.sh test

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.examples import FACTOR, scaled
+from tests.examples import IS_LONG, scaled
 
 # A busy machine makes inputs late and tests slow: time is measured in bench/, not asserted here.
 # `make test` draws the same examples on every run; `make test-long` searches for new ones.
@@ -17,7 +17,7 @@ settings.register_profile(
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],
     max_examples=scaled(100),
-    derandomize=FACTOR == 1,
+    derandomize=not IS_LONG,
     database=None,
     print_blob=True,
 )
@@ -33,4 +33,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Begin with what takes longest, so that no process of xdist is alone with it in the end."""
     here = Path(__file__).parent
     place = {here / name: number for number, name in enumerate(_LONGEST_FIRST)}
+    for item in items if IS_LONG else ():
+        item.add_marker(pytest.mark.timeout(0), append=False)
     items.sort(key=lambda item: place.get(item.path.parent, len(place)))

@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 
 FACTOR = int(os.environ.get("SKEP_EXAMPLES_FACTOR", "1"))
-"""Above 1 under `make test-long`, which also draws fresh seeds."""
+IS_LONG = "SKEP_EXAMPLES_FACTOR" in os.environ
+"""Set by `make test-long`, which draws fresh seeds and has no time limit."""
 
 
 def scaled(count: int) -> int:
