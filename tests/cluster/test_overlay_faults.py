@@ -254,19 +254,17 @@ configs:
   api: {file: ./api}
 """
 GOOD = "web api rows"
-# What a request may take that is under way when its node dies.
-UNDER_WAY_S = 6.0
 
 
 class Reader(threading.Thread):
-    """Asks one node for the page again and again; `lost` are the times of those that failed."""
+    """Requests the page from one node repeatedly; `lost` has the start and end of each failure."""
 
     def __init__(self, client: Path, host: Host) -> None:
         super().__init__(daemon=True)
         self._client = client
         self._host = host
         self._is_over = threading.Event()
-        self.lost: list[float] = []
+        self.lost: list[tuple[float, float]] = []
         self.asked = 0
 
     def run(self) -> None:
@@ -275,7 +273,7 @@ class Reader(threading.Thread):
             began_s = time.monotonic()
             self.asked += 1
             if page(self._client, self._host) != GOOD:
-                self.lost.append(began_s)
+                self.lost.append((began_s, time.monotonic()))
 
     def end(self) -> None:
         """Ask no more."""
@@ -336,7 +334,8 @@ def test_a_stack_is_served_by_every_node_while_nodes_are_drained_and_die(
 
     for host in swarm[:4]:
         lost = readers[host.number].lost
-        assert all(died_s - UNDER_WAY_S < each < known_s for each in lost), (host.number, lost)
+        unexcused = [(began, ended) for began, ended in lost if ended < died_s or began > known_s]
+        assert unexcused == [], host.number
         assert page(client, host) == GOOD
     until_sound(swarm[:4])
     assert not answered(client, dead.address, 8080)

@@ -244,8 +244,8 @@ async def until(
         await asyncio.sleep(0.02)
 
 
-async def write(nodes: Sequence[Node], key: str, value: int, limit_s: float = _WAIT_S) -> float:
-    """Write through whoever leads, trying until it is acknowledged; return after what time."""
+async def write(nodes: Sequence[Node], key: str, value: int, limit_s: float = _WAIT_S) -> None:
+    """Write through the leader, trying until the write is acknowledged."""
     began = time.monotonic()
     while time.monotonic() < began + limit_s:
         for node in nodes:
@@ -254,6 +254,6 @@ async def write(nodes: Sequence[Node], key: str, value: int, limit_s: float = _W
                     await node.ask("write", key=key, value=value)
             except (OSError, Refused):
                 continue
-            return time.monotonic() - began
+            return
         await asyncio.sleep(0.005)
     raise AssertionError(f"no write was acknowledged within {limit_s} s")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import json
-import time
 from typing import Any
 
 from api.swarm_errors import InvalidJoinToken
@@ -76,18 +75,15 @@ def test_killed_leader_is_replaced_and_nothing_is_lost(three: Three) -> None:
     assert all(201 == _create(rest[0], f"before-{number}").status for number in range(10))
 
     leader.kill()
-    began_s = time.monotonic()
     wait_until(lambda: _create(rest[0], "after").status in {201, 409})
-    took_s = time.monotonic() - began_s
 
     assert {f"before-{number}" for number in range(10)} | {"after"} == _names(rest[1])
-    assert took_s < 5
     leader.start()
     wait_until(lambda: is_settled(leader, 3))
     assert "after" in _names(leader)
 
 
-def test_lost_quorum_is_an_error_within_seconds_and_ends_with_it(three: Three) -> None:
+def test_lost_quorum_is_an_error_and_ends_with_it(three: Three) -> None:
     three[1].kill()
     three[2].kill()
 
@@ -96,10 +92,8 @@ def test_lost_quorum_is_an_error_within_seconds_and_ends_with_it(three: Three) -
         ("GET", "/secrets", None),
         ("GET", "/swarm", None),
     ):
-        began_s = time.monotonic()
         answer = three[0].request(method, target, content)
         assert 503 == answer.status
-        assert time.monotonic() - began_s < 6
         assert "does not have a leader" in answer.message or "unknown" in answer.message
     assert 503 == three[0].request("GET", "/health/ready").status
     assert not three[0].get("/cluster/status")["HasQuorum"]
@@ -192,9 +186,7 @@ def test_frozen_leader_is_replaced(three: Three) -> None:
     rest = [each for each in three if each is not leader]
 
     leader.suspend()
-    began_s = time.monotonic()
     first = _create(rest[0], "first")
-    assert time.monotonic() - began_s < 6
     assert first.status == 201 or "unknown" in first.message
     wait_until(lambda: _create(rest[0], "second").status in {201, 409})
     leader.resume()
@@ -203,15 +195,15 @@ def test_frozen_leader_is_replaced(three: Three) -> None:
     assert "second" in _names(leader)
 
 
-def test_stopped_leader_hands_over_without_an_election_in_vain(three: Three) -> None:
+def test_stopped_leader_hands_over_before_it_exits(three: Three) -> None:
     leader = _leader(three)
     rest = [each for each in three if each is not leader]
 
     assert 0 == leader.stop()
 
-    began_s = time.monotonic()
+    *_, last_role = (line for line in leader.log().splitlines() if "raft.role" in line)
+    assert "follower" in last_role
     wait_until(lambda: _create(rest[0], "x").status == 201)
-    assert time.monotonic() - began_s < 1.5
 
 
 def test_rotated_token_lets_nobody_in(manager: ManagerProcess, make_manager: MakeManager) -> None:

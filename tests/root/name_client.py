@@ -24,8 +24,13 @@ def question(name: str, kind: int = A) -> bytes:
     return head + labels + b"\0" + struct.pack("!HH", kind, 1)
 
 
-def ask_inside(namespace: str, *packets: bytes, tcp: bool = False) -> list[bytes]:
-    """Send packets to the resolver of a namespace; return the answers, b"" for none in time."""
+def ask_inside(
+    namespace: str, *packets: bytes, tcp: bool = False, at_once: bool = False
+) -> list[bytes]:
+    """Send packets to the resolver of a namespace; return the answers, b"" for none in time.
+
+    With `at_once` all are sent first, and the answers are in the order of their arrival.
+    """
     answers: list[bytes] = []
 
     def work() -> None:
@@ -36,7 +41,10 @@ def ask_inside(namespace: str, *packets: bytes, tcp: bool = False) -> list[bytes
             client.connect(RESOLVER)
             for packet in packets:
                 client.sendall(len(packet).to_bytes(2) + packet if tcp else packet)
-                answers.append(_receive(client, tcp=tcp))
+                if not at_once:
+                    answers.append(_receive(client, tcp=tcp))
+            if at_once:
+                answers.extend(_receive(client, tcp=tcp) for _ in packets)
 
     thread = threading.Thread(target=work)
     thread.start()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-import time
+import socket
 from collections.abc import Iterator
 
 import pytest
@@ -156,16 +156,22 @@ def test_an_internal_network_asks_nobody(daemon: Node) -> None:
     assert outside.asked == []
 
 
-def test_a_silent_server_gives_a_failure_and_holds_nobody_up(daemon: Node, network: str) -> None:
-    """Our own names are answered while others wait."""
+def test_unreachable_server_gives_a_failure(daemon: Node, network: str) -> None:
     inside = start(daemon, network, "web1", "--dns", unused_address())
 
-    begin = time.monotonic()
-    refused, own = ask_inside(inside, question("example.org"), question("web1"))
+    (refused,) = ask_inside(inside, question("example.org"))
 
     assert refused[3] & 15 == 2
-    assert own[3] & 15 == 0
-    assert time.monotonic() - begin < 4
+
+
+def test_own_name_is_answered_before_a_silent_server_times_out(daemon: Node, network: str) -> None:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
+        silent.bind((unused_address(), 53))
+        inside = start(daemon, network, "web1", "--dns", silent.getsockname()[0])
+
+        first, _ = ask_inside(inside, question("example.org"), question("web1"), at_once=True)
+
+    assert (first[3] & 15, b"web1" in first) == (0, True)
 
 
 def test_garbage_is_ignored(daemon: Node, network: str) -> None:
