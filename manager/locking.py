@@ -15,6 +15,7 @@ from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import Match
 from manager.routes.locked import locked_api
 from manager.store import Store
+from process.cancelling import finish_in_thread
 from process.clock import Clock
 from protos.identity.tokens import parse_unlock_key
 
@@ -42,7 +43,7 @@ class Lock:
         Errors:  InvalidUnlockKey, TooManyTries; SwarmNotLocked if they are open.
         """
         async with self._turn:
-            await asyncio.to_thread(self._keys.unlock, parse_unlock_key(text))
+            await finish_in_thread(self._keys.unlock, parse_unlock_key(text))
         log.info("manager.unlocked")
         self.opened.set()
 
@@ -106,7 +107,7 @@ class LockFollower:
 
     async def _follow(self, key: bytes) -> None:
         """Lock with this key, or unlock permanently for b""."""
-        if await asyncio.to_thread(self._keys.follow, key or None):
+        if await finish_in_thread(self._keys.follow, key or None):
             log.info("manager.lock_changed", locked=bool(key))
             await self._forget_old_keys()
 
@@ -115,7 +116,7 @@ class LockFollower:
         if len(self._keys.ring.data) > 1:
             newest = self._keys.ring.newest
             await self._consensus.reseal()
-            await asyncio.to_thread(self._keys.forget_before, newest)
+            await finish_in_thread(self._keys.forget_before, newest)
 
     async def _until_shown(self, key: bytes) -> None:
         """Wait until the key was shown and the answer has arrived, or until the limit."""

@@ -17,6 +17,7 @@ from manager.adapters.raft_log import RaftLog, create_log, has_log, open_log
 from manager.consensus.beginnings import begin_cluster, begin_with_dump, force_new_cluster
 from manager.consensus.roster import Seat
 from manager.ports.log import Stored
+from process.cancelling import finish_in_thread
 from protos.identity.certificate_files import CertificateFiles
 from protos.identity.certificates import Identity, identity_of, load_certificate
 from protos.identity.channels import Credentials
@@ -100,9 +101,9 @@ class State:
         await self._refuse_used()
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._is_fresh = True
-        await asyncio.to_thread(self.keys.create, unlock_key)
+        await finish_in_thread(self.keys.create, unlock_key)
         node_key = self.keys.ring.node_key
-        await asyncio.to_thread(self.certificates.replace, credentials, node_key)
+        await finish_in_thread(self.certificates.replace, credentials, node_key)
         found, stored = await self._new_log()
         if dump is None:
             await begin_cluster(found, stored, seat)
@@ -157,7 +158,7 @@ class State:
         """Create keys and an empty log for a joining manager, unless they exist."""
         if not await has_log(self._path):
             with suppress(FileExistsError):
-                await asyncio.to_thread(self.keys.create, unlock_key)
+                await finish_in_thread(self.keys.create, unlock_key)
             found, stored = await self._new_log()
         else:
             found, stored = await open_log(self._path, self.cipher)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import Any, TypeVar, TypeVarTuple
+from collections.abc import Awaitable, Callable
+from typing import Any, ParamSpec, TypeVar
 
 T = TypeVar("T")
-Args = TypeVarTuple("Args")
+P = ParamSpec("P")
 
 
 async def cancel(*tasks: asyncio.Future[Any]) -> None:
@@ -30,11 +30,14 @@ async def cancel(*tasks: asyncio.Future[Any]) -> None:
         raise cancellation
 
 
-async def to_the_end(done: asyncio.Future[T]) -> T:
-    """Return the future's result; a cancelled caller also waits for its end.
+async def to_the_end(work: Awaitable[T]) -> T:
+    """Return the result of `work`; a cancelled caller also waits for its end.
 
-    Use it for work in threads, which cannot be cancelled and must not overlap with what follows.
+    Use it for clean-up, and for work in threads. Under `asyncio.shield` the caller would leave at
+    once and release its locks, while the work still needs them. `asyncio.shield` suits only a wait
+    for a task that somebody else owns.
     """
+    done = asyncio.ensure_future(work)
     try:
         return await asyncio.shield(done)
     except asyncio.CancelledError:
@@ -48,9 +51,9 @@ async def to_the_end(done: asyncio.Future[T]) -> T:
         raise
 
 
-async def finish_in_thread(work: Callable[[*Args], T], *args: *Args) -> T:
-    """Run blocking work in a thread; return its result.
+async def finish_in_thread(work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    """Run blocking work in a thread; a cancelled caller also waits for its end.
 
-    A cancelled caller also waits for its end.
+    Use it for all work that changes files or the kernel's state; `asyncio.to_thread` is for reads.
     """
-    return await to_the_end(asyncio.ensure_future(asyncio.to_thread(work, *args)))
+    return await to_the_end(asyncio.to_thread(work, *args, **kwargs))

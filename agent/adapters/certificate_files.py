@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
 from api.errors import Internal
+from process.cancelling import finish_in_thread
 from protos.identity.certificate_files import CertificateFiles
 from protos.identity.channels import Credentials
 from protos.identity.joining_request import forget_joining_request, joining_request
@@ -72,7 +72,7 @@ class DiskCertificates:
 
 async def _done(work: Callable[[], T]) -> T:
     try:
-        return await asyncio.to_thread(work)
+        return await finish_in_thread(work)
     except OSError as error:
         raise Internal(
             f"cannot keep the certificate: {error.filename}: {error.strerror}"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import re
 from collections.abc import Callable
@@ -15,6 +14,7 @@ import structlog
 
 from agent.core.node_state import VERSION, NodeState
 from api.errors import Conflict, Internal
+from process.cancelling import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
@@ -82,7 +82,7 @@ class DiskNodeFile:
 
     async def _do(self, what: str, work: Callable[[], T]) -> T:
         try:
-            return await asyncio.to_thread(work)
+            return await finish_in_thread(work)
         except OSError as error:
             where = error.filename or self.directory
             raise Internal(f"cannot {what} {where}: {error.strerror}") from error

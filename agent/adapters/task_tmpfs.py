@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import os
 from collections.abc import Callable, Sequence
@@ -14,6 +13,7 @@ from api.errors import Internal
 from engine.adapters.mounts import mount
 from engine.adapters.volume_mount import is_mounted, unmount_all
 from engine.core.runtime.id_maps import IdMaps
+from process.cancelling import finish_in_thread
 
 T = TypeVar("T")
 
@@ -88,6 +88,6 @@ def _mount_in_memory(directory: Path, options: str) -> None:
 
 async def _done(work: Callable[[], T]) -> T:
     try:
-        return await asyncio.to_thread(work)
+        return await finish_in_thread(work)
     except OSError as error:
         raise Internal(f"cannot keep the files of a task: {error.strerror}") from error

@@ -27,6 +27,7 @@ from engine.core.volume import (
     with_server_address,
     without_secrets,
 )
+from process.cancelling import finish_in_thread
 from protos.identity.durable import sync_directory
 
 log = structlog.get_logger(__name__)
@@ -63,12 +64,12 @@ class LocalVolumeDisk:
     async def create(self, name: str) -> None:
         """Create the directories, if missing. Errors: Internal."""
         with _translated(f"create {name}"):
-            await asyncio.to_thread(self._create, name)
+            await finish_in_thread(self._create, name)
 
     async def remove(self, name: str) -> None:
         """Move a volume to the trash, if it exists, to be deleted soon. Errors: Internal."""
         with _translated(f"remove {name}"):
-            discarded = await asyncio.to_thread(self._discard, self._root / name)
+            discarded = await finish_in_thread(self._discard, self._root / name)
         if discarded is not None:
             deletion = asyncio.create_task(asyncio.to_thread(_delete, discarded))
             self._deletions.add(deletion)
@@ -82,7 +83,7 @@ class LocalVolumeDisk:
         plan = await _with_address(plan)
         target = self.mountpoint(name)
         try:
-            await asyncio.to_thread(_mount_once, plan, target)
+            await finish_in_thread(_mount_once, plan, target)
         except OSError as error:
             msg = (
                 f"error while mounting volume '{target}': "
@@ -95,14 +96,14 @@ class LocalVolumeDisk:
     async def unmount(self, name: str) -> None:
         """Undo `mount`, if mounted. Errors: Internal."""
         with _translated(f"unmount {name}"):
-            await asyncio.to_thread(unmount_all, self.mountpoint(name))
+            await finish_in_thread(unmount_all, self.mountpoint(name))
 
     async def copy_up(
         self, name: str, subpath: str, root: Path, destination: str, *, alone: bool
     ) -> None:
         """Fill an empty volume with the content of `destination` in `root`. Errors: Internal."""
         with _translated(f"copy {destination} to volume {name}"):
-            await asyncio.to_thread(self._copy_up, name, subpath, root, destination, alone)
+            await finish_in_thread(self._copy_up, name, subpath, root, destination, alone)
 
     async def usage(self, name: str) -> int:
         """Return the size of a volume's files; files with several names count once."""
@@ -117,7 +118,7 @@ class LocalVolumeDisk:
                     for each in directory.iterdir():
                         _delete(each)
 
-        await asyncio.to_thread(leftovers)
+        await finish_in_thread(leftovers)
 
     async def close(self) -> None:
         """Wait until all deletions in the background are done."""

@@ -20,6 +20,7 @@ from engine.core.build.planning.scanning import LISTS
 from engine.core.build.steps import CopyFiles, CopyPart, InlineFiles
 from engine.core.images.manifest import Descriptor
 from engine.ports.build_files import FileTree, NewLayer
+from process.cancelling import to_the_end
 
 _PROVENANCE = "provenance.json"
 _MODE = 0o600
@@ -102,7 +103,7 @@ async def attested_view(
         await _write(env, documents, root_layer=NewLayer(root))
         yield FileTree(root)
     finally:
-        await asyncio.shield(env.trees.discard(tree_id))
+        await to_the_end(env.trees.discard(tree_id))
 
 
 async def _write(env: BuildEnv, documents: InlineFiles, root_layer: NewLayer) -> None:

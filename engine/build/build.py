@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from engine.build.base_images import BaseImages, end_use_of_base
 from engine.build.client_folders import ClientFolders
 from engine.build.course import under_way
@@ -24,6 +22,7 @@ from engine.core.build.errors import DockerfileError
 from engine.core.build.steps import LocalFiles, Source, StepFiles
 from engine.ports.build_client import BuildClient
 from engine.ports.build_files import FileTree
+from process.cancelling import to_the_end
 
 _INLINE_ARGUMENT = "BUILDKIT_INLINE_CACHE"
 
@@ -108,7 +107,7 @@ async def _build(
         raise
     finally:
         images.let_go()
-        await asyncio.shield(folders.close())
+        await to_the_end(folders.close())
 
 
 def _wants_inline(request: BuildRequest) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -18,6 +17,7 @@ from engine.core.build.options import BuildOptions
 from engine.core.build.steps import Source
 from engine.ports.build_client import BuildClient
 from engine.ports.build_files import FileTree
+from process.cancelling import to_the_end
 
 Tree = tuple[str, ...]
 """Layers, base first: chain ids of images, and ids of the build cache's records."""
@@ -72,4 +72,4 @@ async def under_way(
                     yield course
             finally:
                 env.cache.end_use(course.used)
-                await asyncio.shield(sandboxes.close())
+                await to_the_end(sandboxes.close())

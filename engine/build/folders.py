@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from engine.build.record import COPY_OF, CacheFolderRecord
 from engine.ports.records import Change, Records
 from engine.ports.step_mounts import Access, StepMounts
+from process.cancelling import to_the_end
 from process.clock import Clock
 
 Fill = Callable[[Path], Awaitable[None]]
@@ -87,7 +88,7 @@ class CacheFolders:
         try:
             yield self._disk.folder(name)
         finally:
-            await asyncio.shield(self._give_back(name))
+            await to_the_end(self._give_back(name))
 
     def lend_copy(self, key: str) -> AbstractAsyncContextManager[Path]:
         """Lend the copy of a client's folder; no other build has it meanwhile."""
@@ -154,7 +155,7 @@ class CacheFolders:
             )
         except BaseException:
             del self._users[name]
-            await asyncio.shield(self.drop([name]))
+            await to_the_end(self.drop([name]))
             raise
         return name
 

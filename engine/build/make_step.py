@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
 
@@ -15,6 +14,7 @@ from engine.build.run_step import run_command
 from engine.build.views import viewing
 from engine.core.build.steps import CopyFiles, MakeDirectory, RunCommand, StepFiles, UseImage
 from engine.ports.step_runner import Output
+from process.cancelling import to_the_end
 
 
 async def make_step(
@@ -29,7 +29,7 @@ async def make_step(
         await _do(course, tree_id, asked, trees, output)
         return await keep(course, tree_id, asked)
     except BaseException:
-        await asyncio.shield(course.env.trees.discard(tree_id))
+        await to_the_end(course.env.trees.discard(tree_id))
         raise
 
 

@@ -26,6 +26,7 @@ from engine.core.runtime.users import User
 from engine.networks.sandbox import Sandbox
 from engine.ports.step_runner import Output, StepOrder
 from engine.ports.step_trees import Place
+from process.cancelling import to_the_end
 
 _ETC = ("hosts", "resolv.conf")
 # Mount points that are kept out of the layer. As with BuildKit, /dev, /proc and /sys are not.
@@ -115,7 +116,7 @@ async def _run(
     except TimeoutError as error:
         raise Expired(f"the command ran longer than {limit_s} seconds, the limit here") from error
     finally:
-        await asyncio.shield(_clean(course, order))
+        await to_the_end(_clean(course, order))
 
 
 async def _clean(course: Course, order: StepOrder) -> None:

@@ -19,6 +19,7 @@ from engine.core.build.errors import DockerfileError
 from engine.core.build.progress import LogNews, StepNews
 from engine.core.build.steps import Step, StepFiles, UseImage
 from engine.ports.step_runner import Output
+from process.cancelling import to_the_end
 from process.error_groups import single
 
 
@@ -48,7 +49,7 @@ async def solve(course: Course, steps: Sequence[Step]) -> dict[str, Tree]:
     except BaseExceptionGroup as failures:
         raise single(failures) from failures
     finally:
-        await asyncio.shield(write_records(course.env))
+        await to_the_end(write_records(course.env))
     return solving.trees
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -21,6 +20,7 @@ from engine.core.containers.container_state import Status
 from engine.core.containers.merge import merge
 from engine.core.dockerfile.changes import apply_changes
 from engine.images.commit import CommitOrder, commit_image, commit_reference
+from process.cancelling import to_the_end
 
 log = structlog.get_logger(__name__)
 
@@ -76,7 +76,7 @@ async def _standing_still(
     try:
         yield
     finally:
-        await asyncio.shield(_go_on(env, record.id))
+        await to_the_end(_go_on(env, record.id))
 
 
 async def _go_on(env: ContainersEnv, container_id: str) -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from msgspec.structs import replace
 
 from api.errors import Conflict, InvalidArgument
@@ -17,6 +15,7 @@ from engine.networks.bare import NoneNetwork
 from engine.networks.connect import connect as plug
 from engine.networks.connect import know_network
 from engine.networks.endpoint import check_wishes
+from process.cancelling import to_the_end
 
 
 class SharesNetwork(InvalidArgument):
@@ -67,7 +66,7 @@ async def connect(env: ContainersEnv, ref: str, wanted: NetworkConnectRequest) -
         try:
             await record_networks(env, record, changed)
         except BaseException:
-            await asyncio.shield(undo_connection(env, record, changed, network.id))
+            await to_the_end(undo_connection(env, record, changed, network.id))
             raise
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -14,6 +13,7 @@ from engine.containers.connect import check_changeable
 from engine.containers.env import ContainersEnv
 from engine.networks.bare import HostNetwork
 from engine.networks.disconnect import disconnect as unplug
+from process.cancelling import to_the_end
 
 
 class NotOnNetwork(Internal):
@@ -57,7 +57,7 @@ async def disconnect(env: ContainersEnv, ref: str, wanted: NetworkDisconnectRequ
         try:
             await unplug(env.networks, record.id, network_id)
         finally:
-            await asyncio.shield(record_sandbox(env, changed, record))
+            await to_the_end(record_sandbox(env, changed, record))
 
 
 def _without(endpoints: Mapping[str, EndpointSettings], name: str) -> dict[str, EndpointSettings]:

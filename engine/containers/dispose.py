@@ -6,6 +6,8 @@ AutoRemove), and the next start of the daemon finishes the removal.
 
 from __future__ import annotations
 
+import asyncio
+
 from msgspec.structs import replace
 
 from api.errors import SkepError
@@ -58,7 +60,7 @@ async def erase(env: ContainersEnv, record: ContainerRecord) -> None:
     """Delete a hidden container's files, its record last. Errors: Internal."""
     live = env.live.of(record.id)
     if live.teardown is not None:
-        await live.teardown
+        await asyncio.shield(live.teardown)
     await finish_delivery(env, record)
     await env.images.snapshotter.remove(record.id)
     await env.host.files.remove(record.id)

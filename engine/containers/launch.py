@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +26,7 @@ from engine.core.containers.health import HealthState, probe_of
 from engine.core.errors import RuntimeFailed
 from engine.networks.sandbox import Sandbox
 from engine.ports.runtime import Monitored, MonitorOrder
+from process.cancelling import to_the_end
 
 log = structlog.get_logger(__name__)
 
@@ -48,7 +48,7 @@ async def launch(env: ContainersEnv, record: ContainerRecord) -> Monitored:
         sandbox, monitored = await _bring_up(env, record, live)
         record = _running(env, record, sandbox, monitored)
     except BaseException as error:
-        await asyncio.shield(_fall_back(env, record, error))
+        await to_the_end(_fall_back(env, record, error))
         raise
     live.monitored = monitored
     env.store.set(record)
@@ -100,9 +100,7 @@ async def _both(
         await asyncio.shield(both)
     except asyncio.CancelledError:
         network.cancel()
-        while not both.done():
-            with suppress(asyncio.CancelledError):
-                await asyncio.wait({both})
+        await to_the_end(both)
         raise
     return root.result(), network.result()
 

@@ -11,6 +11,7 @@ from engine.containers.launch import launch
 from engine.containers.log_delivery import reach_server
 from engine.containers.supervise import supervise
 from engine.core.containers.container_state import Event, next_status
+from process.cancelling import to_the_end
 
 
 async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) -> None:
@@ -33,7 +34,7 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
             monitored = await launch(env, record)
         except (SkepError, asyncio.CancelledError):
             if record.host_config.AutoRemove:
-                await asyncio.shield(auto_remove(env, env.store.get(record.id)))
+                await to_the_end(auto_remove(env, env.store.get(record.id)))
             raise
         supervise(env, record.id, monitored)
 

@@ -25,6 +25,7 @@ from manager.adapters.raft_records import Damaged, Records
 from manager.core.raft.messages import EntryId
 from manager.ports.cipher import CannotOpen, Cipher
 from manager.ports.log import Batch, LogDamaged, LogFailed, Stored, StoredSnapshot
+from process.cancelling import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
@@ -153,7 +154,7 @@ async def create_log(path: Path, cipher: Cipher, raft_id: int) -> None:
 
     Errors:  LogDamaged if there is one already, LogFailed if it cannot be written.
     """
-    await asyncio.to_thread(create_file, path, Records(cipher), raft_id)
+    await finish_in_thread(create_file, path, Records(cipher), raft_id)
 
 
 async def has_log(path: Path) -> bool:

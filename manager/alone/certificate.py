@@ -13,6 +13,7 @@ import structlog
 from api.errors import Conflict, SkepError, Unavailable
 from api.types.nodes import NodeAvailability
 from manager.state import State
+from process.cancelling import finish_in_thread
 from process.clock import Clock
 from process.racing import first_to_end
 from protos.errors import raised_here
@@ -64,8 +65,8 @@ async def get_certificate(state: State, address: str, text: str) -> None:
         issued = await _issue(channel, message)
     if issued.role != Role.MANAGER:
         raise WorkersToken
-    await asyncio.to_thread(state.certificates.replace, _checked(issued, key))
-    await asyncio.to_thread(forget_joining_request, state.directory)
+    await finish_in_thread(state.certificates.replace, _checked(issued, key))
+    await finish_in_thread(forget_joining_request, state.directory)
     log.info("certificate.issued", node_id=issued.node_id, through=address)
 
 
@@ -129,7 +130,7 @@ class Renewal:
                 continue
             credentials = _checked(issued, key_to_pem(private))
             node_key = self._state.keys.ring.node_key
-            await asyncio.to_thread(self._state.certificates.replace, credentials, node_key)
+            await finish_in_thread(self._state.certificates.replace, credentials, node_key)
             log.info("certificate.renewed", node_id=issued.node_id)
             return
         raise failure

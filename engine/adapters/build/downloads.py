@@ -28,6 +28,7 @@ from engine.core.build.git_address import address_key, without_password
 from engine.core.build.steps import RemoteFile
 from engine.core.images.proxies import proxy_for, read_proxies
 from engine.ports.build_sources import LentFiles, Progress
+from process.cancelling import finish_in_thread
 
 _KIND = "source.http"
 _MAX_BYTES = 100 << 30
@@ -147,7 +148,7 @@ class Downloads:
             digest = f"sha256:{received.digest.hexdigest()}"
             _verify(digest, source)
             modified = answer.headers.get("Last-Modified", "")
-            await asyncio.to_thread(_dress, path, modified)
+            await finish_in_thread(_dress, path, modified)
             about = About(
                 key=key, kind=_KIND, description=without_password(source.url), size=file.size,
                 etag=answer.headers.get("ETag", ""), modified=modified, digest=digest,

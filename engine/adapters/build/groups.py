@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -40,7 +39,7 @@ class KernelBuildGroups:
 
     async def sweep(self) -> None:
         """Fulfil `BuildGroups.sweep`."""
-        await asyncio.to_thread(self._sweep)
+        await finish_in_thread(self._sweep)
 
     def _sweep(self) -> None:
         if self._notes.exists():

@@ -7,7 +7,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import secrets
 from collections import Counter
@@ -22,6 +21,7 @@ from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.trash import Trash
 from engine.ports.build_files import FileTree
 from engine.ports.build_sources import KeptSource, LentFiles
+from process.cancelling import finish_in_thread
 from process.clock import Clock
 
 _TRASH = "trash"
@@ -73,7 +73,7 @@ class KeptSources:
         """Let builds find what was begun. Errors: OSError."""
         now = self._clock.now_ns()
         about = replace(about, created_ns=now, used_ns=now)
-        await asyncio.to_thread(_write, made, about)
+        await finish_in_thread(_write, made, about)
         before = self._by_key.get(about.key, "")
         self._about[made.name], self._by_key[about.key] = about, made.name
         self._retire(before)

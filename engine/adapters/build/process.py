@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 
 from engine.adapters.build import start
 from engine.adapters.build.errors import translated
+from process.cancelling import to_the_end
 
 Result = TypeVar("Result")
 
@@ -86,7 +87,7 @@ async def in_thread(lane: Executor, work: Callable[[Processes], Result]) -> Resu
         return await asyncio.shield(done)
     except BaseException:
         processes.kill()
-        await asyncio.shield(asyncio.wait([done]))
+        await to_the_end(asyncio.wait([done]))
         raise
 
 

@@ -21,6 +21,7 @@ from engine.core.build.steps import CopyFiles, CopyPart, InlineFiles, RemoteFile
 from engine.ports.build_client import SMALL_FILE_BYTES
 from engine.ports.build_files import BuildFiles, FileTree, NewLayer
 from engine.ports.build_sources import GitAccess, KeptSource, LentFiles, Progress
+from process.cancelling import finish_in_thread
 from process.clock import Clock
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ class BuildSourcesOnDisk:
 
     async def inline(self, source: InlineFiles) -> LentFiles:
         """Lend here-documents as files."""
-        made = await asyncio.to_thread(self._write, source)
+        made = await finish_in_thread(self._write, source)
         root = made / "files"
         return LentFiles(FileTree(root, (root,)), lambda: self._kept.drop(made))
 

@@ -20,6 +20,7 @@ from engine.adapters.mounts import mount
 from engine.adapters.trash import Trash
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.step_mounts import Access, Exchange
+from process.cancelling import finish_in_thread
 from process.streams import send
 
 log = structlog.get_logger(__name__)
@@ -42,7 +43,7 @@ class DiskStepMounts:
     async def hide(self, place: Path, secrets: Sequence[tuple[bytes, Access]]) -> list[Path]:
         """Mount memory on an empty directory and write secrets there, nowhere else."""
         try:
-            return await asyncio.to_thread(self._hide, place, secrets)
+            return await finish_in_thread(self._hide, place, secrets)
         except OSError as error:
             raise Internal(f"cannot keep secrets in memory: {error.strerror}") from error
 
@@ -85,7 +86,7 @@ class DiskStepMounts:
 
     async def remove_folder(self, name: str) -> None:
         """Delete a cache directory; fine if gone."""
-        await asyncio.to_thread(self._trash.take, self._folders / name)
+        await finish_in_thread(self._trash.take, self._folders / name)
 
     async def folders(self) -> set[str]:
         """Return the names of all cache directories."""

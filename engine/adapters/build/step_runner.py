@@ -48,7 +48,7 @@ class ForegroundRunner:
             for pipe in pipes:
                 await pipe.drained()
         except BaseException:
-            await asyncio.shield(_end(process, order.bundle))
+            await to_the_end(_end(process, order.bundle))
             raise
         finally:
             for pipe in pipes:
@@ -70,7 +70,7 @@ class ForegroundRunner:
         except asyncio.CancelledError:
             if starting.exception() is None:
                 process = starting.result()
-                await asyncio.shield(_end(process, order.bundle))
+                await to_the_end(_end(process, order.bundle))
                 for each in (process.descriptor, *process.pipes):
                     os.close(each)
             raise

@@ -19,6 +19,7 @@ from engine.core.images.auth import registry_domain
 from engine.ports.build_client import SMALL_FILE_BYTES, BuildClient, FilesWanted, Login
 from engine.ports.registry import Registry
 from engine.ports.trees import PlaceOrder, StillTree, Trees
+from process.cancelling import finish_in_thread
 
 _FOLDERS = frozenset({CONTEXT, "dockerfile"})
 _TRASH = ".trash"
@@ -94,7 +95,7 @@ class UploadedClient:
         exclude = tuple(wanted.exclude)
         async with self._hiding:
             if self._hidden is None:
-                await asyncio.to_thread(self._hide, PathPatterns(exclude))
+                await finish_in_thread(self._hide, PathPatterns(exclude))
                 self._hidden = exclude
         assert exclude == self._hidden, "a build has one ignore file"
         yield self._files

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import AsyncGenerator, Mapping
 
@@ -23,6 +22,7 @@ from engine.adapters.http2.server import Handler
 from engine.adapters.http2.status import CANCELLED
 from engine.core.build.progress import CANCELED
 from engine.core.build.usage import fits
+from process.cancelling import to_the_end
 from protos.buildkit import control_pb2 as wire
 from protos.buildkit.status_pb2 import Status
 
@@ -72,7 +72,7 @@ class Control:
             await build.stop()
             self._builds.end(build)
             if not request.Internal:
-                await asyncio.shield(self._keep(build, outcome))
+                await to_the_end(self._keep(build, outcome))
         return wire.SolveResponse(ExporterResponse=outcome)
 
     async def _keep(self, build: ClientBuild, outcome: dict[str, str] | Status) -> None:

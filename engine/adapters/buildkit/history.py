@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from api.errors import NotFound
 from engine.adapters.http2.signal import Signal
 from engine.core.build.progress import News
+from process.cancelling import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
@@ -121,7 +122,7 @@ class BuildHistory:
         await self.all()
         async with self._disk:
             self._builds.pop(ref, None)
-            await asyncio.to_thread(self._path(ref).unlink, missing_ok=True)
+            await finish_in_thread(self._path(ref).unlink, missing_ok=True)
         self.changed.fire()
 
     def _path(self, ref: str) -> Path:
@@ -139,7 +140,7 @@ class BuildHistory:
         stored = _Stored(**msgspec.structs.asdict(build), documents=list(documents))
         async with self._disk:
             lines = [msgspec.json.encode(stored), *news]
-            await asyncio.to_thread(_write, self._path(build.ref), lines)
+            await finish_in_thread(_write, self._path(build.ref), lines)
             self._builds[build.ref] = build
         self.changed.fire()
 

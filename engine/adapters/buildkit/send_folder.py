@@ -15,7 +15,7 @@ from api.errors import InvalidArgument
 from engine.adapters.buildkit.file_modes import to_go
 from engine.adapters.http2.call import Call
 from engine.adapters.http2.signal import Signal
-from process.cancelling import cancel
+from process.cancelling import cancel, finish_in_thread
 from protos.buildkit.files_pb2 import Packet, Stat
 
 _PIECE_BYTES = 32 << 10
@@ -51,14 +51,14 @@ async def send_folder(call: Call, root: Path, folder: str = "") -> None:
 
 async def _send(call: Call, folder: Folder, news: Signal) -> None:
     entries = folder.entries()
-    while batch := await asyncio.to_thread(_take, entries):
+    while batch := await finish_in_thread(_take, entries):
         await call.send(*batch)
     await call.send(Packet(type=Packet.PACKET_STAT).SerializeToString())
     contents = folder.contents()
     while not folder.is_over or folder.asked:
         if not folder.asked:
             await news.wait()
-        while batch := await asyncio.to_thread(_take, contents):
+        while batch := await finish_in_thread(_take, contents):
             await call.send(*batch)
         contents = folder.contents()
     call.post(Packet(type=Packet.PACKET_FIN).SerializeToString())

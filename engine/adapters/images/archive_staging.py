@@ -6,7 +6,6 @@ names of members are only keys, never paths.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import errno
 import hashlib
@@ -24,6 +23,7 @@ from engine.adapters.unpacking.source import Stream, decompressed
 from engine.adapters.unpacking.tar import Entry
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, hex_of, member_algorithm
+from process.cancelling import finish_in_thread, to_the_end
 
 _MAX_MEMBERS = 20_000
 _MAX_LINKS = 8
@@ -75,12 +75,12 @@ class FileStaging:
         """Make a member a blob; return its digest. Errors: NotFound."""
         found = self._find(name)
         target = self._blobs / algorithm_of(found.digest) / hex_of(found.digest)
-        await asyncio.to_thread(_keep, found.path, target)
+        await finish_in_thread(_keep, found.path, target)
         return found.digest
 
     async def discard(self) -> None:
         """Delete what was not kept."""
-        await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)
+        await finish_in_thread(shutil.rmtree, self._directory, ignore_errors=True)
 
     def _find(self, name: str) -> _File:
         key = posixpath.normpath(name).lstrip("/")
@@ -150,7 +150,7 @@ async def stage_archive(chunks: AsyncIterator[bytes], directory: Path, blobs: Pa
     try:
         await read_in_thread(chunks, lambda read: staging.take(Stream(decompressed(read))))
     except BaseException as error:
-        await asyncio.shield(staging.discard())
+        await to_the_end(staging.discard())
         if isinstance(error, tar.TarError):
             raise InvalidArgument(f"invalid image archive: {error}") from error
         if isinstance(error, OSError):

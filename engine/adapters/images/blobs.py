@@ -104,10 +104,10 @@ class FileBlobStore:
                     total += len(piece)
                     if size is not None and total > size:
                         raise InvalidArgument(f"blob is larger than the {size} bytes it should be")
-                    await asyncio.to_thread(_write, file.fileno(), hashed, piece)
+                    await finish_in_thread(_write, file.fileno(), hashed, piece)
             found = f"{algorithm_of(digest)}:{hashed.hexdigest()}"
             _verify(found, total, digest, size)
-            await asyncio.to_thread(temporary.rename, self.path(found))
+            await finish_in_thread(temporary.rename, self.path(found))
         except OSError as error:
             raise storage_error(error) from error
         finally:
@@ -120,7 +120,7 @@ class FileBlobStore:
         try:
             with await asyncio.to_thread(temporary.open, "xb+", 0) as file:
                 found, total = await _hash_growing(file.fileno(), write(file.fileno()))
-            await asyncio.to_thread(temporary.rename, self.path(found))
+            await finish_in_thread(temporary.rename, self.path(found))
         except OSError as error:
             raise storage_error(error) from error
         finally:
@@ -132,7 +132,7 @@ class FileBlobStore:
         temporary = self._incoming / secrets.token_hex(8)
         try:
             found, total = await read_in_thread(chunks, lambda read: _write_plain(temporary, read))
-            await asyncio.to_thread(temporary.rename, self.path(found))
+            await finish_in_thread(temporary.rename, self.path(found))
         except TarError as error:
             raise InvalidArgument(f"invalid archive: {error}") from error
         except OSError as error:
@@ -150,7 +150,7 @@ class FileBlobStore:
         aside = self._incoming / secrets.token_hex(8)
         with contextlib.suppress(FileNotFoundError):
             self.path(digest).rename(aside)
-        await asyncio.to_thread(_unlink, [aside, self.partial(digest)[0]])
+        await finish_in_thread(_unlink, [aside, self.partial(digest)[0]])
 
     def partial(self, digest: str) -> tuple[Path, int]:
         """Return where a blob's first bytes are gathered, and how many there are now."""
@@ -166,7 +166,7 @@ class FileBlobStore:
         try:
             found, total = await asyncio.to_thread(_hash_file, path, algorithm_of(digest))
             _verify(found, total, digest, size)
-            await asyncio.to_thread(path.rename, self.path(digest))
+            await finish_in_thread(path.rename, self.path(digest))
         except OSError as error:
             raise storage_error(error) from error
         finally:
@@ -189,7 +189,7 @@ class FileBlobStore:
 
     async def sweep(self, keep: set[str]) -> None:
         """Delete partly written files, emptied blobs and all blobs but `keep`, at start."""
-        await asyncio.to_thread(self._sweep, keep)
+        await finish_in_thread(self._sweep, keep)
 
     def _sweep(self, keep: set[str]) -> None:
         _unlink(

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import TypeVar
 
 from api.errors import Internal
+from process.cancelling import to_the_end
 
 Result = TypeVar("Result")
 
@@ -103,7 +104,7 @@ async def read_in_thread(
         await queue.feed(chunks)
         return await asyncio.shield(reader)
     except BaseException:
-        await asyncio.shield(asyncio.wait([reader]))
+        await to_the_end(asyncio.wait([reader]))
         if not reader.cancelled():
             reader.exception()
         raise

@@ -107,7 +107,7 @@ class OverlaySnapshotter:
             chain = chain_id(parent, found.diff_id)
             self._known[chain] = await self._run(self._commit, staging, chain)
         except BaseException:
-            await asyncio.shield(self._run(self._trash.take, staging))
+            await to_the_end(self._run(self._trash.take, staging))
             raise
         return Layer(found.diff_id, chain, found.size)
 
@@ -209,7 +209,7 @@ class OverlaySnapshotter:
             await self._settle(links)
             await self._run(self._make_tree, tree_id, links, marks, durable)
         except BaseException:
-            await asyncio.shield(self.remove(tree_id))
+            await to_the_end(self.remove(tree_id))
             raise
 
     async def _run(self, work: Callable[[*Args], Result], *args: *Args) -> Result:

@@ -20,6 +20,7 @@ from engine.adapters.mounts import detach, mount
 from engine.core.images.manifest import MAX_LAYERS
 from engine.ports.build_files import NewLayer
 from engine.ports.step_trees import Place, Space
+from process.cancelling import to_the_end
 
 _VOLATILE = ",volatile"
 
@@ -69,7 +70,7 @@ class StepSnapshotter(OverlaySnapshotter):
         try:
             await self._run(self._finish, tree_id, layer_id)
         except asyncio.CancelledError:
-            await asyncio.shield(self.remove_layer(layer_id))
+            await to_the_end(self.remove_layer(layer_id))
             raise
 
     async def discard(self, tree_id: str) -> None:

@@ -12,6 +12,7 @@ from typing import Self
 
 from api.errors import Internal, InvalidArgument
 from engine.core.errors import NoSpaceLeft
+from process.cancelling import finish_in_thread, to_the_end
 
 _PIECE = 1 << 20
 _MAX_BUFFERS = 512
@@ -47,7 +48,7 @@ class BlobFile:
 
     async def restart(self) -> None:
         """Discard the file's content."""
-        await asyncio.to_thread(os.ftruncate, self._fd, 0)
+        await finish_in_thread(os.ftruncate, self._fd, 0)
         self.size = 0
 
     async def take(self, chunks: AsyncIterator[bytes]) -> None:
@@ -79,9 +80,9 @@ class BlobFile:
     async def _finish(self, writing: asyncio.Future[None] | None, pending: list[bytes]) -> None:
         """Write the rest, even after a broken connection: the download can resume from there."""
         if writing is not None:
-            await asyncio.shield(writing)
+            await to_the_end(writing)
         if pending and self.size + sum(map(len, pending)) <= self._total:
-            await asyncio.to_thread(self._write, pending)
+            await finish_in_thread(self._write, pending)
             self.size += sum(map(len, pending))
             self._progress(self.size)
 

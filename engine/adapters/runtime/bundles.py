@@ -43,12 +43,12 @@ class BundleDirectories:
     async def remove_exec(self, container_id: str, exec_id: str) -> None:
         """Delete an exec's directory, if it exists."""
         directory = self.directory(container_id) / "exec" / exec_id
-        await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
+        await finish_in_thread(shutil.rmtree, directory, ignore_errors=True)
 
     async def remove(self, container_id: str) -> None:
         """Delete a bundle and its content, if it exists."""
         directory = self.directory(container_id)
-        await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
+        await finish_in_thread(shutil.rmtree, directory, ignore_errors=True)
 
     async def known(self) -> set[str]:
         """Return the containers that have a bundle."""

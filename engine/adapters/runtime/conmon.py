@@ -39,6 +39,7 @@ from engine.core.runtime.runtime_errors import (
 )
 from engine.ports.runtime import ExecOrder, Monitored, MonitorExit, MonitorOrder
 from engine.settings import LiveSettings, RuntimeBinary
+from process.cancelling import finish_in_thread, to_the_end
 
 log = structlog.get_logger(__name__)
 
@@ -249,7 +250,7 @@ class Conmon:
         """Read the result of the start; after a failure the monitor has ended when this returns."""
         if group := self._settings.current.monitor_cgroup:
             try:
-                await asyncio.to_thread(enter_group, group, spawned.pid)
+                await finish_in_thread(enter_group, group, spawned.pid)
             except OSError as error:
                 log.warning("monitor.not_moved", cgroup=group, reason=str(error))
         try:
@@ -257,14 +258,14 @@ class Conmon:
                 line = await _line(spawned.reports)
             report = msgspec.json.decode(line, type=_Report) if line else _Report(-1)
         except (TimeoutError, asyncio.CancelledError, msgspec.MsgspecError) as error:
-            await asyncio.shield(_end(spawned.pid))
+            await to_the_end(_end(spawned.pid))
             if isinstance(error, asyncio.CancelledError):
                 raise
             raise Internal(
                 "the monitor did not report whether the container was created"
             ) from error
         if report.data <= 0:
-            await asyncio.shield(_end(spawned.pid))
+            await to_the_end(_end(spawned.pid))
         return report
 
 
@@ -275,7 +276,7 @@ async def _connect_early(directory: Path, spawned: _Spawned) -> ConmonStream:
             await _line(spawned.attached)
         return await connect(directory)
     except BaseException as error:
-        await asyncio.shield(_end(spawned.pid))
+        await to_the_end(_end(spawned.pid))
         if isinstance(error, TimeoutError):
             raise Internal("the monitor did not start in time") from error
         raise

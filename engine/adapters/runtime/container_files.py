@@ -17,6 +17,7 @@ from api.errors import Internal
 from engine.adapters.mounts import detach, mount
 from engine.adapters.own_thread import in_own_thread
 from engine.adapters.runtime.socket_mount import remount_socket
+from process.cancelling import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
@@ -53,27 +54,27 @@ class DiskContainerFiles:
 
     async def write(self, container_id: str, files: Mapping[str, str]) -> None:
         """Write these files, readable for all; create a missing directory. Errors: Internal."""
-        await asyncio.to_thread(_write, self.directory(container_id), files, self._owner)
+        await finish_in_thread(_write, self.directory(container_id), files, self._owner)
 
     async def edit(self, container_id: str, name: str, change: Callable[[str], str]) -> None:
         """Change a file in place: a running container may have it mounted. Errors: Internal."""
-        await asyncio.to_thread(_edit, self.directory(container_id) / name, change)
+        await finish_in_thread(_edit, self.directory(container_id) / name, change)
 
     async def remove(self, container_id: str) -> None:
         """Delete the directory and its content, if it exists."""
         await self.close_shm(container_id)
-        await asyncio.to_thread(shutil.rmtree, self.directory(container_id), ignore_errors=True)
+        await finish_in_thread(shutil.rmtree, self.directory(container_id), ignore_errors=True)
 
     async def open_shm(self, container_id: str, size: int) -> Path:
         """Mount a tmpfs of this size, to be shared as /dev/shm. Errors: Internal."""
-        await asyncio.to_thread(_mount_shm, self.shm(container_id), size, self._owner)
+        await finish_in_thread(_mount_shm, self.shm(container_id), size, self._owner)
         return self.shm(container_id)
 
     async def close_shm(self, container_id: str) -> None:
         """Undo `open_shm`, if mounted."""
         path = self.shm(container_id)
         if await asyncio.to_thread(os.path.ismount, path):
-            await asyncio.to_thread(detach, path)
+            await finish_in_thread(detach, path)
 
     def shm(self, container_id: str) -> Path:
         """Return the mount path of `open_shm`."""
@@ -108,7 +109,7 @@ class DiskContainerFiles:
 
     async def make_directories(self, paths: Sequence[str]) -> None:
         """Create missing host directories with their parents. Errors: Internal."""
-        await asyncio.to_thread(_make_directories, paths, self._owner)
+        await finish_in_thread(_make_directories, paths, self._owner)
 
     async def size(self, path: Path) -> int:
         """Return the size of a file in bytes, 0 if it does not exist."""

@@ -38,6 +38,7 @@ from engine.ports.trees import (
     TreeChange,
     TreeView,
 )
+from process.cancelling import to_the_end
 from process.streams import send
 
 Result = TypeVar("Result")
@@ -117,7 +118,7 @@ class ContainerTrees:
                 await _feed(process, chunks)
                 return await _ending(process)
             except BaseException:
-                await asyncio.shield(_kill(process))
+                await to_the_end(_kill(process))
                 raise
         finally:
             opened.close()
@@ -144,7 +145,7 @@ class ContainerTrees:
         try:
             error = await _ending(process)
         finally:
-            await asyncio.shield(_kill(process))
+            await to_the_end(_kill(process))
         if error is not None:
             if error.splitlines()[-1].startswith("space "):
                 raise NoSpaceLeft("the data root cannot take the image")
@@ -224,7 +225,7 @@ class _Output:
     async def aclose(self) -> None:
         """End the process, unless it has ended."""
         try:
-            await asyncio.shield(_kill(self._process))
+            await to_the_end(_kill(self._process))
         finally:
             if self._view is not None:
                 view, self._view = self._view, None

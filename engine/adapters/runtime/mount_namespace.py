@@ -21,6 +21,7 @@ from typing import TypeVar
 from engine.adapters.mounts import own_mounts
 from engine.adapters.openat2 import open_in_root
 from engine.ports.trees import Bind, LiveTree, StillTree, TreeView
+from process.cancelling import to_the_end
 
 Result = TypeVar("Result")
 
@@ -201,27 +202,22 @@ def _unless(passing: frozenset[int], target: str | Path) -> None:
 
 
 async def in_own_thread(work: Callable[[], Result], discard: Callable[[Result], None]) -> Result:
-    """Run work in a separate thread; discard the result if the caller was cancelled."""
+    """Run work in a separate thread; a cancelled caller waits for it, and discards the result."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[Result] = loop.create_future()
-
-    def give(result: Result) -> None:
-        if future.done():
-            discard(result)
-        else:
-            future.set_result(result)
-
-    def fail(error: BaseException) -> None:
-        if not future.done():
-            future.set_exception(error)
 
     def run() -> None:
         try:
             result = work()
         except Exception as error:  # raised again in the caller
-            loop.call_soon_threadsafe(fail, error)
+            loop.call_soon_threadsafe(future.set_exception, error)
         else:
-            loop.call_soon_threadsafe(give, result)
+            loop.call_soon_threadsafe(future.set_result, result)
 
     threading.Thread(target=run, name="view", daemon=True).start()
-    return await future
+    try:
+        return await to_the_end(future)
+    except asyncio.CancelledError:
+        if future.exception() is None:
+            discard(future.result())
+        raise

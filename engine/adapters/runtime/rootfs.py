@@ -11,6 +11,7 @@ from pathlib import Path
 
 from api.errors import Internal, InvalidArgument
 from engine.adapters.openat2 import open_in_root
+from process.cancelling import finish_in_thread
 
 _ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EACCES, errno.ENXIO})
 _DIRECTORY = os.O_PATH | os.O_DIRECTORY
@@ -29,11 +30,11 @@ class RootfsFiles:
 
     async def make_directory(self, root: Path, path: str) -> None:
         """Create a missing directory with its parents, owned by root, mode 0755."""
-        await asyncio.to_thread(_make_directory, root, path, self._owner)
+        await finish_in_thread(_make_directory, root, path, self._owner)
 
     async def make_mount_point(self, root: Path, path: str, *, is_file: bool) -> None:
         """Create an empty file or directory as mount point, if the path does not exist."""
-        await asyncio.to_thread(_make_mount_point, root, path, self._owner, is_file=is_file)
+        await finish_in_thread(_make_mount_point, root, path, self._owner, is_file=is_file)
 
 
 def _read(root: Path, path: str, limit: int) -> bytes:

@@ -26,6 +26,7 @@ from engine.core.errors import RuntimeFailed
 from engine.core.runtime.block_limits import group_lines
 from engine.core.runtime.runtime_errors import exit_code_of, last_error
 from engine.settings import LiveSettings, RuntimeBinary
+from process.cancelling import finish_in_thread
 
 _TIMEOUT_S = 60.0
 _START_TIMEOUT_S = 10.0
@@ -71,7 +72,7 @@ class Runc:
         directory = self._directory(runtime, container_id)
         if not directory.exists():
             return
-        if name_of(runtime) == "runc" and await asyncio.to_thread(_sweep, directory):
+        if name_of(runtime) == "runc" and await finish_in_thread(_sweep, directory):
             return
         await self._run(runtime, "delete", "--force", container_id)
 
@@ -93,7 +94,7 @@ class Runc:
             await self._run(runtime, "update", "--resources", path, container_id)
         state = _read_state(self._directory(runtime, container_id))
         if state is not None and (block := resources.get("blockIO")):
-            await asyncio.to_thread(_limit_devices, state.cgroup_paths, block)
+            await finish_in_thread(_limit_devices, state.cgroup_paths, block)
 
     def signal(self, pid: int, number: int) -> None:
         """Send a signal to a container's first process, if it still exists."""
@@ -117,7 +118,7 @@ class Runc:
         state = _read_state(self._directory(runtime, container_id))
         if state is None:
             return False
-        return await asyncio.to_thread(set_frozen, state.cgroup_paths, frozen=frozen)
+        return await finish_in_thread(set_frozen, state.cgroup_paths, frozen=frozen)
 
     def _directory(self, runtime: RuntimeBinary, container_id: str) -> Path:
         return state_root(self._settings.current.exec_root, runtime) / container_id

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from process.cancelling import cancel
+from process.cancelling import cancel, to_the_end
 
 
 class Slow:
@@ -47,3 +47,26 @@ async def test_a_task_that_has_ended_is_left_as_it_is() -> None:
     await cancel(task)
 
     assert "done" == task.result()
+
+
+async def test_cancelled_clean_up_keeps_the_callers_lock_until_it_ends() -> None:
+    lock, has_begun, may_end = asyncio.Lock(), asyncio.Event(), asyncio.Event()
+
+    async def clean_up() -> None:
+        has_begun.set()
+        await may_end.wait()
+
+    async def hold() -> None:
+        async with lock:
+            await to_the_end(clean_up())
+
+    holder = asyncio.ensure_future(hold())
+    await has_begun.wait()
+    for _ in range(3):
+        holder.cancel()
+        await asyncio.sleep(0)
+    was_locked = lock.locked()
+    may_end.set()
+    await asyncio.wait({holder})
+
+    assert (was_locked, holder.cancelled(), lock.locked()) == (True, True, False)
