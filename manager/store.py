@@ -23,6 +23,7 @@ from manager.core.store.dump import dump, load
 from manager.core.store.entry import Change, EntryBuilder, EntryLimits, NoRoom
 from manager.core.store.query import View
 from manager.core.store.state import State, empty_state
+from manager.core.store.tables import T, Table
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import PENDING_EVENTS, Mailbox, Match, Watchers
 from manager.ports.outcomes import NotDone, OutcomeUnknown
@@ -90,6 +91,13 @@ class Store:
         an await between them. Errors: LaggedBehind if the history starts after `since`.
         """
         return Subscription(self._watchers, matches, since, limit)
+
+    def find_version(self, table: Table[T], object_id: str, version: int) -> T | None:
+        """Return an object at its present version or a recently replaced one; else None."""
+        present = self.view().rows(table).get(object_id)
+        if present is not None and present.meta.version_index == version:
+            return present
+        return self._watchers.find_replaced(table, object_id, version)
 
     # Writing
 

@@ -42,7 +42,10 @@ def run(parsed: argparse.Namespace) -> int:
         sys.stderr.write(f"skep {noun} rotate: {error.message}\n")
         return 1
     users = ", ".join(found.Services) or "no service"
-    sys.stdout.write(f"{parsed.name} has a new version; it goes to {users}.\n")
+    news = "already has this content" if found.Unchanged else "has a new version"
+    sys.stdout.write(f"{parsed.name} {news}; it goes to {users}.\n")
+    for job in found.Jobs:
+        sys.stdout.write(f"The job {job} does not run again; its next tasks get this version.\n")
     return 0
 
 

@@ -15,6 +15,7 @@ from agent.cli.table import table
 from agent.cli.unix_http import ask
 from api.errors import SkepError
 from api.types.revisions import ServiceRevision
+from api.types.services import ServiceUpdateResponse
 
 _HEADINGS = ("REVISION", "CREATED", "BY", "IMAGE")
 
@@ -72,8 +73,10 @@ def _row(revision: ServiceRevision) -> tuple[str, ...]:
 
 def _rollback(parsed: argparse.Namespace, socket: Path) -> None:
     target = f"/services/{quote(parsed.service, safe='')}/revisions/{parsed.to}"
-    with ask(socket, "POST", target):
-        pass
+    with ask(socket, "POST", target) as answer:
+        response = msgspec.json.decode(answer.read(), type=ServiceUpdateResponse)
+    for warning in response.Warnings or ():
+        sys.stderr.write(f"Warning: {warning}\n")
     sys.stdout.write(f"{parsed.service} goes back to revision {parsed.to}.\n")
 
 

@@ -12,7 +12,13 @@ class ContentVersion(Struct, frozen=True, kw_only=True):
 
 
 class Rotated(Struct, frozen=True, kw_only=True):
-    """The id of the new version, and the services that are updated to it."""
+    """The id of the newest version, and the services that are updated to it.
+
+    Jobs: the services among them that use it from their next task on. Unchanged: the newest version
+    already had this content.
+    """
 
     ID: str
     Services: list[str]
+    Jobs: list[str] = []
+    Unchanged: bool = False

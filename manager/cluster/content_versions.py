@@ -4,25 +4,26 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Mapping
-from typing import Any
 
 from msgspec.structs import replace
 
 from api.ids import new_object_id
 from api.types.contents import Rotated
-from api.types.services import ServiceSpec
-from manager.cluster.contents import Kind, T
+from api.types.services import ServiceSpec, UpdateState
+from manager.cluster.contents import Kind, T, older_version_ids
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
-from manager.cluster.services.update import updated
-from manager.core.content_names import VERSION_OF, old_name
-from manager.core.rollout.changes import change_service
+from manager.cluster.services.update import next_spec_version, updated
+from manager.core.content_names import VERSION_OF, name_in_references, old_name
+from manager.core.content_references import content_ids, with_versions
+from manager.core.objects.rollout import Rollout
+from manager.core.objects.service import Service
+from manager.core.orchestrator.dirty import has_distinct_sides
+from manager.core.revisions import revisions_of
+from manager.core.rollout.changes import active_rollout, change_service, stable_service
 from manager.core.store.transaction import Transaction
 
-_REFERENCES = {
-    "secret": ("Secrets", "SecretID"),
-    "config": ("Configs", "ConfigID"),
-}
+_UNFINISHED = (UpdateState.UPDATING, UpdateState.PAUSED)
 
 
 async def rotate_contents(
@@ -33,46 +34,127 @@ async def rotate_contents(
     author: str,
     labels: Mapping[str, str] | None = None,
 ) -> Rotated:
-    """Create a new version, and update each service that uses the old one by its own policy.
+    """Create a new version, and update each service that uses an older one by its own policy.
 
     The old version stays under another name until a user removes it. Unchanged content creates no
-    version. labels: those of the new version; None keeps the old ones.
+    version, but still reaches services that went back to an older one.
+    labels: those of the new version; None keeps the old ones.
     Errors:  the kind's NotFound, AmbiguousRef, InvalidSpec; those of updates.
     """
 
     def change(tx: Transaction) -> Rotated:
-        rows = tx.rows(kind.table)
-        old = resolve(kind.table, rows, ref)
-        name = old.spec.Name
-        spec = replace(old.spec, Data=data, Labels=dict(labels or old.spec.Labels))
-        kind.check(spec)
-        if hmac.compare_digest(data, old.spec.Data):
-            rows.update(replace(old, spec=spec))
-            return Rotated(ID=old.id, Services=[])
-        marked = {**old.spec.Labels, VERSION_OF: name}
-        renamed = replace(old.spec, Name=old_name(name, old.id), Labels=marked)
-        rows.update(replace(old, spec=renamed))
-        new = rows.create(kind.make(new_object_id(), spec))
-        users = [
-            each for each in tx.services.by(**{kind.table.kind: old.id}) if not each.is_removed
-        ]
+        newest, is_new = _store_version(tx, kind, ref, data, labels)
+        new_ids = dict.fromkeys(older_version_ids(tx, kind, newest.spec.Name), newest.id)
+        users = [service for service in tx.services if _uses(tx, service, new_ids)]
         for service in users:
-            wanted = _with_version(service.spec, kind.table.kind, old.id, new.id)
-            after = tx.services.update(updated(service, wanted, tx.now_ns))
-            change_service(tx, service, after, author)
-        return Rotated(ID=new.id, Services=[each.spec.Name for each in users])
+            _rotate_service(tx, service, new_ids, author)
+        return Rotated(
+            ID=newest.id,
+            Services=sorted(service.spec.Name for service in users),
+            Jobs=sorted(service.spec.Name for service in users if service.job is not None),
+            Unchanged=not is_new,
+        )
 
     return await env.store.update(change)
 
 
-def _with_version(spec: ServiceSpec, noun: str, old_id: str, new_id: str) -> ServiceSpec:
-    """Return a service's spec with the new version instead of the old one."""
-    container: Any = spec.TaskTemplate.ContainerSpec
-    assert container is not None, "a service without containers uses neither"
-    field, key = _REFERENCES[noun]
-    references = [
-        replace(each, **{key: new_id}) if getattr(each, key) == old_id else each
-        for each in getattr(container, field)
-    ]
-    container = replace(container, **{field: references})
-    return replace(spec, TaskTemplate=replace(spec.TaskTemplate, ContainerSpec=container))
+def _store_version(
+    tx: Transaction, kind: Kind[T], ref: str, data: bytes, labels: Mapping[str, str] | None
+) -> tuple[T, bool]:
+    """Return the newest version, and whether it was created. `ref` may name any version."""
+    rows = tx.rows(kind.table)
+    named = resolve(kind.table, rows, ref)
+    name = name_in_references(named)
+    old = rows.find(name=name)
+    model = (old or named).spec
+    kept = dict(model.Labels if labels is None else labels)
+    kept.pop(VERSION_OF, None)
+    spec = replace(model, Name=name, Data=data, Labels=kept)
+    kind.check(spec)
+    if old is not None and hmac.compare_digest(data, old.spec.Data):
+        return rows.update(replace(old, spec=spec)), False
+    if old is not None:
+        marked = {**old.spec.Labels, VERSION_OF: name}
+        renamed = replace(old.spec, Name=old_name(name, old.id), Labels=marked)
+        rows.update(replace(old, spec=renamed))
+    return rows.create(kind.make(new_object_id(), spec)), True
+
+
+def _uses(tx: Transaction, service: Service, new_ids: Mapping[str, str]) -> bool:
+    """Return whether the service, or the stable side of its rollout, has a version to replace."""
+    if service.is_removed:
+        return False
+    specs = [service.spec]
+    rollout = active_rollout(tx, service.id)
+    if rollout is not None and _has_distinct_sides(tx, service, rollout):
+        specs.append(stable_service(tx, service, rollout).spec)
+    return any(id_ in new_ids for spec in specs for id_ in content_ids(spec.TaskTemplate))
+
+
+def _has_distinct_sides(tx: Transaction, service: Service, rollout: Rollout) -> bool:
+    return has_distinct_sides(service.spec, stable_service(tx, service, rollout).spec)
+
+
+def _rotate_service(
+    tx: Transaction, service: Service, new_ids: Mapping[str, str], author: str
+) -> None:
+    rollout = active_rollout(tx, service.id)
+    if rollout is not None and _has_distinct_sides(tx, service, rollout):
+        _rotate_both_sides(tx, service, rollout, new_ids)
+        return
+    # A job keeps its run: repeating a migration or a restore could destroy data.
+    after = replace(updated(service, _rotated(service.spec, new_ids), tx.now_ns), job=service.job)
+    status = service.update_status
+    if rollout is None and status is not None and status.State in _UNFINISHED:
+        after = _keep_way_back(service, after, new_ids)
+    change_service(tx, service, tx.services.update(after), author)
+
+
+def _keep_way_back(before: Service, after: Service, new_ids: Mapping[str, str]) -> Service:
+    """Let a rollback still undo the unfinished update that a rotation meets, not the rotation."""
+    if before.previous_spec is None:
+        return after
+    previous, version = _rotated(before.previous_spec, new_ids), _second_version(after.spec_version)
+    if previous == after.spec:  # the unfinished update is a rotation too
+        previous, version = before.previous_spec, before.previous_spec_version
+    return replace(
+        after,
+        previous_spec=previous,
+        previous_spec_version=version,
+        previous_registry_auth=before.previous_registry_auth,
+    )
+
+
+def _rotate_both_sides(
+    tx: Transaction, service: Service, rollout: Rollout, new_ids: Mapping[str, str]
+) -> None:
+    """Change both revisions of a rollout in place, so that it goes on and an abort keeps the value.
+
+    The orchestrator then replaces the tasks of each side.
+    """
+    version = next_spec_version(service)
+    versions = {rollout.canary: version, rollout.stable: _second_version(version)}
+    after = replace(service, spec=_rotated(service.spec, new_ids), spec_version=version)
+    previous = service.previous_spec
+    for revision in revisions_of(tx, service.id):
+        if revision.number not in versions:
+            continue
+        spec, spec_version = _rotated(revision.spec, new_ids), versions[revision.number]
+        tx.revisions.update(replace(revision, spec=spec, spec_version=spec_version))
+        if previous is not None and _has_same_tasks(previous, revision.spec):
+            rotated = _rotated(previous, new_ids)
+            after = replace(after, previous_spec=rotated, previous_spec_version=spec_version)
+    tx.services.update(after)
+
+
+def _second_version(spec_version: int) -> int:
+    """Return an id for a second spec of the same change; no log index can be equal to it."""
+    return -spec_version
+
+
+def _has_same_tasks(one: ServiceSpec, other: ServiceSpec) -> bool:
+    return (one.TaskTemplate, one.EndpointSpec) == (other.TaskTemplate, other.EndpointSpec)
+
+
+def _rotated(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:
+    return replace(spec, TaskTemplate=with_versions(spec.TaskTemplate, new_ids))

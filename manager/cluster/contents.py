@@ -18,8 +18,12 @@ from api.types.secrets import SecretSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.object_filters import NameFilters
 from manager.cluster.refs import resolve
+from manager.core.content_names import VERSION_OF
+from manager.core.content_references import content_ids
+from manager.core.needed_specs import needed_task_specs
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
+from manager.core.objects.service import Service
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 
@@ -82,7 +86,10 @@ async def update_contents(
         present = resolve(kind.table, rows, ref)
         if spec.Name != present.spec.Name or not _may_hold(present, spec.Data):
             raise OnlyLabelsChange
-        updated = replace(present.spec, Labels=spec.Labels)
+        labels = dict(spec.Labels)
+        if VERSION_OF in present.spec.Labels:  # services find an older version by this label
+            labels[VERSION_OF] = present.spec.Labels[VERSION_OF]
+        updated = replace(present.spec, Labels=labels)
         kind.check(updated)
         rows.update(replace(present, spec=updated), version=version)
 
@@ -90,20 +97,31 @@ async def update_contents(
 
 
 async def remove_contents(env: ClusterEnv, kind: Kind[T], ref: str) -> None:
-    """Remove an unused object.
+    """Remove an object that no service, running task or unfinished update needs.
 
+    The newest version also stays while an older one is in use: it has the name that the services
+    show, and that the next rotation needs.
     Errors:  the kind's NotFound, AmbiguousRef, UsedByServices.
     """
 
     def change(tx: Transaction) -> None:
         rows = tx.rows(kind.table)
         found = resolve(kind.table, rows, ref)
-        users = tx.services.by(**{kind.table.kind: found.id})
-        if names := [each.spec.Name for each in users if not each.is_removed]:
+        ids = {found.id, *older_version_ids(tx, kind, found.spec.Name)}
+        if names := [service.spec.Name for service in tx.services if _needs(tx, service, ids)]:
             raise UsedByServices(kind.table.kind, found.spec.Name, names)
         rows.remove(found.id)
 
     await env.store.update(change)
+
+
+def older_version_ids(tx: Transaction, kind: Kind[T], name: str) -> list[str]:
+    """Return the ids of the versions of a secret or config that rotations have replaced."""
+    return [version.id for version in tx.rows(kind.table).by(label=f"{VERSION_OF}={name}")]
+
+
+def _needs(tx: Transaction, service: Service, ids: set[str]) -> bool:
+    return any(not ids.isdisjoint(content_ids(spec)) for spec in needed_task_specs(tx, service))
 
 
 def _may_hold(present: Secret | Config, data: bytes) -> bool:

@@ -7,10 +7,11 @@ from api.types.objects import ObjectVersion
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.objects.network import Network
 from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
 from process.times import to_api_time
 
 
-def find_network(view: View, network_id: str) -> Network | None:
+def find_network(view: View | Transaction, network_id: str) -> Network | None:
     """Return a task's network: one of the cluster's, or a node-local one."""
     return NODE_LOCAL.get(network_id) or view.networks.get(network_id)
 

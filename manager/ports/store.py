@@ -6,12 +6,15 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from typing import Any, Protocol, TypeVar
 
+from manager.core.objects.meta import StoredObject
 from manager.core.store.apply import Event
 from manager.core.store.query import View
+from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 
 T = TypeVar("T")
+Stored = TypeVar("Stored", bound=StoredObject)
 
 
 class Changes(Protocol):
@@ -34,6 +37,10 @@ class Store(Protocol):
 
     def view(self) -> View:
         """Return the present state; later commits do not change it."""
+        ...
+
+    def find_version(self, table: Table[Stored], object_id: str, version: int) -> Stored | None:
+        """Return an object at its present version or a recently replaced one; else None."""
         ...
 
     async def update(self, change: Callable[[Transaction], T]) -> T:

@@ -7,27 +7,27 @@ from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.core.allocator.vips import is_on_ingress
+from manager.core.needed_specs import needed_specs
 from manager.core.objects.task import Task
 from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
 
 
 async def remove_network(env: ClusterEnv, ref: str) -> None:
-    """Remove a network without services and running tasks.
+    """Remove a network that no service, running task or unfinished update needs.
 
     Errors:  NoSuchNetwork, AmbiguousRef, NetworkUsed, IngressUsed.
     """
 
     def change(tx: Transaction) -> None:
         network = resolve(NETWORKS, tx.networks, ref)
-        services = [each for each in tx.services if not each.is_removed]
-        if network.spec.Ingress:
-            for service in services:
-                if is_on_ingress(service.spec):
+        for service in tx.services:
+            for spec in needed_specs(tx, service):
+                if network.spec.Ingress and is_on_ingress(spec):
                     raise IngressUsed(service.id)
-        for service in tx.services.by(network=network.id):
-            if not service.is_removed:
-                raise NetworkUsed(network.id, "service", service.id)
+                attachments = (*spec.TaskTemplate.Networks, *spec.Networks)
+                if any(attachment.Target == network.id for attachment in attachments):
+                    raise NetworkUsed(network.id, "service", service.id)
         for task in tx.tasks.by(network=network.id):
             if _is_needed(task, tx):
                 raise NetworkUsed(network.id, "task", task.id)

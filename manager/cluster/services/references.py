@@ -12,8 +12,10 @@ from api.node_networks import node_network
 from api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
 from api.types.services import ServiceSpec
 from manager.cluster.refs import resolve
+from manager.core.cluster_network import find_network
 from manager.core.content_names import name_in_references
 from manager.core.ingress_labels import health_ports
+from manager.core.needed_specs import needed_specs
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
@@ -48,10 +50,13 @@ def bound(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
 
 
 def check_references(tx: Transaction, spec: ServiceSpec) -> None:
-    """Refuse references to missing secrets or configs; both id and name must match.
+    """Refuse references to missing networks, secrets or configs; both id and name must match.
 
     Errors:  ReferencesMissing.
     """
+    targets = [each.Target for each in (*spec.TaskTemplate.Networks, *spec.Networks)]
+    if missing := [id_ for id_ in targets if find_network(tx, id_) is None]:
+        raise ReferencesMissing("network", missing)
     container = spec.TaskTemplate.ContainerSpec
     if container is None:
         return
@@ -80,11 +85,13 @@ def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
         return
     for other in tx.services:
         if other.id != service_id and not other.is_removed:
-            _check_against(other, everywhere, on_hosts)
+            _check_against(tx, other, everywhere, on_hosts)
 
 
-def _check_against(other: Service, everywhere: set[_Port], on_hosts: set[_Port]) -> None:
-    for port in _published(other):
+def _check_against(
+    tx: Transaction, other: Service, everywhere: set[_Port], on_hosts: set[_Port]
+) -> None:
+    for port in _published(tx, other):
         key = _key(port)
         if _is_host(port):
             if key in everywhere:
@@ -95,10 +102,13 @@ def _check_against(other: Service, everywhere: set[_Port], on_hosts: set[_Port])
             raise PublishedPortTaken(port.PublishedPort, other.spec.Name, other.id, "an ingress")
 
 
-def _published(service: Service) -> Iterable[PortConfig]:
-    wanted = [] if service.spec.EndpointSpec is None else service.spec.EndpointSpec.Ports
-    everything = (*wanted, *service.endpoint.Ports, *health_ports(service.spec))
-    return (port for port in everything if port.PublishedPort)
+def _published(tx: Transaction, service: Service) -> Iterable[PortConfig]:
+    """Return a service's published ports, and those that a failed update would take back."""
+    ports = [*service.endpoint.Ports]
+    for spec in needed_specs(tx, service):
+        ports += [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
+        ports += health_ports(spec)
+    return (port for port in ports if port.PublishedPort)
 
 
 def _key(port: PortConfig) -> _Port:

@@ -53,6 +53,13 @@ def _runs(task: Task, node: Node | None) -> bool:
     return is_wanted and task.status.State is TaskState.RUNNING and is_up(node)
 
 
+def _is_wanted(task: Task) -> bool:
+    """Return whether a task of a global service should run, or of a global job has work left."""
+    if task.job_iteration is None:
+        return task.desired_state is TaskState.RUNNING
+    return task.desired_state is TaskState.COMPLETE and task.status.State is not TaskState.COMPLETE
+
+
 def status_of(service: StoredService, tasks: Iterable[Task], nodes: Rows[Node]) -> ServiceStatus:
     """Return the numbers of running, wanted and completed tasks; for a job, of this run only."""
     mode = service.spec.Mode
@@ -65,10 +72,7 @@ def status_of(service: StoredService, tasks: Iterable[Task], nodes: Rows[Node]) 
     elif mode.ReplicatedJob is not None:
         desired = mode.ReplicatedJob.MaxConcurrent or 0
     else:
-        wanted = {TaskState.RUNNING} if job is None else {TaskState.RUNNING, TaskState.COMPLETE}
-        desired = sum(
-            task.desired_state in wanted and is_up(nodes.get(task.node_id)) for task in counted
-        )
+        desired = sum(_is_wanted(task) and is_up(nodes.get(task.node_id)) for task in counted)
     return ServiceStatus(
         RunningTasks=running, DesiredTasks=desired, CompletedTasks=0 if job is None else complete
     )

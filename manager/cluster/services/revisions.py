@@ -10,7 +10,8 @@ from api.types.services import ServiceUpdateResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import check_ports, check_references
 from manager.cluster.services.refs import resolve_service
-from manager.cluster.services.update import manual_rollback, updated
+from manager.cluster.services.update import manual_rollback, rollback_response, updated
+from manager.core.content_references import newest_versions, with_versions
 from manager.core.objects.service import Service
 from manager.core.revisions import keep_revision, revisions_of
 from manager.core.rollout.changes import active_rollout, give_way
@@ -52,36 +53,39 @@ async def return_to_revision(
     Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken.
     """
 
-    def change(tx: Transaction) -> None:
+    def change(tx: Transaction) -> ServiceUpdateResponse:
         service = resolve_service(tx.services, ref)
         after = replace(
             as_in_revision(tx, service, number), update_status=manual_rollback(tx.now_ns)
         )
         rollout = active_rollout(tx, service.id)
         if rollout is not None and service.spec == after.spec:
-            return  # already in progress
+            return ServiceUpdateResponse()  # already in progress
         after = tx.services.update(after)
         keep_revision(tx, service, after, author)
         if rollout is not None:
             give_way(tx, after, rollout)
+        return rollback_response(tx, service.id)
 
-    await env.store.update(change)
-    return ServiceUpdateResponse()
+    return await env.store.update(change)
 
 
-def as_in_revision(tx: Transaction, service: Service, number: int) -> Service:
+def as_in_revision(
+    tx: Transaction, service: Service, number: int, *, keeps_rotations: bool = False
+) -> Service:
     """Return the service, updated to a revision's spec for its tasks.
 
+    keeps_rotations: use the newest versions of the revision's secrets and configs.
     Errors:  NoSuchRevision, ReferencesMissing, PublishedPortTaken.
     """
     found = next((r for r in revisions_of(tx, service.id) if r.number == number), None)
     if found is None:
         raise NoSuchRevision(service.spec.Name, number)
-    spec = replace(
-        service.spec,
-        TaskTemplate=found.spec.TaskTemplate,
-        EndpointSpec=found.spec.EndpointSpec,
-    )
+    template = found.spec.TaskTemplate
+    if keeps_rotations:
+        newest = newest_versions(tx, template)
+        template = with_versions(template, {old_id: new.id for old_id, new in newest.items()})
+    spec = replace(service.spec, TaskTemplate=template, EndpointSpec=found.spec.EndpointSpec)
     check_references(tx, spec)
     check_ports(tx, spec, service.id)
     return replace(updated(service, spec, tx.now_ns), registry_auth=found.registry_auth)

@@ -71,8 +71,8 @@ async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus
         if rollout.state is not RolloutState.ABORTED:
             raise NothingToRetry(rollout.state)
         service = tx.services.need(rollout.id)
-        after = tx.services.update(as_in_revision(tx, service, rollout.canary))
-        change_service(tx, service, after, author)
+        after = as_in_revision(tx, service, rollout.canary, keeps_rotations=True)
+        change_service(tx, service, tx.services.update(after), author)
 
     await env.store.update(change)
     return show_rollout(env, ref)

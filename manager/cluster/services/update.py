@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from operator import attrgetter
 
 from msgspec.structs import replace
 
@@ -23,11 +24,13 @@ from api.types.services import (
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import bound, check_ports, check_references
 from manager.cluster.services.refs import resolve_service
+from manager.core.content_references import describe_older_versions, without_versions
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
 from manager.core.revisions import keep_revision
 from manager.core.rollout.changes import abort, active_rollout, change_service
 from manager.core.service_spec import normal
+from manager.core.store.tables import SERVICES
 from manager.core.store.transaction import Transaction
 from manager.core.timetable import timetable_of
 from manager.core.validate.services import check_service_spec
@@ -65,10 +68,12 @@ async def update_service(
         check_references(tx, wanted)
         check_ports(tx, wanted, service.id)
         after = replace(
-            updated(service, wanted, tx.now_ns),
+            _resumed(service)
+            if _repeats_rotation(service, wanted)
+            else updated(service, wanted, tx.now_ns),
             registry_auth=_registry_auth(service, registry_auth),
         )
-        stored = tx.services.update(after, version=version)
+        stored = tx.services.update(after, version=_effective_version(env, service, version))
         check_cycles(tx, stored)
         change_service(tx, service, stored, author)
 
@@ -85,23 +90,63 @@ async def roll_back_service(
              ReferencesMissing.
     """
 
-    def change(tx: Transaction) -> None:
+    def change(tx: Transaction) -> ServiceUpdateResponse:
         service = resolve_service(tx.services, ref)
+        seen = _effective_version(env, service, version)
         rollout = active_rollout(tx, service.id)
         if rollout is not None:
-            if version != service.meta.version_index:
+            if seen != service.meta.version_index:
                 raise StaleVersion
             abort(tx, service, rollout, f"rolled back by {author or 'a client'}")
-            return
+            return rollback_response(tx, service.id)
         if service.previous_spec is None:
             raise NoPreviousSpec(service.id)
         check_references(tx, service.previous_spec)
         check_ports(tx, service.previous_spec, service.id)
         after = _rolled_back(service, service.previous_spec, tx.now_ns)
-        keep_revision(tx, service, tx.services.update(after, version=version), author)
+        keep_revision(tx, service, tx.services.update(after, version=seen), author)
+        return rollback_response(tx, service.id)
 
-    await env.store.update(change)
-    return ServiceUpdateResponse()
+    return await env.store.update(change)
+
+
+def rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateResponse:
+    """Return the answer to a rollback, with a warning for each rotation that it undid."""
+    warnings = describe_older_versions(tx, tx.services.need(service_id).spec.TaskTemplate)
+    return ServiceUpdateResponse(Warnings=warnings) if warnings else ServiceUpdateResponse()
+
+
+def _effective_version(env: ClusterEnv, service: Service, version: int) -> int:
+    """Return the present version if only the managers changed a service since `version`.
+
+    A status changes the version too, but a client that missed it overwrites nobody's change.
+    Otherwise, and if the store no longer remembers, return `version`, which is then refused.
+    """
+    seen = env.store.find_version(SERVICES, service.id, version)
+    user_part = attrgetter("spec", "spec_version", "previous_spec")
+    if seen is not None and user_part(seen) == user_part(service):
+        return service.meta.version_index
+    return version
+
+
+def _repeats_rotation(service: Service, wanted: ServiceSpec) -> bool:
+    """Return whether an update only repeats the change that a rotation has made.
+
+    `docker stack deploy` updates a secret and then its services. If that counted as a second
+    update, a rollback would no longer lead to the version from before the deploy.
+    """
+    previous = service.previous_spec
+    if previous is None or service.job is not None or wanted != service.spec:
+        return False
+    before, after = previous.TaskTemplate, wanted.TaskTemplate
+    return before != after and without_versions(before) == without_versions(after)
+
+
+def _resumed(service: Service) -> Service:
+    """Return a service whose update continues, also if it was paused."""
+    status = service.update_status
+    is_updating = status is not None and status.State == UpdateState.UPDATING
+    return service if is_updating else replace(service, update_status=None)
 
 
 def _registry_auth(service: Service, wanted: str | AuthSource) -> str:
@@ -135,13 +180,21 @@ def updated(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
     return replace(
         service,
         spec=spec,
-        spec_version=service.meta.version_index,
+        spec_version=next_spec_version(service),
         previous_spec=service.spec,
         previous_spec_version=service.spec_version,
         previous_registry_auth=service.registry_auth,
         update_status=None,
         job=_next_run(service.job, spec, now_ns),
     )
+
+
+def next_spec_version(service: Service) -> int:
+    """Return an unused id for a service's next spec.
+
+    The object's version alone is not enough: it is provisional if one entry changes it twice.
+    """
+    return max(service.meta.version_index, service.spec_version + 1)
 
 
 def _rolled_back(service: Service, previous: ServiceSpec, now_ns: int) -> Service:

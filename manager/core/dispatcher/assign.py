@@ -19,6 +19,7 @@ from api.types.tasks import TaskSpec, TaskState
 from api.wire_version import VERSION, version_of
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.objects.task import Task, TaskNetwork
+from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.command import Action
 from manager.core.store.query import View
 
@@ -158,6 +159,11 @@ def _registry_auth(task: Task, view: View) -> str:
     service = view.services.get(task.service_id)
     if service is None:
         return ""
+    if task.spec_version != service.spec_version:
+        rollout = active_rollout(view, service.id)
+        stable = None if rollout is None else stable_service(view, service, rollout)
+        if stable is not None and task.spec_version == stable.spec_version:
+            return stable.registry_auth
     is_previous = task.spec_version == service.previous_spec_version != service.spec_version
     return service.previous_registry_auth if is_previous else service.registry_auth
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.types.services import ServiceSpec
 from api.types.tasks import Placement, TaskSpec
+from manager.core.content_references import content_ids, without_versions
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
@@ -31,6 +33,41 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
     if node is None or _elsewhere(before) != _elsewhere(after):
         return True
     return not is_met(parse_constraints(constraints), node)
+
+
+def is_on_new_side(
+    service: Service, stable: ServiceSpec | None, task: Task, node: Node | None
+) -> bool:
+    """Return whether a task belongs to the new side of a rollout; `stable` is the old side's spec.
+
+    A task stays on its side when a rotation gives both sides a new secret or config.
+    """
+    if not is_dirty(service, task, node):
+        return True
+    if stable is None or not has_older_versions(service, task):
+        return False
+    return has_distinct_sides(service.spec, stable)
+
+
+def has_older_versions(service: Service, task: Task) -> bool:
+    """Return whether a task differs from a spec in versions of secrets and configs alone."""
+    wanted = service.spec.TaskTemplate
+    return (
+        content_ids(task.spec) != content_ids(wanted)
+        and task.endpoint.Spec == (service.spec.EndpointSpec or NO_ENDPOINT)
+        and without_versions(task.spec) == without_versions(wanted)
+    )
+
+
+def has_distinct_sides(new: ServiceSpec, stable: ServiceSpec) -> bool:
+    """Return whether a rollout's sides can be told apart without versions of secrets and configs.
+
+    Placement does not count: a task can meet the constraints of both sides.
+    """
+    if (new.EndpointSpec or NO_ENDPOINT) != (stable.EndpointSpec or NO_ENDPOINT):
+        return True
+    one, other = without_versions(new.TaskTemplate), without_versions(stable.TaskTemplate)
+    return _elsewhere(one) != _elsewhere(other)
 
 
 def _elsewhere(spec: TaskSpec) -> TaskSpec:

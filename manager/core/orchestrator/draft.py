@@ -12,7 +12,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import Action, CreateTask, Plan, SetDesired
-from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.dirty import is_on_new_side
 from manager.core.orchestrator.new_task import new_task
 from manager.core.orchestrator.view import NewId, ServiceView, is_up
 from manager.core.scheduler.pipeline import fits_any
@@ -104,8 +104,8 @@ class Draft:
 
     def source_of(self, task: Task) -> Service:
         """Return the service with a task's spec: the present or, in a rollout, the stable one."""
-        stable = self.view.stable
-        if stable is None or not is_dirty(self.service, task, self.nodes.get(task.node_id)):
+        stable, node = self.view.stable, self.nodes.get(task.node_id)
+        if stable is None or is_on_new_side(self.service, stable.spec, task, node):
             return self.service
         return stable
 

@@ -11,6 +11,7 @@ from manager.core.orchestrator.rebalance import rebalance
 from manager.core.orchestrator.replicated import remove_slot, scale
 from manager.core.orchestrator.restart import restart_tasks, start_waiting
 from manager.core.orchestrator.roll_out import roll_out
+from manager.core.orchestrator.rotation import rotate_sides, rotate_waiting_tasks
 from manager.core.orchestrator.updater import update
 from manager.core.orchestrator.view import NewId, ServiceView
 
@@ -36,10 +37,13 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> Plan:
     _fill(draft)
     if view.stable is not None:
         roll_out(draft)
+        rotate_sides(draft)
     elif view.service.job is None:
         update(draft)
         if not is_global:
             rebalance(draft)
+    else:
+        rotate_waiting_tasks(draft)
     start_waiting(draft)
     return draft.plan()
 

@@ -8,11 +8,12 @@ from msgspec.structs import replace
 
 from api.types.services import ServiceSpec, UpdateState, UpdateStatus
 from api.types.tasks import TaskState
+from manager.core.content_references import describe_older_versions
 from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.dirty import is_on_new_side
 from manager.core.revisions import keep_revision, revisions_of
 from manager.core.rollout.machine import Verdict, judge
 from manager.core.rollout.policy import Strategy, policy_of
@@ -162,6 +163,7 @@ def _end(
         back = replace(stable_service(tx, service, rollout), previous_spec=None)
         keep_revision(tx, service, back, "aborted rollout")
         service = back
+        reason = "; ".join([reason, *describe_older_versions(tx, back.spec.TaskTemplate)])
     _tell(tx, service, tx.rollouts.update(_ended(tx, rollout, state, reason)))
 
 
@@ -182,9 +184,11 @@ def sides(view: View | Transaction, service: Service) -> tuple[list[Task], list[
     """Return the service's tasks with its present spec, and the others."""
     new: list[Task] = []
     old: list[Task] = []
+    rollout = active_rollout(view, service.id)
+    stable = None if rollout is None else _revision(view, service, rollout.stable).spec
     for task in view.tasks.by(service=service.id):
         node = view.nodes.get(task.node_id)
-        (old if is_dirty(service, task, node) else new).append(task)
+        (new if is_on_new_side(service, stable, task, node) else old).append(task)
     return new, old
 
 

@@ -25,7 +25,6 @@ from api.cluster_errors import (
     ServiceExists,
 )
 from api.errors import NoSuchNetwork, NotFound
-from api.types.tasks import TaskSpec
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.config import Config
@@ -172,21 +171,6 @@ _ANNOTATED: dict[str, Index[Any]] = {
 }
 
 
-def _secrets_of(spec: TaskSpec) -> list[str]:
-    container = spec.ContainerSpec
-    return [ref.SecretID for ref in container.Secrets] if container is not None else []
-
-
-def _configs_of(spec: TaskSpec) -> list[str]:
-    container = spec.ContainerSpec
-    return [ref.ConfigID for ref in container.Configs] if container is not None else []
-
-
-def _networks_of_service(service: Service) -> list[str]:
-    wanted = [*service.spec.TaskTemplate.Networks, *service.spec.Networks]
-    return [network.Target for network in wanted]
-
-
 def _service_name(service: Service) -> str:
     """Return a service's name, None once it is removed, even if tasks are still ending."""
     return "" if service.is_removed else service.spec.Name
@@ -230,9 +214,6 @@ SERVICES: Table[Service] = Table(
     {
         **_SPECIFIED,
         "name": Index(_service_names, ("spec", "is_removed"), is_folded=True),
-        "secret": Index(lambda service: _secrets_of(service.spec.TaskTemplate), ("spec",)),
-        "config": Index(lambda service: _configs_of(service.spec.TaskTemplate), ("spec",)),
-        "network": Index(_networks_of_service, ("spec",)),
         "runtime": Index(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
     },
     name=_service_name,

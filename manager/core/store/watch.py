@@ -204,6 +204,17 @@ class Watchers:
         for mailbox in {mailbox: None for group in everyone for mailbox in group}:
             mailbox.lose("the state was replaced as a whole")
 
+    def find_replaced(self, table: Table[T], object_id: str, version: int) -> T | None:
+        """Return an object as it was at one of its former versions, if the history has it."""
+        for index, events in reversed(self._history):
+            if index <= version:
+                break
+            for event in events:
+                old: T | None = event.old if event.kind == table.kind else None
+                if old is not None and old.id == object_id and old.meta.version_index == version:
+                    return old
+        return None
+
     def _publish_narrow(self, events: Sequence[Event]) -> None:
         found: dict[Mailbox, list[Event]] = {}
         for event in events:

@@ -2,16 +2,42 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
+import pytest
 from msgspec.structs import replace
 
+from api.cluster_errors import (
+    NetworkUsed,
+    PublishedPortTaken,
+    ReferencesMissing,
+    StaleVersion,
+    UsedByServices,
+)
+from api.types.cluster_networks import (
+    EndpointSpec,
+    NetworkAttachmentConfig,
+    NetworkSpec,
+    PortConfig,
+)
+from api.types.objects import Driver
 from api.types.secrets import FileTarget, SecretReference, SecretSpec
-from api.types.services import ServiceSpec
+from api.types.services import ServiceSpec, UpdateConfig
+from api.types.tasks import TaskState
 from manager.cluster.content_versions import rotate_contents
-from manager.cluster.contents import create_contents
+from manager.cluster.contents import create_contents, remove_contents, update_contents
+from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.remove import remove_network
 from manager.cluster.secrets import SECRET
 from manager.cluster.services.revisions import return_to_revision
+from manager.cluster.services.rollout import retry_rollout, steer_rollout
+from manager.cluster.services.update import roll_back_service, update_service
+from manager.core.objects.network import Network
+from manager.core.objects.rollout import RolloutState
+from manager.core.rollout.machine import Verb
+from manager.core.rollout.traffic import weights_of
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.core.orchestrator.world import job, replicas, spec
 
 
 def with_secret(secret_id: str) -> ServiceSpec:
@@ -56,3 +82,219 @@ async def test_the_same_contents_are_no_new_version() -> None:
 
         assert (made.ID, []) == (again.ID, again.Services)
         assert {"a": "b"} == cluster.store.view().secrets.need(made.ID).spec.Labels
+
+
+CANARY = {"skep.rollout.strategy": "canary", "skep.rollout.steps": "0:pause,100"}
+
+
+async def start(cluster: ServiceCluster, **changes: object) -> str:
+    """Run the service `web` with the secret `key`, whose value is `one`."""
+    made = await create_contents(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"one"))
+    service_id = await cluster.create(replace(with_secret(made.ID), **changes))
+    await cluster.settle(lambda: set(used(cluster, service_id)) == {b"one"})
+    return service_id
+
+
+async def rotate(cluster: ServiceCluster, data: bytes) -> list[str]:
+    return (await rotate_contents(cluster.cluster.env, SECRET, "key", data, "")).Services
+
+
+async def change_container(cluster: ServiceCluster, service_id: str, **changes: object) -> None:
+    present = cluster.service(service_id).spec
+    container = replace(present.TaskTemplate.ContainerSpec, **changes)
+    template = replace(present.TaskTemplate, ContainerSpec=container)
+    await cluster.change(service_id, replace(present, TaskTemplate=template))
+
+
+async def roll_back(cluster: ServiceCluster, service_id: str) -> list[str] | None:
+    version = cluster.service(service_id).meta.version_index
+    return (await roll_back_service(cluster.cluster.env, service_id, version)).Warnings
+
+
+async def wait_for_pause(cluster: ServiceCluster, service_id: str) -> None:
+    await cluster.settle(
+        lambda: cluster.store.view().rollouts.need(service_id).state is RolloutState.PAUSED
+    )
+
+
+async def wait_for_tasks(
+    cluster: ServiceCluster, service_id: str, expected: dict[tuple[str, bytes], int]
+) -> None:
+    """Wait until the running tasks have these images and values."""
+
+    def count() -> Counter[tuple[str, bytes]]:
+        images = [task.spec.ContainerSpec.Image for task in cluster.running(service_id)]
+        return Counter(zip(images, used(cluster, service_id), strict=True))
+
+    await cluster.settle(lambda: count() == expected)
+
+
+@pytest.mark.parametrize("labels", [{}, CANARY], ids=["rollback", "abort"])
+@pytest.mark.parametrize("value", [b"two", b"three"])
+async def test_rotation_reaches_a_service_that_went_back(
+    labels: dict[str, str], value: bytes
+) -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster, Labels=labels)
+        await rotate(cluster, b"two")
+        warnings = await roll_back(cluster, service_id)
+
+        assert warnings == ["the service uses an older version of secret key"]
+        assert await rotate(cluster, value) == ["web"]
+        await cluster.settle(lambda: value in used(cluster, service_id))
+
+
+async def test_newest_version_stays_while_an_older_one_is_in_use() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster)
+        await rotate(cluster, b"two")
+        await roll_back(cluster, service_id)
+
+        with pytest.raises(UsedByServices):
+            await remove_contents(cluster.cluster.env, SECRET, "key")
+
+
+async def test_new_labels_do_not_detach_an_older_version() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster)
+        old_id = cluster.store.view().secrets.find(name="key").id
+        await rotate(cluster, b"two")
+        old = cluster.store.view().secrets.need(old_id)
+
+        labelled = SecretSpec(Name=old.spec.Name, Labels={"a": "b"})
+        await update_contents(cluster.cluster.env, SECRET, old_id, old.meta.version_index, labelled)
+        await roll_back(cluster, service_id)
+
+        assert await rotate(cluster, b"three") == ["web"]
+
+
+async def test_rotation_during_a_canary_reaches_both_sides_and_survives_the_abort() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster, Labels=CANARY, Mode=replicas(2))
+        await change_container(cluster, service_id, Image="b")
+        await wait_for_pause(cluster, service_id)
+        before = cluster.store.view().rollouts.need(service_id)
+
+        await rotate(cluster, b"two")
+        running = cluster.running(service_id)
+        weights = weights_of(cluster.store.view(), cluster.service(service_id), running)
+        await wait_for_tasks(cluster, service_id, {("a", b"two"): 2, ("b", b"two"): 1})
+
+        assert {task.spec.ContainerSpec.Image for task in running if weights[task.id]} == {"a"}
+        assert cluster.store.view().rollouts.need(service_id) == before
+        await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await wait_for_tasks(cluster, service_id, {("a", b"two"): 2})
+
+
+async def test_retry_of_a_rollout_keeps_a_later_rotation() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster, Labels=CANARY)
+        await rotate(cluster, b"two")
+        await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await rotate(cluster, b"three")
+        await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+
+        status = await retry_rollout(cluster.cluster.env, service_id, "")
+
+        assert status.State == "starting"
+        await wait_for_tasks(cluster, service_id, {("a", b"one"): 1, ("a", b"three"): 1})
+
+
+async def test_failed_update_rolls_back_to_the_value_that_was_rotated_meanwhile() -> None:
+    async with service_cluster() as cluster:
+        policy = UpdateConfig(Parallelism=1, FailureAction="rollback")
+        service_id = await start(cluster, UpdateConfig=policy)
+        outcome = TaskState.STARTING
+        for agent in cluster.agents.values():
+            agent.becomes = lambda task: (
+                outcome if task.Spec.ContainerSpec.Image == "bad" else TaskState.RUNNING
+            )
+        await change_container(cluster, service_id, Image="bad")
+        await cluster.settle(lambda: cluster.service(service_id).update_status is not None)
+
+        await rotate(cluster, b"two")
+        outcome = TaskState.FAILED
+
+        await wait_for_tasks(cluster, service_id, {("a", b"two"): 1})
+
+
+async def test_rotation_does_not_run_a_completed_job_again() -> None:
+    async with service_cluster() as cluster:
+        env = cluster.cluster.env
+        for agent in cluster.agents.values():
+            agent.becomes = lambda _: TaskState.COMPLETE
+        made = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"one"))
+        service_id = await cluster.create(replace(with_secret(made.ID), Mode=job(1)))
+        run = cluster.service(service_id).job
+
+        rotated = await rotate_contents(env, SECRET, "key", b"two", "")
+
+        assert rotated.Jobs == ["web"]
+        assert cluster.service(service_id).job == run
+        assert cluster.service(service_id).spec.TaskTemplate.ContainerSpec.Secrets == (
+            with_secret(rotated.ID).TaskTemplate.ContainerSpec.Secrets
+        )
+
+
+async def test_rollback_undoes_a_rotation_that_a_stack_deploy_repeated() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster)
+        await rotate(cluster, b"two")
+        await cluster.change(service_id, cluster.service(service_id).spec)
+        await wait_for_tasks(cluster, service_id, {("a", b"two"): 1})
+
+        await roll_back(cluster, service_id)
+
+        await wait_for_tasks(cluster, service_id, {("a", b"one"): 1})
+
+
+async def test_change_of_status_does_not_make_a_version_stale() -> None:
+    async with service_cluster() as cluster:
+        service_id = await start(cluster)
+        await rotate(cluster, b"two")
+        seen = cluster.service(service_id)
+        version = seen.meta.version_index
+        await cluster.settle(lambda: cluster.service(service_id).meta.version_index > version)
+        scaled = replace(seen.spec, Mode=replicas(2))
+
+        await update_service(cluster.cluster.env, service_id, version, scaled)
+
+        with pytest.raises(StaleVersion):
+            await update_service(cluster.cluster.env, service_id, version, seen.spec)
+
+
+async def test_stable_side_keeps_its_secret_network_and_port() -> None:
+    async with service_cluster() as cluster:
+        env = cluster.cluster.env
+        overlay = NetworkSpec(Name="net", DriverConfiguration=Driver(Name="overlay"))
+        for network in (ingress_network(), Network(id="net", spec=overlay)):
+            await cluster.store.update(lambda tx, network=network: add_network(tx, network))
+        port = EndpointSpec(Ports=[PortConfig(TargetPort=80, PublishedPort=8080)])
+        made = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"one"))
+        template = replace(
+            with_secret(made.ID).TaskTemplate, Networks=[NetworkAttachmentConfig(Target="net")]
+        )
+        bare = replace(spec(replicas(0)), Labels=CANARY)
+        service_id = await cluster.create(replace(bare, TaskTemplate=template, EndpointSpec=port))
+
+        await cluster.change(service_id, bare)
+
+        with pytest.raises(UsedByServices):
+            await remove_contents(env, SECRET, "key")
+        with pytest.raises(NetworkUsed):
+            await remove_network(env, "net")
+        with pytest.raises(PublishedPortTaken):
+            await cluster.create(replace(bare, Name="other", EndpointSpec=port))
+
+
+async def test_rollback_to_a_removed_network_is_refused() -> None:
+    async with service_cluster() as cluster:
+        overlay = NetworkSpec(Name="net", DriverConfiguration=Driver(Name="overlay"))
+        await cluster.store.update(lambda tx: add_network(tx, Network(id="net", spec=overlay)))
+        attached = spec(replicas(0), Networks=[NetworkAttachmentConfig(Target="net")])
+        service_id = await cluster.create(attached)
+        await cluster.change(service_id, spec(replicas(0)))
+        await remove_network(cluster.cluster.env, "net")
+
+        with pytest.raises(ReferencesMissing, match="network not found: net"):
+            await roll_back(cluster, service_id)

@@ -33,7 +33,6 @@ def test_writes_are_read_back_by_id_and_by_every_index() -> None:
     tx.tasks.create(task("t1", WEB, slot=3, node_id="n1"))
 
     assert ["s1"] == [s.id for s in tx.services.by(name="WEB")]
-    assert ["s1"] == [s.id for s in tx.services.by(secret="secret1")]
     for keys in ({"service": "s1"}, {"node": "n1"}, {"slot": "s1.3"}):
         assert ["t1"] == [t.id for t in tx.tasks.by(**keys)]
     assert [] == tx.tasks.by(service="s1", node="n2")

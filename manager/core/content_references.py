@@ -1,0 +1,62 @@
+"""References of a task's spec to secrets and configs, and to their versions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from api.types.tasks import TaskSpec
+from manager.core.content_names import VERSION_OF
+from manager.core.objects.config import Config
+from manager.core.objects.secret import Secret
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+
+
+def content_ids(spec: TaskSpec) -> list[str]:
+    """Return the ids of a spec's secrets and configs."""
+    container = spec.ContainerSpec
+    if container is None:
+        return []
+    return [
+        *(reference.SecretID for reference in container.Secrets),
+        *(reference.ConfigID for reference in container.Configs),
+    ]
+
+
+def with_versions(spec: TaskSpec, new_ids: Mapping[str, str]) -> TaskSpec:
+    """Return a spec with other versions of secrets and configs; `new_ids` is keyed by old id."""
+    container = spec.ContainerSpec
+    if container is None or new_ids.keys().isdisjoint(content_ids(spec)):
+        return spec
+    secrets = [replace(r, SecretID=new_ids.get(r.SecretID, r.SecretID)) for r in container.Secrets]
+    configs = [replace(r, ConfigID=new_ids.get(r.ConfigID, r.ConfigID)) for r in container.Configs]
+    return replace(spec, ContainerSpec=replace(container, Secrets=secrets, Configs=configs))
+
+
+def without_versions(spec: TaskSpec) -> TaskSpec:
+    """Return a spec that refers to secrets and configs by name alone, for comparisons."""
+    return with_versions(spec, dict.fromkeys(content_ids(spec), ""))
+
+
+def newest_versions(view: View | Transaction, spec: TaskSpec) -> dict[str, Secret | Config]:
+    """Return the newest version of each older version that a spec uses, by the older one's id."""
+    newest: dict[str, Secret | Config] = {}
+    for content_id in content_ids(spec):
+        for rows in (view.secrets, view.configs):
+            used = rows.get(content_id)
+            name = "" if used is None else used.spec.Labels.get(VERSION_OF, "")
+            current = rows.find(name=name) if name else None
+            if current is not None and current.id != content_id:
+                newest[content_id] = current
+    return newest
+
+
+def describe_older_versions(view: View | Transaction, spec: TaskSpec) -> list[str]:
+    """Return a warning for each older version of a secret or config that a spec uses."""
+    return [
+        f"the service uses an older version of {'secret' if isinstance(new, Secret) else 'config'} "
+        f"{new.spec.Name}"
+        for new in newest_versions(view, spec).values()
+    ]

@@ -1,0 +1,52 @@
+"""The specs that a service can still start tasks from. What they refer to must not be removed."""
+
+from __future__ import annotations
+
+from api.types.services import FailureAction, ServiceSpec, UpdateState
+from api.types.tasks import TaskSpec, TaskState
+from manager.core.objects.service import Service
+from manager.core.rollout.changes import active_rollout, stable_service
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+
+
+def needed_specs(view: View | Transaction, service: Service) -> list[ServiceSpec]:
+    """Return a service's spec, and the spec that the managers return to if its update fails.
+
+    The previous spec of a finished update is not needed: as in Docker, users remove its secrets,
+    and a rollback to it is then refused.
+    """
+    if service.is_removed:
+        return []
+    rollout = active_rollout(view, service.id)
+    if rollout is not None:
+        return [service.spec, stable_service(view, service, rollout).spec]
+    if service.previous_spec is not None and _may_roll_back(view, service):
+        return [service.spec, service.previous_spec]
+    return [service.spec]
+
+
+def needed_task_specs(view: View | Transaction, service: Service) -> list[TaskSpec]:
+    """Return the task templates of `needed_specs`, and those of older tasks that should run."""
+    specs = [spec.TaskTemplate for spec in needed_specs(view, service)]
+    return [*specs, *_older_task_specs(view, service)] if specs else []
+
+
+def _older_task_specs(view: View | Transaction, service: Service) -> list[TaskSpec]:
+    if service.previous_spec is None and service.update_status is None:
+        return []  # never updated
+    by_version = {
+        task.spec_version: task.spec
+        for task in view.tasks.by(service=service.id)
+        if task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
+    }
+    return [spec for version, spec in by_version.items() if version != service.spec_version]
+
+
+def _may_roll_back(view: View | Transaction, service: Service) -> bool:
+    config, status = service.spec.UpdateConfig, service.update_status
+    if config is None or config.FailureAction != FailureAction.ROLLBACK:
+        return False
+    if status is None:  # the updater has not seen the change yet
+        return any(spec != service.spec.TaskTemplate for spec in _older_task_specs(view, service))
+    return status.State == UpdateState.UPDATING

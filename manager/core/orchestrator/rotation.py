@@ -1,0 +1,68 @@
+"""Bring a rotated secret or config to the tasks that the updater does not replace."""
+
+from __future__ import annotations
+
+from api.types.tasks import TaskState
+from manager.core.objects.task import Task
+from manager.core.orchestrator.defaults import update_policy
+from manager.core.orchestrator.dirty import has_older_versions, is_dirty
+from manager.core.orchestrator.draft import Draft, slot_order
+from manager.core.orchestrator.restart import is_finished
+
+
+def rotate_sides(draft: Draft) -> None:
+    """Replace outdated tasks during a rollout, each on its own side.
+
+    The new task starts first, so that neither side loses its traffic, even to a bad value. Each
+    side replaces as many tasks at a time as an update would.
+    """
+    slots = draft.slots()
+    sides_by_slot = [draft.sides(slots[key]) for key in sorted(slots, key=slot_order)]
+    for side in zip(*sides_by_slot, strict=True):
+        _rotate_side(draft, side)
+
+
+def _rotate_side(draft: Draft, slots: tuple[list[Task], ...]) -> None:
+    busy = 0
+    waiting: list[Task] = []
+    for tasks in slots:
+        runnable = [task for task in tasks if draft.is_runnable(task)]
+        outdated = [task for task in runnable if _is_outdated(draft, task)]
+        current = [task for task in runnable if task not in outdated]
+        if not outdated:
+            continue
+        if any(task.status.State is TaskState.RUNNING for task in current):
+            for task in outdated:
+                draft.set_desired(task, TaskState.SHUTDOWN)
+        elif current or _has_given_up(draft, tasks[-1]):
+            busy += 1
+        else:
+            waiting.append(outdated[0])
+    parallelism = update_policy(draft.service.spec, is_rollback=False).parallelism
+    for task in waiting[: max(parallelism - busy, 0)] if parallelism else waiting:
+        draft.create(draft.last_state, slot=task.slot, source=draft.source_of(task))
+
+
+def _is_outdated(draft: Draft, task: Task) -> bool:
+    return is_dirty(draft.source_of(task), task, draft.nodes.get(task.node_id))
+
+
+def _has_given_up(draft: Draft, newest: Task) -> bool:
+    """Return whether a slot's replacement has ended, and its policy allows no further attempt."""
+    return not _is_outdated(draft, newest) and is_finished(newest, draft.now_ns)
+
+
+def rotate_waiting_tasks(draft: Draft) -> None:
+    """Replace a job's outdated tasks that still wait to start. Running tasks finish their work."""
+    for task in draft.tasks:
+        if task.desired_state is TaskState.READY and has_older_versions(draft.service, task):
+            draft.set_desired(task, TaskState.SHUTDOWN)
+            draft.create(
+                TaskState.READY,
+                slot=task.slot,
+                node_id="" if task.slot else task.node_id,
+                start_ns=task.start_ns,
+                attempt=task.attempt,
+                restart_times_ns=task.restart_times_ns,
+                quick_ends=task.quick_ends,
+            )
