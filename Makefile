@@ -68,6 +68,10 @@ protos: environment ## generate the gRPC stubs
 sim: environment ## consensus under seeded faults; SEEDS=1000 FIRST=1
 	$(BIN)/python -m tests.sim --seeds $(or $(SEEDS),1000) --first $(or $(FIRST),1)
 
+.PHONY: fuzz
+fuzz: environment ## search for inputs that make a parser slow or large; ARGS=--help
+	$(BIN)/python -m bench.fuzz $(ARGS)
+
 bench: environment ## measure this engine beside others; ARGS=--help for how
 	@packaging/system_packages.sh bench
 	$(BIN)/python -m bench $(ARGS)

@@ -1,0 +1,1 @@
+"""Search for inputs that make a parser slow or large, or raise anything but a refusal."""

@@ -1,0 +1,112 @@
+"""Grow inputs up to a target's limit, and keep the worst."""
+
+from __future__ import annotations
+
+import random
+import resource
+import time
+from dataclasses import dataclass, field, replace
+
+from bench.fuzz.target import Shape, Target
+
+_GROWTH = 4
+_BISECTIONS = 5
+# Growth stops at an input this slow: a larger one could take hours.
+_HOPELESS_S = 1.0
+
+
+@dataclass(slots=True)
+class Report:
+    """The worst results of one target, with the inputs that caused them."""
+
+    runs: int = 0
+    processor_s: float = 0.0
+    slowest: str = ""
+    memory_bytes: int = 0
+    largest: str = ""
+    crashes: dict[str, str] = field(default_factory=dict)
+
+
+def search(target: Target, seed: int, duration_s: float) -> Report:
+    """Try the known shapes, then random ones for `duration_s` of processor time.
+
+    Memory is the growth of the process's peak, so each target needs a fresh process.
+    """
+    fuzzer = _Fuzzer(target)
+    for shape in target.shapes:
+        fuzzer.grow(shape)
+    chance = random.Random(seed)
+    end_s = time.process_time() + duration_s
+    while time.process_time() < end_s:
+        fuzzer.grow(_random_shape(target, chance))
+    return fuzzer.report
+
+
+def _random_shape(target: Target, chance: random.Random) -> Shape:
+    def words(least: int, most: int) -> bytes:
+        return b"".join(chance.choices(target.words, k=chance.randint(least, most)))
+
+    known = chance.choice([*target.shapes, Shape()])
+    if chance.random() < 0.5:
+        part = chance.choice(["prefix", "unit", "middle", "closing", "suffix"])
+        text = getattr(known, part)
+        cut = chance.randint(0, len(text))
+        return replace(known, **{part: text[:cut] + words(1, 2) + text[cut:]})
+    return Shape(known.prefix, words(1, 6), words(0, 2), words(0, 1), known.suffix)
+
+
+def _peak_bytes() -> int:
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
+
+
+class _Fuzzer:
+    def __init__(self, target: Target) -> None:
+        self._target = target
+        self.report = Report()
+        self._run(target.shapes[0].build(1))  # imports and caches are no cost of an input
+        self._base_bytes = _peak_bytes()
+
+    def grow(self, shape: Shape) -> None:
+        """Try a shape at growing sizes, and close to the size from which it is refused."""
+        largest = shape.largest_count(self._target.limit_bytes)
+        count, accepted, refused = 1, 0, 0
+        while count <= largest:
+            is_accepted, spent_s = self._measure(shape, count)
+            if spent_s > _HOPELESS_S:
+                return
+            if is_accepted:
+                accepted, refused = count, 0
+            else:
+                refused = refused or count
+            count = min(count * _GROWTH, largest) if count < largest else largest + 1
+        for _ in range(_BISECTIONS):
+            if not accepted or refused - accepted < 2:
+                break
+            count = (accepted + refused) // 2
+            if self._measure(shape, count)[0]:
+                accepted = count
+            else:
+                refused = count
+
+    def _measure(self, shape: Shape, count: int) -> tuple[bool, float]:
+        report, data = self.report, shape.build(count)
+        description = f"{count} x {shape}"
+        error, spent_s = self._run(data)
+        if report.processor_s < spent_s < _HOPELESS_S:  # a record may be the machine's noise
+            spent_s = min(spent_s, self._run(data)[1], self._run(data)[1])
+        report.runs += 1
+        if spent_s > report.processor_s:
+            report.processor_s, report.slowest = spent_s, description
+        if (grown_bytes := _peak_bytes() - self._base_bytes) > report.memory_bytes:
+            report.memory_bytes, report.largest = grown_bytes, description
+        if error is not None and not issubclass(error, self._target.refusals):
+            report.crashes.setdefault(error.__name__, description)
+        return error is None, spent_s
+
+    def _run(self, data: bytes) -> tuple[type[Exception] | None, float]:
+        began_s = time.process_time()
+        try:
+            self._target.run(data)
+        except Exception as error:
+            return type(error), time.process_time() - began_s
+        return None, time.process_time() - began_s

@@ -1,0 +1,1 @@
+"""One module for each group of parsers. A module lists its targets in `TARGETS`."""
