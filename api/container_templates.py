@@ -7,16 +7,21 @@ Source: docker service create, `--hostname`, `--env` and `--mount` may hold plac
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from functools import cache
 
 from msgspec import Struct, UnsetType, field
 from msgspec.structs import replace
 
-from api.templates import expand
+from api.templates.execute import render
+from api.templates.limits import Budget
+from api.templates.swarm_functions import PLACEHOLDER_FUNCTIONS
+from api.templates.values import Record, encode_map
 from api.types.container_spec import ContainerSpec
 from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 
 Expand = Callable[[str], str]
+
+TEMPLATE_NAME = "expansion"
 
 
 class TemplateContext(Struct, frozen=True, kw_only=True):
@@ -33,32 +38,46 @@ class TemplateContext(Struct, frozen=True, kw_only=True):
     task_name: str
     task_slot: str
 
-    def fields(self) -> dict[str, Any]:
-        """Return the context by the names that placeholders use."""
-        return {
-            "Service": {
-                "ID": self.service_id,
-                "Name": self.service_name,
-                "Labels": self.service_labels,
-            },
-            "Node": {
-                "ID": self.node_id,
-                "Hostname": self.node_hostname,
-                "Platform": {"OS": self.node_os, "Architecture": self.node_architecture},
-            },
-            "Task": {"ID": self.task_id, "Name": self.task_name, "Slot": self.task_slot},
+    def to_record(self) -> Record:
+        """Return the context as templates see it."""
+        service = {
+            b"ID": self.service_id.encode(),
+            b"Name": self.service_name.encode(),
+            b"Labels": encode_map(self.service_labels),
         }
+        platform = {b"Architecture": self.node_architecture.encode(), b"OS": self.node_os.encode()}
+        node = {
+            b"ID": self.node_id.encode(),
+            b"Hostname": self.node_hostname.encode(),
+            b"Platform": Record("template.Platform", platform),
+        }
+        task = {
+            b"ID": self.task_id.encode(),
+            b"Name": self.task_name.encode(),
+            b"Slot": self.task_slot.encode(),
+        }
+        parts = {
+            b"Service": Record("template.Service", service),
+            b"Node": Record("template.Node", node),
+            b"Task": Record("template.Task", task),
+        }
+        return Record("*template.Context", parts)
 
 
-def expand_container(spec: ContainerSpec, context: TemplateContext) -> ContainerSpec:
-    """Return a spec whose hostname, environment and mounts hold no placeholders any more.
+def expand_container(
+    spec: ContainerSpec, context: TemplateContext, budget: Budget
+) -> ContainerSpec:
+    """Return a spec with the placeholders of its hostname, environment and mounts filled in.
 
     Errors:  TemplateError.
     """
-    fields = context.fields()
+    data = cache(context.to_record)
 
     def fill(text: str) -> str:
-        return expand(text, fields) if "{{" in text else text
+        if "{{" not in text:
+            return text
+        output = render(TEMPLATE_NAME, text.encode(), data(), PLACEHOLDER_FUNCTIONS, budget)
+        return output.decode(errors="replace")
 
     return replace(
         spec,

@@ -188,9 +188,10 @@ def _ports(record: ContainerRecord) -> list[PortConfig]:
         PortConfig(
             Protocol=port.partition("/")[2],
             TargetPort=int(port.partition("/")[0]),
-            PublishedPort=int(binding.HostPort or 0),
+            PublishedPort=int(host_port or 0),
             PublishMode=PublishMode.HOST,
         )
         for port, bindings in record.ports.items()
-        for binding in (bindings or [])[:1]
+        # A port is bound once for each address family.
+        for host_port in dict.fromkeys(binding.HostPort for binding in bindings or [])
     ]

@@ -26,7 +26,7 @@ class EngineLogs:
         check_readable(self._env, record)
         details = b""
         if options.details:
-            own = details_of(record).strip().decode()
+            own = details_of(self._env, record).strip().decode()
             details = f"{context},{own} ".encode() if own else f"{context} ".encode()
         query = LogQuery(
             stdout=options.stdout,

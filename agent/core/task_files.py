@@ -11,8 +11,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from agent.core.task_to_container import NodeFacts, container_spec, template_context
+from api.container_templates import TEMPLATE_NAME
 from api.errors import InvalidArgument, NotFound
-from api.templates import Function, TemplateError, expand
+from api.templates.errors import CallError, excerpt
+from api.templates.execute import render
+from api.templates.limits import Budget
+from api.templates.swarm_functions import Lookup, payload_functions
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.objects import Driver
 from api.types.secrets import FileTarget
@@ -78,19 +82,19 @@ def files_of(
             own_configs[config_ref.File.Name] = config.Data
             place = _under("/", config_ref.File.Name or config.Name)
             found.append((config_ref.File, place, config.Data, config.Templating))
-    functions = {
-        "secret": _lookup("secret", own_secrets),
-        "config": _lookup("config", own_configs),
-        "env": _lookup("env", _environment(spec.Env), ""),
-    }
-    fields = template_context(task, node).fields()
+    functions = payload_functions(
+        secret=_lookup("secret", own_secrets),
+        config=_lookup("config", own_configs),
+        env=_lookup("env", _environment(spec.Env), b""),
+    )
+    context = template_context(task, node).to_record()
 
     def content(data: bytes, templating: Driver | None) -> bytes:
         if templating is None or not templating.Name:
             return data
         if templating.Name != "golang":
             raise InvalidArgument(f'unknown template driver: "{templating.Name}"')
-        return expand(_text(data), fields, functions).encode()
+        return render(TEMPLATE_NAME, data, context, functions, Budget(is_stored=True))
 
     return [
         TaskFile(
@@ -121,19 +125,13 @@ def _environment(env: list[str]) -> dict[str, bytes]:
     return {name: value.encode() for name, _, value in pairs}
 
 
-def _lookup(kind: str, values: Mapping[str, bytes], default: str | None = None) -> Function:
-    def find(name: str) -> str:
-        if name in values:
-            return _text(values[name])
-        if default is None:
-            raise TemplateError(f"{kind} target {name} not found")
-        return default
+def _lookup(kind: str, values: Mapping[str, bytes], default: bytes | None = None) -> Lookup:
+    by_name = {name.encode(): value for name, value in values.items()}
+
+    def find(name: bytes) -> bytes:
+        value = by_name.get(name, default)
+        if value is None:
+            raise CallError(f"{kind} target {excerpt(name)} not found")
+        return value
 
     return find
-
-
-def _text(data: bytes) -> str:
-    try:
-        return data.decode()
-    except UnicodeDecodeError as error:
-        raise TemplateError("a payload that is not text cannot be filled in") from error

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from agent.core.privileges import security_options
 from api.container_templates import TemplateContext, expand_container
 from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
+from api.templates.limits import Budget
 from api.types.assignments import AssignedTask
 from api.types.cluster_networks import ClusterNetwork, PublishMode
 from api.types.container_spec import ContainerSpec
@@ -87,7 +88,7 @@ def container_spec(task: AssignedTask, node: NodeFacts) -> ContainerSpec:
     spec = task.Spec.ContainerSpec
     if spec is None or task.Spec.Runtime not in {"", "container"}:
         raise Unsupported(f'tasks of runtime "{task.Spec.Runtime}" are not supported by this node')
-    return expand_container(spec, template_context(task, node))
+    return expand_container(spec, template_context(task, node), Budget(is_stored=True))
 
 
 def template_context(task: AssignedTask, node: NodeFacts) -> TemplateContext:
@@ -168,13 +169,13 @@ def _extra_hosts(lines: list[str]) -> list[str]:
 
 def _ports(task: AssignedTask) -> dict[str, list[PortBinding] | None]:
     """Return the ports that are published on the task's own node."""
-    return {
-        f"{port.TargetPort}/{port.Protocol or 'tcp'}": [
-            PortBinding(HostPort=str(port.PublishedPort or ""))
-        ]
-        for port in task.Ports
-        if port.PublishMode == PublishMode.HOST
-    }
+    bindings: dict[str, list[PortBinding] | None] = {}
+    for port in task.Ports:
+        if port.PublishMode == PublishMode.HOST:
+            target = f"{port.TargetPort}/{port.Protocol or 'tcp'}"
+            binding = PortBinding(HostPort=str(port.PublishedPort or ""))
+            bindings[target] = [*(bindings.get(target) or ()), binding]
+    return bindings
 
 
 def _limits(task: AssignedTask) -> dict[str, int | None]:

@@ -25,6 +25,7 @@ from engine.containers.endpoints import by_name
 from engine.containers.env import ContainersEnv
 from engine.containers.host_checks import check_host, default_cgroupns_mode
 from engine.containers.links import check_links
+from engine.containers.log_source import render_tag
 from engine.containers.notify import notify
 from engine.containers.record import ContainerRecord
 from engine.containers.store import NameInUse
@@ -170,6 +171,7 @@ async def _make_record(
         log_path="" if host_config.LogConfig.Type == "none" else str(log_path),
         runtime=host_config.Runtime,
     )
+    render_tag(env, record)
     return record, warnings
 
 

@@ -4,30 +4,56 @@ from __future__ import annotations
 
 import os
 
+import structlog
+
 from api.ids import short_id
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.logs.log_details import chosen_details
 from engine.core.logs.log_source import LogSource
-from engine.core.logs.log_tag import fill_tag
+from engine.core.logs.log_tag import BadTag, TagContext, fill_tag
 from engine.core.timestamps import format_utc
+
+log = structlog.get_logger(__name__)
 
 _DEFAULT_TAG = "{{.ID}}"
 
 
-def tag_of(record: ContainerRecord, default: str = "") -> str:
+def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
     """Return the log option `tag`, filled in. Errors: BadTag."""
-    names = {
-        "ID": short_id(record.id),
-        "FullID": record.id,
-        "Name": record.name,
-        "ImageID": short_id(record.image_id),
-        "ImageFullID": record.image_id,
-        "ImageName": record.image_ref,
-        "DaemonName": "docker",
-    }
     options = record.host_config.LogConfig.Config or {}
-    return fill_tag(options.get("tag") or default, names)
+    template = options.get("tag") or default
+    if "{{" not in template:
+        return template
+    labels, variables = record.config.Labels or {}, record.config.Env or []
+    context = TagContext(
+        container_id=record.id,
+        name=record.name,
+        entrypoint=record.path,
+        args=record.args,
+        image_id=record.image_id,
+        image_name=record.image_ref,
+        created_ns=record.created_ns,
+        env=variables,
+        labels=labels,
+        extra=chosen_details(options, labels, variables),
+        options=options,
+        log_path=record.log_path,
+        hostname=env.host.files.hostname(),
+    )
+    return fill_tag(template, context)
+
+
+def tag_of(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
+    """Return the tag of an existing container; its short id if the template fails.
+
+    The template worked at the creation, but may fail for a new name. No line is lost for that.
+    """
+    try:
+        return render_tag(env, record, default)
+    except BadTag as error:
+        log.warning("log.tag_failed", container_id=record.id, reason=error.message)
+        return short_id(record.id)
 
 
 def source_of(env: ContainersEnv, record: ContainerRecord) -> LogSource:
@@ -41,7 +67,7 @@ def source_of(env: ContainersEnv, record: ContainerRecord) -> LogSource:
         image_name=record.image_ref,
         command=" ".join([record.path, *record.args]),
         created=f"{format_utc(record.created_ns)}Z",
-        tag=tag_of(record, _DEFAULT_TAG),
+        tag=tag_of(env, record, _DEFAULT_TAG),
         extra=chosen_details(options, config.Labels or {}, config.Env or []),
         host=env.host.files.hostname(),
         pid=os.getpid(),

@@ -43,15 +43,15 @@ async def logs(
         raise InvalidArgument("Bad parameters: you must choose at least one stream")
     check_readable(env, record)
     if details:
-        query = replace(query, details=details_of(record))
+        query = replace(query, details=details_of(env, record))
     return await open_log(env, record, replace(query, raw=record.config.Tty), follow=follow)
 
 
-def details_of(record: ContainerRecord) -> bytes:
+def details_of(env: ContainersEnv, record: ContainerRecord) -> bytes:
     """Return the prefix of each line for `details`."""
     config = record.config
     options = record.host_config.LogConfig.Config or {}
-    return log_details(options, config.Labels or {}, config.Env or [], tag_of(record))
+    return log_details(options, config.Labels or {}, config.Env or [], tag_of(env, record))
 
 
 def check_readable(env: ContainersEnv, record: ContainerRecord) -> None:

@@ -1,48 +1,117 @@
-"""The log option `tag`: a small template of a container's names.
+"""The log option `tag`: a Go template over a container's names, labels and command.
 
-Only fields, `{{.Name}}` and the like, are filled in; Go's template functions are refused.
-Source:  the reference's "Customize log driver output".
+Source:  Docker's "Customize log driver output"; the fields and methods of its `logger.Info`.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
 
 from api.errors import InvalidArgument
+from api.ids import short_id
+from api.templates.errors import CallError, TemplateError
+from api.templates.execute import render
+from api.templates.limits import Budget
+from api.templates.log_functions import LOG_FUNCTIONS
+from api.templates.time_record import time_record
+from api.templates.values import Function, Record, encode_map
 
-FIELDS = frozenset({"ID", "FullID", "Name", "ImageID", "ImageFullID", "ImageName", "DaemonName"})
-_ACTION = re.compile(r"\{\{(.*?)\}\}", re.DOTALL)
-_FIELD = re.compile(r"-?\s*\.(\w+)\s*-?", re.ASCII)
+# Every line that is sent repeats the tag.
+TAG_LIMIT_BYTES = 4096
+TEMPLATE_LIMIT_BYTES = 64 << 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TagContext:
+    """The properties of a container that a tag may show."""
+
+    container_id: str = ""
+    name: str = ""
+    entrypoint: str = ""
+    args: Sequence[str] = ()
+    image_id: str = ""
+    image_name: str = ""
+    created_ns: int = 0
+    env: Sequence[str] = ()
+    labels: Mapping[str, str] = field(default_factory=dict)
+    options: Mapping[str, str] = field(default_factory=dict)
+    extra: Mapping[str, str] = field(default_factory=dict)  # chosen by `labels`, `env` and the like
+    log_path: str = ""
+    hostname: str = ""
 
 
 class BadTag(InvalidArgument):
     """A template that cannot be filled in."""
 
     def __init__(self, why: str) -> None:
-        super().__init__(f"failed to initialize logging driver: template: log-tag:1: {why}")
+        super().__init__(f"failed to initialize logging driver: {why}")
 
 
 def check_tag(template: str) -> None:
-    """Accept a template that `fill_tag` can fill in. Errors: BadTag."""
-    fill_tag(template, dict.fromkeys(FIELDS, ""))
+    """Refuse a template that no container could fill in. Errors: BadTag."""
+    if "{{" not in template:
+        return
+    try:
+        with suppress(CallError):
+            _render(template, TagContext())
+    except TemplateError as error:
+        raise BadTag(error.message) from error
 
 
-def fill_tag(template: str, values: Mapping[str, str]) -> str:
-    """Return the template with each `{{.Field}}` replaced by its value. Errors: BadTag."""
+def fill_tag(template: str, context: TagContext) -> str:
+    """Return the tag of a container. Errors: BadTag."""
+    if "{{" not in template:
+        return template
+    try:
+        tag = _render(template, context)
+    except TemplateError as error:
+        raise BadTag(error.message) from error
+    if len(tag) > TAG_LIMIT_BYTES:
+        raise BadTag(f"the tag has {len(tag)} bytes, the limit is {TAG_LIMIT_BYTES}")
+    return tag.decode(errors="replace")
 
-    def value(action: re.Match[str]) -> str:
-        field = _FIELD.fullmatch(action[1].strip())
-        if field is None:
-            raise BadTag(f"unsupported action {action[0]}")
-        if field[1] not in FIELDS:
-            raise BadTag(
-                f'executing "log-tag" at <.{field[1]}>: '
-                f"can't evaluate field {field[1]} in type *logger.Info"
-            )
-        return values[field[1]]
 
-    filled = _ACTION.sub(value, template)
-    if "{{" in _ACTION.sub("", template):
-        raise BadTag("unclosed action")
-    return filled
+def _render(template: str, context: TagContext) -> bytes:
+    source = template.encode()
+    if len(source) > TEMPLATE_LIMIT_BYTES:
+        raise TemplateError(
+            f"the tag's template is too long: the limit is {TEMPLATE_LIMIT_BYTES} bytes"
+        )
+    return render("log-tag", source, _to_record(context), LOG_FUNCTIONS, Budget())
+
+
+def _to_record(context: TagContext) -> Record:
+    fields = {
+        b"Config": encode_map(context.options),
+        b"ContainerID": context.container_id.encode(),
+        b"ContainerName": f"/{context.name}".encode(),
+        b"ContainerEntrypoint": context.entrypoint.encode(),
+        b"ContainerArgs": [arg.encode() for arg in context.args],
+        b"ContainerImageID": context.image_id.encode(),
+        b"ContainerImageName": context.image_name.encode(),
+        b"ContainerCreated": time_record(context.created_ns),
+        b"ContainerEnv": [variable.encode() for variable in context.env],
+        b"ContainerLabels": encode_map(context.labels),
+        b"LogPath": context.log_path.encode(),
+        b"DaemonName": b"docker",
+    }
+    extra = encode_map(context.extra)
+    methods = {
+        b"ID": _getter(short_id(context.container_id)),
+        b"FullID": _getter(context.container_id),
+        b"Name": _getter(context.name),
+        b"ImageID": _getter(short_id(context.image_id)),
+        b"ImageFullID": _getter(context.image_id),
+        b"ImageName": _getter(context.image_name),
+        b"Hostname": _getter(context.hostname),
+        b"Command": _getter(" ".join([context.entrypoint, *context.args])),
+        b"ExtraAttributes": Function(lambda *_: extra, (object,)),
+    }
+    return Record("*logger.Info", fields, methods)
+
+
+def _getter(text: str) -> Function:
+    value = text.encode()
+    return Function(lambda _: value)

@@ -7,7 +7,8 @@ from msgspec import UNSET
 from api.cluster_errors import InvalidSpec
 from api.container_templates import TemplateContext, expand_container
 from api.references import InvalidReference, parse_normalized
-from api.templates import TemplateError
+from api.templates.errors import TemplateError
+from api.templates.limits import Budget
 from api.types.container_spec import ContainerSpec, Privileges
 from api.types.containers import HealthConfig
 from manager.core.validate.mounts import check_mounts
@@ -16,23 +17,24 @@ from manager.core.validate.names import quoted
 MIN_PROBE_NANOS = 10**6
 _HOST_NAME_BYTES = 64  # sethostname(2)
 
+# The values are as long as real ones can be, so that `slice` accepts them.
 SAMPLE = TemplateContext(
-    service_id="serviceid",
+    service_id="serviceid".ljust(25, "0"),
     service_name="servicename",
-    node_id="nodeid",
-    node_hostname="nodeHostname",
-    node_os="os",
+    node_id="nodeid".ljust(25, "0"),
+    node_hostname="nodeHostname".ljust(_HOST_NAME_BYTES, "0"),
+    node_os="linux",
     node_architecture="architecture",
-    task_id="taskid",
-    task_name="taskname",
+    task_id="taskid".ljust(25, "0"),
+    task_name="taskname".ljust(_HOST_NAME_BYTES, "0"),
     task_slot="1",
 )
 
 
-def check_container(spec: ContainerSpec) -> None:
+def check_container(spec: ContainerSpec, context: TemplateContext = SAMPLE) -> None:
     """Refuse a container that no node could run. Errors: InvalidSpec."""
     try:
-        filled = expand_container(spec, SAMPLE)
+        filled = expand_container(spec, context, Budget())
     except TemplateError as error:
         raise InvalidSpec(error.message) from error
     check_image(filled.Image)

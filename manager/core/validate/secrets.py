@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from api.cluster_errors import InvalidSpec, Unimplemented
-from api.templates import TemplateError, expand
+from api.container_templates import TEMPLATE_NAME
+from api.templates.errors import CallError, TemplateError
+from api.templates.execute import render
+from api.templates.limits import Budget
+from api.templates.swarm_functions import payload_functions
 from api.types.configs import ConfigSpec
 from api.types.objects import Driver
 from api.types.secrets import SecretSpec
@@ -48,9 +54,11 @@ def _check_templating(driver: Driver | None, data: bytes) -> None:
         return
     if driver.Name != "golang":
         raise InvalidSpec("unrecognized template type")
-    functions = dict.fromkeys(("secret", "config", "env"), lambda _: "")
+    functions = payload_functions(secret=lambda _: b"", config=lambda _: b"", env=lambda _: b"")
     try:
-        expand(data.decode(), SAMPLE.fields(), functions)
+        data.decode()
+        with suppress(CallError):  # a task has real values, which the function may accept
+            render(TEMPLATE_NAME, data, SAMPLE.to_record(), functions, Budget())
     except UnicodeDecodeError as error:
         raise InvalidSpec("a payload that is not text cannot be a template") from error
     except TemplateError as error:

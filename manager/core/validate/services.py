@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from api.cluster_errors import InvalidSpec
 from api.errors import InvalidArgument
 from api.types.services import FailureAction, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder
@@ -9,6 +11,7 @@ from manager.core.dependencies import dependencies_of
 from manager.core.ingress_labels import check_ingress_labels
 from manager.core.rollout.policy import policy_of
 from manager.core.timetable import timetable_of
+from manager.core.validate.containers import SAMPLE
 from manager.core.validate.endpoints import check_endpoint_spec
 from manager.core.validate.names import check_dns_name
 from manager.core.validate.storable import check_storable
@@ -21,7 +24,9 @@ REPLICA_LIMIT = 100_000
 def check_service_spec(spec: ServiceSpec) -> None:
     """Refuse a service that could never run. Errors: InvalidArgument, Unimplemented."""
     check_dns_name(spec.Name)
-    check_task_spec(spec.TaskTemplate)
+    check_storable(spec)  # before any parser reads it
+    context = replace(SAMPLE, service_name=spec.Name, service_labels=spec.Labels)
+    check_task_spec(spec.TaskTemplate, context)
     _check_mode(spec.Mode)
     if spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None:
         if spec.UpdateConfig is not None:
@@ -34,7 +39,6 @@ def check_service_spec(spec: ServiceSpec) -> None:
     policy_of(spec)
     dependencies_of(spec)
     timetable_of(spec)
-    check_storable(spec)
 
 
 def _check_mode(mode: ServiceMode) -> None:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from api.cluster_errors import InvalidSpec, Unimplemented
+from api.container_templates import TemplateContext
 from api.errors import InvalidArgument
 from api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
 from manager.core.scheduler.constraint import parse_constraints
-from manager.core.validate.containers import check_container
+from manager.core.validate.containers import SAMPLE, check_container
 from manager.core.validate.names import quoted
 from manager.core.validate.references import check_references
 from manager.core.validate.resources import check_resources
 
 
-def check_task_spec(spec: TaskSpec) -> None:
+def check_task_spec(spec: TaskSpec, context: TemplateContext = SAMPLE) -> None:
     """Refuse tasks that could never run. Errors: InvalidArgument, Unimplemented."""
     check_resources(spec.Resources)
     if spec.RestartPolicy is not None:
@@ -23,7 +24,7 @@ def check_task_spec(spec: TaskSpec) -> None:
     if spec.ContainerSpec is None:
         raise InvalidSpec("ContainerSpec: image reference must be provided")
     check_references(spec.ContainerSpec)
-    check_container(spec.ContainerSpec)
+    check_container(spec.ContainerSpec, context)
 
 
 def _check_runtime(spec: TaskSpec) -> None:

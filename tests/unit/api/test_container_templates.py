@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET
 
 from api.container_templates import TemplateContext, expand_container
+from api.templates.limits import Budget
 from api.types.container_spec import ContainerSpec
 from api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 
@@ -35,7 +36,7 @@ def test_hostname_environment_and_mounts_hold_placeholders() -> None:
         ],
     )
 
-    filled = expand_container(spec, context)
+    filled = expand_container(spec, context, Budget())
 
     assert ("{{.Service.Name}}", "box-linux") == (filled.Image, filled.Hostname)
     assert ["ID=t1", "X=1"] == filled.Env

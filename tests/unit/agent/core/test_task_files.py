@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from agent.core.task_files import MissingDependency, TaskFile, files_of
 from api.errors import InvalidArgument
-from api.templates import TemplateError
+from api.templates.errors import TemplateError
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.configs import ConfigReference, RuntimeTarget
 from api.types.container_spec import ContainerSpec

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from agent.core.task_to_container import NodeFacts, container_of, task_name
 from api.errors import InvalidArgument, NoSuchNetwork, Unsupported
-from api.templates import TemplateError
+from api.templates.errors import TemplateError
 from api.types.assignments import AssignedNetwork, AssignedTask
 from api.types.cluster_networks import ClusterNetwork, NetworkSpec, PortConfig
 from api.types.container_spec import (
@@ -212,6 +212,14 @@ def test_generic_resources_are_told_by_the_environment() -> None:
     found = of(replace(TASK, GenericResources=[*named, counted]), Env=["A=1"])
 
     assert ["A=1", "DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=2"] == found.Env
+
+
+def test_target_port_is_published_on_each_of_its_host_ports() -> None:
+    ports = [PortConfig(TargetPort=80, PublishedPort=n, PublishMode="host") for n in (8080, 8081)]
+
+    bindings = host(replace(TASK, Ports=ports)).PortBindings
+
+    assert bindings == {"80/tcp": [PortBinding(HostPort="8080"), PortBinding(HostPort="8081")]}
 
 
 def test_only_ports_of_the_host_are_published_by_the_container() -> None:

@@ -4,19 +4,58 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.logs.log_tag import FIELDS, BadTag, fill_tag
+from engine.core.logs.log_tag import BadTag, TagContext, check_tag, fill_tag
 
-VALUES = {name: name.lower() for name in FIELDS}
+CONTEXT = TagContext(
+    container_id="c" * 64,
+    name="web.1.abc",
+    entrypoint="sleep",
+    args=["600"],
+    image_id="sha256:" + "d" * 64,
+    image_name="busybox:1",
+    created_ns=1_700_000_000_120_000_000,
+    env=["A=1"],
+    labels={"site": "north"},
+    hostname="box",
+)
 
 
-def test_fields_are_filled_in() -> None:
-    """With or without space and trim signs."""
-    assert "name/id" == fill_tag("{{.Name}}/{{ .ID }}", VALUES)
-    assert "plain" == fill_tag("plain", VALUES)
+@pytest.mark.parametrize(
+    ("template", "expected"),
+    [
+        ("plain", "plain"),
+        ("{{.Name}}/{{ .ID }}/{{.ImageID}}", f"web.1.abc/{'c' * 12}/{'d' * 12}"),
+        ("{{.ContainerName}} {{.ImageName}} {{.DaemonName}}", "/web.1.abc busybox:1 docker"),
+        ("{{.Hostname}} {{.Command}} {{.ContainerEnv}}", "box sleep 600 [A=1]"),
+        ('{{.ContainerLabels.site}} {{index .ContainerLabels "site" | upper}}', "north NORTH"),
+        ('{{or .ContainerLabels.none "default"}}', "default"),
+        ("{{upper .ContainerLabels.site}}", "NORTH"),
+        ('{{index (split .Name ".") 1}} {{slice .FullID 0 4}}', "1 cccc"),
+        ("{{.ContainerCreated}}", "2023-11-14 22:13:20.12 +0000 UTC"),
+        (
+            '{{.ContainerCreated.Format "2006-01-02T15:04:05.000Z07:00"}}',
+            "2023-11-14T22:13:20.120Z",
+        ),
+        ("{{with .ExtraAttributes nil}}{{.site}}{{else}}none{{end}}", "none"),
+    ],
+)
+def test_tag_shows_the_container(template: str, expected: str) -> None:
+    check_tag(template)
+
+    assert fill_tag(template, CONTEXT) == expected
 
 
-@pytest.mark.parametrize("template", ["{{.Name", "{{.Nope}}", "{{printf 1}}", "{{}}"])
-def test_what_cannot_be_filled_in_is_refused(template: str) -> None:
-    """Before a container is made of it."""
-    with pytest.raises(BadTag):
-        fill_tag(template, VALUES)
+@pytest.mark.parametrize(
+    "template", ["{{.Name", "{{.Nope}}", "{{printf 1}}", "{{}}", "{" * 20_000], ids=range(5)
+)
+def test_tag_that_fits_no_container_is_refused(template: str) -> None:
+    with pytest.raises(BadTag, match="failed to initialize logging driver: template: log-tag:1"):
+        check_tag(template)
+
+
+@pytest.mark.parametrize(
+    "template", ["{{pad .Name 5000 0}}", "{{/*" + " " * 70_000 + "*/}}"], ids=range(2)
+)
+def test_long_tag_is_refused(template: str) -> None:
+    with pytest.raises(BadTag, match="the limit is"):
+        fill_tag(template, CONTEXT)

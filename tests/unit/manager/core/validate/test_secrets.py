@@ -76,11 +76,21 @@ def test_a_secret_of_a_driver_is_refused() -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "why"), [(b"{{if .Task.Slot}}x{{end}}", "not supported here"), (b"\xff", "not text")]
+    ("data", "why"),
+    [
+        (b"{{if .Task.Slot}}x", "unexpected EOF"),
+        (b"{{.Task.Sloth}}", "field Sloth"),
+        (b"\xff", "not text"),
+    ],
 )
 def test_a_template_that_no_task_could_fill_is_refused(data: bytes, why: str) -> None:
     with pytest.raises(InvalidSpec, match=why):
         check_config_spec(ConfigSpec(Name="c", Data=data, Templating=Driver(Name="golang")))
+
+
+def test_template_that_needs_the_values_of_a_task_is_accepted() -> None:
+    data = b'{{slice (env "COMMIT") 0 7}}'
+    check_config_spec(ConfigSpec(Name="c", Data=data, Templating=Driver(Name="golang")))
 
 
 def test_a_template_may_speak_of_all_that_tasks_have() -> None:

@@ -74,7 +74,8 @@ def test_what_a_client_sends_is_accepted(body: dict[str, Any]) -> None:
         (changed(Name="w" * 64), "name must be 63 characters or fewer"),
         (container(Image=""), "ContainerSpec: image reference must be provided"),
         (container(Image="A B"), 'ContainerSpec: "A B" is not a valid repository/tag'),
-        (container(Hostname="{{.Nope}}"), "template: expansion: can't evaluate field Nope"),
+        (container(Hostname="{{.Nope}}"), 'template: expansion:1: executing "expansion" at <.Nope'),
+        (container(Env=["A={{1}}"] * 2000), "template: expansion:1: too large: the limit is"),
         (container(Hostname="h" * 65), "ContainerSpec: Hostname is longer than 64 bytes"),
         (container(Env=["=x"]), 'ContainerSpec: invalid environment variable: "=x"'),
         (

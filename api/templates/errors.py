@@ -1,0 +1,25 @@
+"""Errors of templates. Messages name types, not values: a value could be a secret."""
+
+from __future__ import annotations
+
+from api.errors import InvalidArgument
+
+_QUOTE_LIMIT_BYTES = 60
+
+
+class TemplateError(InvalidArgument):
+    """A template cannot be parsed or executed."""
+
+
+class CallError(TemplateError):
+    """A function refused the values of its arguments; it may accept those of another task."""
+
+
+class LimitError(TemplateError):
+    """A template exceeds a limit of its budget."""
+
+
+def excerpt(source: bytes) -> str:
+    """Return a piece of a template, shortened for a message."""
+    text = source[:_QUOTE_LIMIT_BYTES].decode(errors="replace")
+    return text + "..." if len(source) > _QUOTE_LIMIT_BYTES else text

@@ -1,0 +1,283 @@
+"""Parse and execute a template."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from api.templates.errors import CallError, TemplateError, excerpt
+from api.templates.formatting import format_value
+from api.templates.functions import PREDEFINED
+from api.templates.lexer import Lexer
+from api.templates.limits import Budget, check_depth
+from api.templates.nodes import (
+    Chain,
+    Command,
+    Conditional,
+    Constant,
+    Identifier,
+    Jump,
+    Node,
+    Operand,
+    Pipeline,
+    Range,
+    TemplateCall,
+    Variable,
+)
+from api.templates.parser import Parser
+from api.templates.values import NO_VALUE, TYPE_NAMES, Function, Record, Value, type_name
+
+_STOPS_AT = {"and": False, "or": True}
+_NAME_BYTES_PER_STEP = 4096
+# The cost of starting, which matters when a spec has thousands of short templates.
+_TOKENS_PER_TEMPLATE = 5
+
+
+def render(
+    name: str, source: bytes, data: Value, functions: Mapping[str, Function], budget: Budget
+) -> bytes:
+    """Return the output of a template for `data`. `name` appears in errors.
+
+    Errors:  TemplateError; its subclasses CallError and LimitError.
+    """
+    functions = {**PREDEFINED, **functions}
+    lexer = Lexer(source, budget)
+    try:
+        budget.spend_tokens(_TOKENS_PER_TEMPLATE)
+        templates = Parser(lexer, {*functions, *_STOPS_AT}).parse(name.encode())
+    except TemplateError as error:
+        line = source.count(b"\n", 0, lexer.position) + 1
+        raise type(error)(f"template: {name}:{line}: {error.message}") from None
+    execution = _Execution(templates, functions, budget)
+    try:
+        execution.run_template(name.encode(), data)
+    except TemplateError as error:
+        start, end = execution.place
+        line = source.count(b"\n", 0, start) + 1
+        raise type(error)(
+            f'template: {name}:{line}: executing "{name}" at <{excerpt(source[start:end])}>: '
+            f"{error.message}"
+        ) from None
+    return b"".join(execution.output)
+
+
+class _Scope:
+    """The variables of one running template; an inner declaration hides an outer one."""
+
+    def __init__(self, data: Value) -> None:
+        self._values: dict[bytes, list[Value]] = {b"$": [data]}
+        self.declared: list[bytes] = []
+
+    def declare(self, name: bytes, value: Value) -> None:
+        self._values.setdefault(name, []).append(value)
+        self.declared.append(name)
+
+    def drop_after(self, count: int) -> None:
+        while len(self.declared) > count:
+            self._values[self.declared.pop()].pop()
+
+    def stack_of(self, name: bytes) -> list[Value]:
+        """Return the values of a name, the visible one last."""
+        values = self._values.get(name)
+        if not values:
+            raise TemplateError(f"undefined variable: {excerpt(name)}")
+        return values
+
+
+class _Execution:
+    """Walks syntax trees. `place` is the span of the current command, for errors."""
+
+    def __init__(
+        self, templates: dict[bytes, list[Node]], functions: Mapping[str, Function], budget: Budget
+    ) -> None:
+        self._templates = templates
+        self._functions = functions
+        self._budget = budget
+        self._scope = _Scope(None)
+        self._depth = -1  # the outermost body is no nesting
+        self.output: list[bytes] = []
+        self.place = (0, 0)
+
+    def run_template(self, name: bytes, data: Value) -> None:
+        self._budget.spend_steps(2 + len(name) // _NAME_BYTES_PER_STEP)
+        if name not in self._templates:
+            raise TemplateError(f'template "{excerpt(name)}" not defined')
+        outer, self._scope = self._scope, _Scope(data)
+        self._run_body(self._templates[name], data)
+        self._scope = outer
+
+    def _run_body(self, body: list[Node], dot: Value) -> Jump | None:
+        self._depth += 1
+        check_depth(self._depth)
+        declared, jump = len(self._scope.declared), None
+        for node in body:
+            if jump := self._run_node(node, dot):
+                break
+        self._scope.drop_after(declared)
+        self._depth -= 1
+        return jump
+
+    def _run_node(self, node: Node, dot: Value) -> Jump | None:
+        self._budget.spend_steps(1)
+        match node:
+            case bytes():
+                self.output.append(format_value(self._budget, node))
+            case Pipeline():
+                value = self._evaluate_pipeline(node, dot)
+                if not node.variables:
+                    shown = NO_VALUE if value is None else value
+                    self.output.append(format_value(self._budget, shown))
+            case TemplateCall(name, argument):
+                self.run_template(name, argument and self._evaluate_pipeline(argument, dot))
+            case Jump():
+                return node
+            case _:
+                declared = len(self._scope.declared)
+                if isinstance(node, Range):
+                    jump = self._run_range(node, dot)
+                else:
+                    jump = self._run_conditional(node, dot)
+                self._scope.drop_after(declared)
+                return jump
+        return None
+
+    def _run_conditional(self, node: Conditional, dot: Value) -> Jump | None:
+        for branch in node.branches:
+            if value := self._evaluate_pipeline(branch.condition, dot):
+                return self._run_body(branch.body, value if node.moves_cursor else dot)
+        return self._run_body(node.otherwise, dot)
+
+    def _run_range(self, node: Range, dot: Value) -> Jump | None:
+        variables = node.over.variables
+        is_empty = True
+        for key, element in self._elements(self._evaluate_pipeline(node.over, dot), len(variables)):
+            self._budget.spend_steps(1)
+            is_empty = False
+            for name, value in zip(reversed(variables), (element, key), strict=False):
+                self._stack_of(name)[-1] = value
+            if self._run_body(node.body, element) is Jump.BREAK:
+                break
+        if not is_empty:
+            return None
+        # As in Go, a `break` in the `else` ends this range, and a `continue` the outer iteration.
+        jump = self._run_body(node.otherwise, dot)
+        return None if jump is Jump.BREAK else jump
+
+    def _elements(self, value: Value, variable_count: int) -> Iterable[tuple[Value, Value]]:
+        if isinstance(value, dict):
+            self._budget.spend_steps(len(value))
+            return sorted(value.items())
+        if isinstance(value, list) or value is None:
+            return enumerate(value or ())
+        if not isinstance(value, int) or isinstance(value, bool):
+            raise TemplateError(f"range can't iterate over a value of type {type_name(value)}")
+        if variable_count > 1:
+            raise TemplateError("can't use an integer to iterate over more than one variable")
+        return enumerate(map(type(value), range(value)))
+
+    def _stack_of(self, name: bytes) -> list[Value]:
+        self._budget.spend_steps(len(name) // _NAME_BYTES_PER_STEP)
+        return self._scope.stack_of(name)
+
+    def _evaluate_pipeline(self, pipeline: Pipeline, dot: Value) -> Value:
+        piped: list[Value] = []
+        for command in pipeline.commands:
+            piped = [self._evaluate_command(command, dot, piped)]
+        for name in pipeline.variables:
+            if not pipeline.is_assignment:
+                self._scope.declare(name, None)
+            self._stack_of(name)[-1] = piped[0]
+        return piped[0]
+
+    def _evaluate_command(self, command: Command, dot: Value, piped: list[Value]) -> Value:
+        self.place = command.start, command.end
+        head = command.head
+        if isinstance(head, Identifier):
+            return self._call_function(head.name, command.arguments, dot, piped)
+        if isinstance(head, Chain):
+            return self._evaluate_chain(head, command.arguments, dot, piped)
+        if command.arguments or piped:
+            raise TemplateError("can't give argument to non-function")
+        if isinstance(head, Constant) and head.value is None:
+            raise TemplateError("nil is not a command")
+        return self._evaluate(head, dot)
+
+    def _evaluate(self, operand: Operand, dot: Value) -> Value:
+        self._budget.spend_steps(1)
+        match operand:
+            case Constant():
+                return operand.value
+            case Variable():
+                return dot if operand.name == b"." else self._stack_of(operand.name)[-1]
+            case Chain():
+                return self._evaluate_chain(operand, [], dot, [])
+            case Identifier():
+                return self._call_function(operand.name, [], dot, [])
+            case _:
+                self._depth += 1
+                check_depth(self._depth)
+                place = self.place
+                value = self._evaluate_pipeline(operand, dot)
+                self.place = place
+                self._depth -= 1
+                return value
+
+    def _evaluate_chain(
+        self, chain: Chain, arguments: list[Operand], dot: Value, piped: list[Value]
+    ) -> Value:
+        value = self._evaluate(chain.receiver, dot)
+        for remaining, name in enumerate(chain.names, 1 - len(chain.names)):
+            self._budget.spend_steps(1 + len(name) // _NAME_BYTES_PER_STEP)
+            if value is None:
+                break
+            is_last = remaining == 0
+            if isinstance(value, Record) and name in value.methods:
+                values = [self._evaluate(operand, dot) for operand in arguments if is_last]
+                values += piped if is_last else []
+                value = self._call(name.decode(), value.methods[name], values)
+            elif is_last and (arguments or piped):
+                raise TemplateError(f"can't give argument to non-function {excerpt(name)}")
+            elif isinstance(value, dict):
+                value = value.get(name)
+            elif isinstance(value, Record) and name in value.fields:
+                value = value.fields[name]
+            else:
+                raise TemplateError(
+                    f"can't evaluate field {excerpt(name)} in type {type_name(value)}"
+                )
+        return value
+
+    def _call_function(
+        self, name: str, arguments: list[Operand], dot: Value, piped: list[Value]
+    ) -> Value:
+        values = []
+        for operand in arguments:
+            values.append(self._evaluate(operand, dot))
+            if bool(values[-1]) is _STOPS_AT.get(name):
+                return values[-1]
+        values += piped
+        if name not in _STOPS_AT:
+            return self._call(name, self._functions[name], values)
+        self._budget.spend_steps(1)
+        if not values:
+            raise TemplateError(f"wrong number of args for {name}: want at least 1 got 0")
+        return values[-1]
+
+    def _call(self, name: str, function: Function, values: list[Value]) -> Value:
+        self._budget.spend_steps(2)
+        wanted, count = function.parameters, len(values)
+        if count < len(wanted) or (count > len(wanted) and function.rest is None):
+            least = "" if function.rest is None else "at least "
+            raise TemplateError(
+                f"wrong number of args for {name}: want {least}{len(wanted)} got {count}"
+            )
+        for position, value in enumerate(values):
+            kind = wanted[position] if position < len(wanted) else function.rest or object
+            if kind is not object and type(value) is not kind:
+                # A missing key has no type, and may be there for another task.
+                raise (CallError if value is None else TemplateError)(
+                    f"wrong type for value; expected {TYPE_NAMES[kind]}; got {type_name(value)}"
+                )
+        try:
+            return function.call(self._budget, *values)
+        except CallError as error:
+            raise CallError(f"error calling {name}: {error.message}") from None

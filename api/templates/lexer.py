@@ -1,0 +1,97 @@
+"""Split a template into tokens, in linear time."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from api.templates.errors import TemplateError, excerpt
+from api.templates.limits import Budget
+
+_SPACE = b" \t\r\n"
+_OPEN = re.compile(rb"\{\{(?P<trim>-[ \t\r\n])?(?P<comment>[ \t\r\n]*+/\*)?")
+_CLOSE = rb"[ \t\r\n]++-\}\}|[ \t\r\n]*+\}\}"
+_COMMENT_CLOSE = re.compile(_CLOSE)
+# Possessive repeats keep no state for backtracking, so a long token takes no memory.
+_TOKEN = re.compile(
+    rb"(?P<close>" + _CLOSE + rb")|[ \t\r\n]*+(?:"
+    rb"(?P<number>(?:[+-]\.?|\.)?[0-9](?:[eEpP][+-]|[\w.]|[+-](?=[0-9.])){0,200}+)"
+    rb"|(?P<field>(?:\.[\w\x80-\xff]++)++)"
+    rb"|(?P<name>[\w\x80-\xff]++)"
+    rb'|(?P<string>"(?:[^"\\\n]++|\\.)*+"|`[^`]*+`)'
+    rb"|(?P<variable>\$[\w\x80-\xff]*+)"
+    rb"|(?P<character>'(?:[^'\\\n]++|\\.)*+')"
+    rb"|(?P<sign>:=|[=|(),.]))"
+)
+_UNTERMINATED = {
+    b"": "unclosed action",
+    b'"': "unterminated quoted string",
+    b"`": "unterminated raw quoted string",
+    b"'": "unterminated character constant",
+}
+
+
+class Token(NamedTuple):
+    """A token at `start`. `kind` is `text`, `end`, a group of `_TOKEN`, or the sign itself."""
+
+    kind: str
+    text: bytes
+    start: int
+
+
+class Lexer:
+    """Yields text, and the tokens of each action up to its `close`. Comments yield nothing."""
+
+    def __init__(self, source: bytes, budget: Budget) -> None:
+        self._source = source
+        self._budget = budget
+        self.position = 0
+
+    def __iter__(self) -> Iterator[Token]:
+        source, trims = self._source, False
+        while True:
+            opening = _OPEN.search(source, self.position)
+            text = source[self.position : opening.start() if opening else None]
+            if trims:
+                text = text.lstrip(_SPACE)
+            if opening and opening["trim"]:
+                text = text.rstrip(_SPACE)
+            if text:
+                yield Token("text", text, self.position)
+            if opening is None:
+                break
+            self.position = opening.end()
+            if opening["comment"]:
+                self._skip_comment()
+            else:
+                yield from self._read_action()
+            trims = source.endswith(b"-}}", 0, self.position)
+        while True:
+            yield Token("end", b"EOF", len(source))
+
+    def _skip_comment(self) -> None:
+        self._budget.spend_tokens(1)
+        end = self._source.find(b"*/", self.position)
+        if end < 0:
+            raise TemplateError("unclosed comment")
+        closing = _COMMENT_CLOSE.match(self._source, end + 2)
+        if closing is None:
+            raise TemplateError("comment ends before closing delimiter")
+        self.position = closing.end()
+
+    def _read_action(self) -> Iterator[Token]:
+        kind = ""
+        while kind != "close":
+            found = _TOKEN.match(self._source, self.position)
+            if found is None:
+                rest = self._source[self.position :].lstrip(_SPACE)
+                unexpected = f'unexpected "{excerpt(rest[:1])}" in command'
+                raise TemplateError(_UNTERMINATED.get(rest[:1], unexpected))
+            kind = found.lastgroup or ""
+            text = found[kind]
+            # Each name of a chain and each escape of a string is handled by itself later.
+            count = text.count(b".") if kind == "field" else 1 + text.count(b"\\")
+            self._budget.spend_tokens(count)
+            self.position = found.end()
+            yield Token(text.decode() if kind == "sign" else kind, text, found.start(kind))

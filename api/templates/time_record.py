@@ -1,0 +1,57 @@
+"""Go's `time.Time` in UTC, with the methods that make sense in a log tag."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
+
+from api.templates.limits import Budget
+from api.templates.values import Function, Record, Value
+
+_NS = 10**9
+# The parts of Go's reference time; a longer spelling precedes its prefixes.
+_STRFTIME: Mapping[bytes, str] = {
+    b"January": "%B", b"Jan": "%b", b"Monday": "%A", b"Mon": "%a", b"MST": "UTC", b"2006": "%Y",
+    b"002": "%j", b"01": "%m", b"02": "%d", b"03": "%I", b"04": "%M", b"05": "%S", b"06": "%y",
+    b"15": "%H", b"1": "%-m", b"_2006": "_%Y", b"_2": "%e", b"2": "%-d", b"3": "%-I", b"4": "%-M",
+    b"5": "%-S", b"PM": "%p", b"pm": "%P", b"Z07:00": "Z", b"Z0700": "Z", b"Z07": "Z",
+    b"-07:00": "+00:00", b"-0700": "+0000", b"-07": "+00",
+}  # fmt: skip
+_PART = re.compile(rb"[.,](?:0{1,9}|9{1,9})(?![0-9])|" + b"|".join(map(re.escape, _STRFTIME)))
+
+
+def time_record(moment_ns: int) -> Record:
+    """Return a time as templates see it."""
+    seconds, nanoseconds = divmod(moment_ns, _NS)
+    moment = datetime.fromtimestamp(seconds, UTC)
+
+    def format_time(budget: Budget, layout: bytes) -> bytes:
+        def format_part(part: re.Match[bytes]) -> bytes:
+            budget.spend_steps(2)
+            if part[0] in _STRFTIME:
+                return moment.strftime(_STRFTIME[part[0]]).encode()
+            fraction = part[0][:1] + (b"%09d" % nanoseconds)[: len(part[0]) - 1]
+            return fraction.rstrip(b"0").rstrip(b".,") if part[0].endswith(b"9") else fraction
+
+        budget.spend_text(16 * len(layout))
+        return _PART.sub(format_part, layout)
+
+    text = format_time(Budget(), b"2006-01-02 15:04:05.999999999 -0700 MST")
+    getters: dict[bytes, Callable[[Budget], Value]] = {
+        b"UTC": lambda _: record,
+        b"String": lambda _: text,
+        b"MarshalText": lambda budget: format_time(budget, b"2006-01-02T15:04:05.999999999Z07:00"),
+        b"Unix": lambda _: seconds,
+        b"UnixMilli": lambda _: moment_ns // 10**6,
+        b"UnixNano": lambda _: moment_ns,
+        b"Year": lambda _: moment.year,
+        b"Day": lambda _: moment.day,
+        b"Hour": lambda _: moment.hour,
+        b"Minute": lambda _: moment.minute,
+        b"Second": lambda _: moment.second,
+    }
+    methods = {name: Function(getter) for name, getter in getters.items()}
+    methods[b"Format"] = Function(format_time, (bytes,))
+    record = Record("time.Time", {}, methods, text)
+    return record
