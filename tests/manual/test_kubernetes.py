@@ -1,0 +1,49 @@
+"""The example of docs/kubernetes.md that needs no Kubernetes."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from typing import Any
+
+from tests.certificates import make_certificates
+from tests.cluster.hosts import hosts_on_a_lan
+from tests.manual import shell
+from tests.manual.conftest import needs_hosts
+from tests.manual.pages import example
+from tests.root.node import wait_until
+
+pytestmark = needs_hosts
+
+_CURL = "curl -sf --cacert ca.pem --cert client.pem --key client-key.pem https://127.0.0.1:2376"
+
+
+def test_three_managers_run_without_an_engine(tmp_path) -> None:
+    certificates = make_certificates(tmp_path)
+    with hosts_on_a_lan(3) as hosts:
+        token = tmp_path / "token"
+        processes = []
+        for host in hosts:
+            shutil.copytree(certificates, shell.home(host), dirs_exist_ok=True)
+            own = {
+                "--advertise 192.0.2.1": f"--advertise {host.address}",
+                **{f"192.0.2.{each.number + 1}:": f"{each.address}:" for each in hosts},
+                "/var/lib/skep": str(host.root),
+                "/etc/skep/manager-token": str(token),
+            }
+            command = example("kubernetes.md", "manager", own)
+            processes.append(shell.start(host, f"exec >log 2>&1; {command}"))
+
+        def ask(path: str) -> Any:
+            return json.loads(shell.run(hosts[0], f"{_CURL}{path} || echo []"))
+
+        wait_until(lambda: bool(ask("/swarm")), "the first manager", 60)
+        token.write_text(ask("/swarm")["JoinTokens"]["Manager"] + "\n")
+
+        wait_until(
+            lambda: [bool(node.get("ManagerStatus")) for node in ask("/nodes")] == [True] * 3,
+            "three managers",
+            60,
+        )
+    for process in processes:
+        process.communicate()

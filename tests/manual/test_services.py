@@ -1,0 +1,105 @@
+"""The examples of docs/services.md, on three nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.cluster.host import Host
+from tests.cluster.hosts import Cluster
+from tests.cluster.services import remove_services, running, serve, tasks, until_running
+from tests.manual import shell
+from tests.manual.conftest import needs_hosts
+from tests.manual.pages import example
+from tests.root.node import wait_until
+
+pytestmark = needs_hosts
+
+SLEEP = ("busybox", "sleep", "1000")
+
+
+@pytest.fixture
+def manager(swarm: Cluster) -> Iterator[Host]:
+    yield swarm[0]
+    remove_services(swarm)
+
+
+def make_image(swarm: Cluster, name: str, command: str) -> None:
+    for host in swarm:
+        container = host.docker("create", "busybox").stdout.strip()
+        host.docker("commit", "-c", f"CMD {command}", "-c", "STOPSIGNAL KILL", container, name)
+        host.docker("rm", container)
+
+
+def test_service_returns_to_a_revision(manager: Host) -> None:
+    serve(manager, "web", "--env", "V=1", *SLEEP)
+    for version in "234":
+        manager.docker("service", "update", "-d", "--env-add", f"V={version}", "web")
+
+    shell.run(manager, example("services.md", "history"))
+
+    wait_until(
+        lambda: (
+            [task["Spec"]["ContainerSpec"]["Env"] for task in running(manager, "web")] == [["V=3"]]
+        ),
+        "revision 3",
+        60,
+    )
+
+
+def test_tasks_move_to_a_node_that_returns(swarm: Cluster, manager: Host) -> None:
+    manager.docker("node", "update", "--availability", "drain", "host2")
+    serve(manager, "web", "--replicas", "3", *SLEEP)
+    until_running(manager, "web", 3)
+    manager.docker("node", "update", "--availability", "active", "host2")
+
+    shell.run(manager, example("services.md", "rebalance"))
+
+    wait_until(lambda: bool(swarm[2].docker("ps", "-q").stdout), "a task on the empty node", 60)
+
+
+def test_job_runs_by_its_schedule(swarm: Cluster, manager: Host) -> None:
+    make_image(swarm, "backup:1", "true")
+    shell.run(manager, example("services.md", "schedule"))
+    manager.docker("service", "rm", "backup")
+
+    shell.run(manager, example("services.md", "schedule", {"0 3 * * *": "*/5 * * * * *"}))
+
+    wait_until(
+        lambda: "complete" in [task["Status"]["State"] for task in tasks(manager, "backup")],
+        "a run",
+        90,
+    )
+
+
+def test_service_starts_after_its_dependencies(swarm: Cluster, manager: Host) -> None:
+    make_image(swarm, "web:1", "sleep 1000")
+
+    shell.run(manager, example("services.md", "depends-on"))
+
+    serve(manager, "db", *SLEEP)
+    until_running(manager, "db", 1)
+    assert running(manager, "web") == []
+    serve(manager, "migrate", "--mode", "replicated-job", "busybox", "true")
+    until_running(manager, "web", 1)
+
+
+def test_rotated_secret_and_config_reach_the_task(manager: Host) -> None:
+    manager.docker("secret", "create", "password", "-", stdin=b"old")
+    manager.docker("config", "create", "settings", "-", stdin=b"old")
+    script = "echo $(cat /run/secrets/password /settings); sleep 1000"
+    serve(manager, "web", "--secret=password", "--config=settings", "busybox", "sh", "-c", script)
+    (shell.home(manager) / "new-password.txt").write_text("new password\n")
+    (shell.home(manager) / "settings.conf").write_text("new settings\n")
+
+    shell.run(manager, example("services.md", "rotate"))
+
+    wait_until(
+        lambda: (
+            "new password new settings"
+            in manager.docker("service", "logs", "web", check=False).stdout
+        ),
+        "both new versions",
+        60,
+    )

@@ -1,0 +1,98 @@
+"""The examples of docs/swarm.md and docs/operations.md, in the life of one cluster."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Iterator
+
+import pytest
+
+from process.version import own_version
+from tests.cluster.host import Host
+from tests.cluster.hosts import Cluster, hosts_on_a_lan, start_all
+from tests.cluster.services import load_busybox
+from tests.cluster.swarm import configs, is_leaderless, nodes, until_managers, until_state
+from tests.manual import shell
+from tests.manual.conftest import needs_hosts
+from tests.manual.pages import example
+from tests.root.node import wait_until
+
+pytestmark = needs_hosts
+
+
+@pytest.fixture(scope="module")
+def hosts() -> Iterator[Cluster]:
+    """Lend two managers and a worker, made by the manual; each test continues the one before."""
+    with hosts_on_a_lan(3) as hosts:
+        start_all(hosts)
+        address = {"10.0.0.1": hosts[0].address}
+        printed = shell.run(hosts[0], example("swarm.md", "init", address))
+        worker_token, manager_token = re.findall(r"SWMTKN-\S+", printed)
+        for host, token in ((hosts[1], manager_token), (hosts[2], worker_token)):
+            shell.run(host, example("swarm.md", "join", {**address, "SWMTKN-1-...": token}))
+        until_managers(hosts[0], 2)
+        hosts[0].docker("config", "create", "kept", "/etc/hosts")
+        yield hosts
+
+
+def join_as_printed(host: Host, manager: Host, role: str) -> None:
+    printed = shell.run(manager, f"docker swarm join-token {role}")
+    shell.run(host, *re.findall(r"docker swarm join --token .*", printed))
+
+
+def test_nodes_have_their_roles(hosts: Cluster) -> None:
+    statuses = {name: node["ManagerStatus"] for name, node in nodes(hosts[1]).items()}
+
+    assert statuses == {"host0": "Leader", "host1": "Reachable", "host2": ""}
+
+
+def test_prune_frees_containers_and_images(hosts: Cluster) -> None:
+    host = hosts[2]
+    load_busybox([host])
+    host.docker("create", "busybox")
+
+    shell.run(host, example("operations.md", "prune", {"prune ": "prune --force "}))
+
+    assert (host.docker("ps", "-aq").stdout, host.docker("images", "-q").stdout) == ("", "")
+
+
+def test_worker_leaves_and_joins_again(hosts: Cluster) -> None:
+    manager, _, worker = hosts
+    before = worker.info()["NodeID"]
+
+    shell.run(worker, example("operations.md", "leave"))
+    join_as_printed(worker, manager, "worker")
+
+    assert worker.info()["LocalNodeState"] == "active"
+    manager.docker("node", "rm", "--force", before)
+    until_state(manager, worker, "Ready")
+
+
+def test_remaining_manager_forces_a_new_cluster(hosts: Cluster) -> None:
+    manager, lost, worker = hosts
+    lost.crash()
+    wait_until(lambda: is_leaderless(manager), "the loss of the quorum", 30)
+
+    shell.run(manager, example("operations.md", "force-new-cluster"))
+
+    assert configs(manager) == {"kept"}
+    until_state(manager, worker, "Ready")
+    assert example("swarm.md", "force-new-cluster") in example("operations.md", "force-new-cluster")
+
+
+def test_backup_is_restored_on_another_machine(hosts: Cluster) -> None:
+    manager, _, other = hosts
+    shell.run(manager, example("swarm.md", "backup"))
+    shutil.copytree(shell.home(manager), shell.home(other), dirs_exist_ok=True)
+    manager.crash()
+
+    for commands in (example("swarm.md", "restore"), example("operations.md", "restore")):
+        other.docker("swarm", "leave", "--force")
+        shell.run(other, commands)
+
+        assert configs(other) == {"kept"}
+
+
+def test_version_command_prints_skeps_own_version(hosts: Cluster) -> None:
+    assert shell.run(hosts[2], example("compatibility.md", "version")) == f"{own_version()}\n"
