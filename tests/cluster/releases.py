@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -11,6 +12,7 @@ import pytest
 from tests.cluster.host import Host
 
 FIRST_RELEASE = "a8080a0"
+SECOND_RELEASE = "8131e9b"
 _REPOSITORY = Path(__file__).parents[2]
 
 
@@ -22,9 +24,10 @@ def unpack(commit: str, version: str, folder: Path) -> Path:
     if archive.returncode != 0:
         pytest.skip(f"needs {commit} in the repository's history")
     subprocess.run(["tar", "-x", "-C", str(folder)], input=archive.stdout, check=True)
-    about = folder / f"skep-{version}.dist-info"
+    name = tomllib.loads((folder / "pyproject.toml").read_text())["project"]["name"]
+    about = folder / f"{name.replace('-', '_')}-{version}.dist-info"
     about.mkdir()
-    (about / "METADATA").write_text(f"Metadata-Version: 2.1\nName: skep\nVersion: {version}\n")
+    (about / "METADATA").write_text(f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n")
     return folder
 
 

@@ -1,4 +1,4 @@
-"""A cluster of the first release is upgraded node by node, while its services run."""
+"""A cluster of an earlier release is upgraded node by node, while its services run."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import pytest
 from api.formats import CLUSTER_SCHEMA
 from tests.cluster.host import Host
 from tests.cluster.hosts import hosts_on_a_lan
-from tests.cluster.releases import FIRST_RELEASE, UpgradedHost, unpack
+from tests.cluster.releases import FIRST_RELEASE, SECOND_RELEASE, UpgradedHost, unpack
 from tests.cluster.services import load_busybox, serve, until_running
 from tests.cluster.steady_client import asking
 from tests.cluster.swarm import configs, leader_of, swarm_of, until_managers, until_state
@@ -31,6 +31,13 @@ def first_release() -> Iterator[Path]:
     """Lend the program of the first release."""
     with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
         yield unpack(FIRST_RELEASE, "0.1.0", Path(folder))
+
+
+@pytest.fixture
+def second_release() -> Iterator[Path]:
+    """Lend the program of release 0.2.0."""
+    with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
+        yield unpack(SECOND_RELEASE, "0.2.0", Path(folder))
 
 
 class Writer:
@@ -109,3 +116,54 @@ def test_nodes_are_upgraded_one_by_one_while_services_run(first_release: Path) -
         rows = managers[1].skep("service", "history", "web").splitlines()
         assert ["2 (current)", "1"] == [re.split("  +", each)[0] for each in rows[1:]]
         assert f"root@{managers[0].hostname}" in rows[1]
+
+
+def _rollout(manager: Host) -> tuple[str, int]:
+    status = manager.get("/services/web/rollout")
+    return status["State"], status["Share"]
+
+
+@pytest.mark.timeout(600)  # five restarts of daemons, each waited for
+def test_paused_canary_of_the_second_release_outlasts_the_upgrade(second_release: Path) -> None:
+    """One manager returns to 0.2.0 in between; the new version completes rollout and rotation."""
+    with hosts_on_a_lan(3, partial(UpgradedHost, program=second_release)) as hosts:
+        swarm_of(hosts, managers=3, heartbeat="5s")
+        load_busybox(hosts)
+        first = hosts[0]
+        first.docker("secret", "create", "token", "-", stdin=b"first")
+        labels = ("strategy=canary", "steps=50:pause,100", "bake=1s")
+        flags = [f"--label=skep.rollout.{label}" for label in labels]
+        serve(first, "web", "--replicas=2", "-p", f"{PORT}:80", *flags, *ANSWER)
+        serve(first, "user", "--secret=token", "--constraint=node.hostname==host0", *ANSWER)
+        until_running(first, "web", 2)
+        until_running(first, "user", 1)
+        first.docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
+        wait_until(lambda: _rollout(first) == ("paused", 50), "the canary's pause", 60)
+        before = container_ids(hosts)
+        leader = leader_of(hosts)
+        one, other = (each for each in hosts if each is not leader)
+        space = Path("/run/netns", one.network.namespace(one.number))
+
+        with asking(space, other.address, PORT, 10) as account:
+            for host, program in (
+                (one, None), (one, second_release), (one, None), (other, None), (leader, None),
+            ):  # fmt: skip
+                host.change_release(program)
+                until_managers(host, 3)
+                until_state(host, host, "Ready")
+
+        assert account.lost == []
+        assert container_ids(hosts) == before
+        assert _rollout(first) == ("paused", 50)
+        wait_until(lambda: _schema(first) == CLUSTER_SCHEMA, "the new schema")
+        first.skep("rollout", "promote", "web")
+        (first.root / "token").write_text("second")
+        first.skep("secret", "rotate", "token", str(first.root / "token"))
+        wait_until(lambda: _rollout(first)[0] == "completed", "the rollout's end", 60)
+
+        def has_new_secret() -> bool:
+            ids = first.docker("ps", "-q", "--filter=name=user").stdout.split()
+            reads = (first.docker("exec", i, "cat", "/run/secrets/token", check=False) for i in ids)
+            return [read.stdout for read in reads] == ["second"]
+
+        wait_until(has_new_secret, "the rotated secret", 60)

@@ -42,9 +42,11 @@ KEPT = {
 
 
 @contextmanager
-def hosts_of_the_archive(kind: partial[UpgradedHost] | type[UpgradedHost]) -> Iterator[Cluster]:
+def hosts_of_the_archive(
+    kind: partial[UpgradedHost] | type[UpgradedHost], name: str = "f010"
+) -> Iterator[Cluster]:
     """Lend the three hosts, under the names, addresses and directories that the archive has."""
-    with hosts_on_a_lan(HOSTS, kind, name="f010") as hosts:
+    with hosts_on_a_lan(HOSTS, kind, name=name) as hosts:
         yield hosts
 
 
@@ -111,22 +113,27 @@ def _fill_engine(host: UpgradedHost) -> None:
     wait_until(lambda: "begun" in docker("logs", "running").stdout, "the first line")
 
 
+def write_archive(hosts: Cluster, archive: Path) -> None:
+    """Record the first host's objects, kill all processes, and pack the hosts' directories."""
+    (hosts[0].root / "seen.json").write_text(json.dumps(seen(hosts[0]), indent=1))
+    for host in hosts:
+        kill_all(host.network.processes(host.number))
+    roots = [host.root.name for host in hosts]
+    subprocess.run(
+        ["tar", "-C", str(hosts[0].root.parent), "--one-file-system", "--xattrs",
+         "--exclude=*/exec", "--exclude=*/cli", "--exclude=daemon.log",
+         "-cJf", str(archive), *roots],
+        check=True,
+    )  # fmt: skip
+
+
 def main() -> None:
     """Make the archive."""
     with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
         program = unpack(FIRST_RELEASE, "0.1.0", Path(folder))
         with hosts_of_the_archive(partial(UpgradedHost, program=program)) as hosts:
             fill(hosts)
-            (hosts[0].root / "seen.json").write_text(json.dumps(seen(hosts[0]), indent=1))
-            for host in hosts:
-                kill_all(host.network.processes(host.number))
-            roots = [host.root.name for host in hosts]
-            subprocess.run(
-                ["tar", "-C", str(hosts[0].root.parent), "--one-file-system", "--xattrs",
-                 "--exclude=*/exec", "--exclude=*/cli", "--exclude=daemon.log",
-                 "-cJf", str(ARCHIVE), *roots],
-                check=True,
-            )  # fmt: skip
+            write_archive(hosts, ARCHIVE)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,123 @@
+"""Data roots of three hosts, written by release 0.2.0 and packed as after a power cut.
+
+They hold the objects of `first_release`, and everything that 0.2.0 added: rollouts, revisions,
+rotated secrets, schedules, the build cache and history, and a migration's journal.
+`python -m tests.formats.second_release`, as root, makes the archive once; it never changes.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import tempfile
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from tests.cluster.host import Host
+from tests.cluster.hosts import Cluster
+from tests.cluster.releases import SECOND_RELEASE, UpgradedHost, unpack
+from tests.cluster.services import until_running
+from tests.docker_plugins import CONFIGS
+from tests.formats.first_release import HERE, SLEEP, fill, hosts_of_the_archive, write_archive
+from tests.root.node import wait_until
+
+ARCHIVE = Path(__file__).parents[1] / "data" / "formats" / "0.2.0.tar.xz"
+NAME = "f020"
+# A step that runs again writes another number.
+DOCKERFILE = b"""FROM busybox
+RUN --mount=type=cache,target=/cache echo cached >/cache/file
+RUN cat /proc/sys/kernel/random/uuid >/stamp
+"""
+ROLLOUTS = {"completed": "50:1s,100", "aborted": "10:pause,100", "paused": "10:pause,100"}
+"""The steps of each service with a rollout; its name is the rollout's state."""
+
+
+def buildx(host: Host, *words: str, stdin: bytes | None = None) -> str:
+    """Run a command of buildx, and return its output."""
+    config = host.root / "cli"
+    config.mkdir(exist_ok=True)
+    if not (config / "cli-plugins").exists():
+        (config / "cli-plugins").symlink_to(CONFIGS[0] / "cli-plugins")
+    return host.docker("buildx", *words, stdin=stdin, timeout_s=120).stdout
+
+
+def migrate(program: Path, old: Host, new: Host) -> str:
+    """Copy the volumes of one host to another by `skep migrate`; return its output."""
+    command = ["migrate", "-y", "--only=volumes", "--from", old.url, "-H", new.url]
+    return subprocess.run(
+        [sys.executable, "-m", "agent", *command],
+        cwd=program, capture_output=True, text=True, check=True,
+    ).stdout  # fmt: skip
+
+
+def histories(host: Host) -> dict[str, Any]:
+    """Return the revisions and rollouts of services, by their route."""
+    routes = [f"/services/{name}/{part}" for name in ROLLOUTS for part in ("revisions", "rollout")]
+    return {route: host.get(route) for route in (*routes, "/services/rotated/revisions")}
+
+
+def _fill_rollouts(host: Host) -> None:
+    for name, steps in ROLLOUTS.items():
+        labels = ("strategy=canary", f"steps={steps}", "bake=1s")
+        flags = [f"--label=skep.rollout.{label}" for label in labels]
+        host.docker(
+            "service", "create", *HERE, "--name", name, "--stop-grace-period=0s", *flags, *SLEEP
+        )
+        until_running(host, name, 1)
+        host.docker("service", "update", "-d", "--env-add", "ROUND=2", name)
+    _until_rollout(host, "aborted", "paused")
+    host.skep("rollout", "abort", "aborted")
+    for name in ROLLOUTS:
+        _until_rollout(host, name, name)
+
+
+def _until_rollout(host: Host, name: str, state: str) -> None:
+    wait_until(lambda: host.get(f"/services/{name}/rollout")["State"] == state, state, 90)
+
+
+def _fill_labelled_services(host: Host) -> None:
+    create = ("service", "create", *HERE, "--stop-grace-period=0s")
+    host.docker("secret", "create", "--label", "skep.rotate=auto", "token", "-", stdin=b"first")
+    host.docker(*create, "--name=rotated", "--secret=token", *SLEEP)
+    until_running(host, "rotated", 1)
+    (host.root / "token").write_text("second")
+    host.skep("secret", "rotate", "token", str(host.root / "token"))
+    wait_until(lambda: _update_state(host, "rotated") == "completed", "the rotation", 90)
+    host.docker(
+        *create, "--name=yearly", "--mode=replicated-job", "--label=skep.schedule=0 3 1 1 *",
+        "--label=skep.schedule.timezone=Europe/Berlin", "--label=skep.schedule.missed=skip",
+        "busybox", "true",
+    )  # fmt: skip
+    host.docker(*create, "--name=dependent", "--label=skep.depends_on=job:complete", *SLEEP)
+    until_running(host, "dependent", 1)
+
+
+def _update_state(host: Host, name: str) -> str:
+    return str(host.get(f"/services/{name}").get("UpdateStatus", {}).get("State"))
+
+
+def _fill_journal(hosts: Cluster, program: Path) -> None:
+    hosts[1].docker("volume", "create", "migrated")
+    Path(hosts[1].get("/volumes/migrated")["Mountpoint"], "file").write_text("rows")
+    migrate(program, hosts[1], hosts[0])
+
+
+def main() -> None:
+    """Make the archive."""
+    with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
+        program = unpack(SECOND_RELEASE, "0.2.0", Path(folder))
+        with hosts_of_the_archive(partial(UpgradedHost, program=program), NAME) as hosts:
+            first = hosts[0]
+            fill(hosts)
+            buildx(first, "build", "--network=none", "-t", "built:1", "-", stdin=DOCKERFILE)
+            _fill_journal(hosts, program)
+            _fill_labelled_services(first)
+            _fill_rollouts(first)
+            (first.root / "histories.json").write_text(json.dumps(histories(first), indent=1))
+            write_archive(hosts, ARCHIVE)
+
+
+if __name__ == "__main__":
+    main()
