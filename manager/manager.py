@@ -390,7 +390,7 @@ class Manager:
         return Term(loops, close)
 
     def _make_app(self) -> ManagerApi:
-        app = ManagerApi(self._consensus, self._client)
+        app = ManagerApi(self._consensus, self._client, self._store)
         app.state.cluster_env = self._env
         app.state.manager_env = ManagerEnv(
             leadership=self._consensus,

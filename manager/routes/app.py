@@ -9,19 +9,23 @@ from starlette.types import ASGIApp
 from api.http.app import Api, Gate
 from api.http.dispatch import Dispatcher
 from manager.ports.leadership import Leader, Leadership
+from manager.ports.store import Store
+from manager.routes.feature_gate import FeatureGate
 from manager.routes.leader_first import LeaderFirst
 
 
 class ManagerApi(Api):
     """Routes of a manager. It serves reads itself, and forwards writes to the leader."""
 
-    def __init__(self, leadership: Leadership, leader: Leader) -> None:
+    def __init__(self, leadership: Leadership, leader: Leader, store: Store) -> None:
         super().__init__()
         self._leadership = leadership
         self._leader = leader
+        self._store = store
 
     def build_middleware_stack(self) -> ASGIApp:
-        """Return the routes behind `LeaderFirst`."""
+        """Return the routes behind `FeatureGate` and `LeaderFirst`."""
         router = AsyncExitStackMiddleware(self.router)
         routes = Dispatcher(iter_route_contexts(self.routes), router)
-        return Gate(LeaderFirst(routes, self._leadership, self._leader))
+        forwarding = LeaderFirst(routes, self._leadership, self._leader)
+        return Gate(FeatureGate(forwarding, self._store, self._leadership))

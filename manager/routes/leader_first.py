@@ -32,7 +32,7 @@ class Forwarded:
     not_done: NotDone | None = None
 
 
-_READS = frozenset({"GET", "HEAD"})
+READS = frozenset({"GET", "HEAD"})
 # Requests about this manager itself, served with or without a leader.
 _OWN = ("/health/", "/metrics", "/cluster/", "/info", "/swarm/unlock", "/swarm/leave")
 _OWN_EXCEPTIONS = frozenset({"/swarm/unlockkey"})
@@ -60,7 +60,7 @@ class LeaderFirst:
             await self._serve_forwarded(forwarded, scope, receive, send)
         elif _is_own(scope["path"]):
             await self._app(scope, receive, send)
-        elif scope["method"] in _READS:
+        elif scope["method"] in READS:
             await self._leadership.read_barrier()
             await self._app(scope, receive, send)
         else:
@@ -94,7 +94,7 @@ class LeaderFirst:
     async def _attempt(self, scope: Scope, body: bytes, receive: Receive, send: Send) -> None:
         """Serve a write on the present leader. Errors: NotDone, OutcomeUnknown."""
         if self._leadership.is_leader:
-            await self._app(scope, _replay(body, receive), send)
+            await self._app(scope, replay(body, receive), send)
             return
         address = self._leadership.leader_address
         if address is None:
@@ -144,7 +144,7 @@ def _request(scope: Scope, body: bytes) -> Request:
     )
 
 
-def _replay(body: bytes, receive: Receive) -> Receive:
+def replay(body: bytes, receive: Receive) -> Receive:
     """Return a `receive` that first yields the body in one piece, then all further messages."""
     is_given = False
 

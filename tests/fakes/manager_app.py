@@ -20,7 +20,7 @@ class ManagerApp:
     """Asks the routes of one manager, which leads."""
 
     def __init__(self, cluster: SmallCluster) -> None:
-        self.app = ManagerApi(FakeLeadership(), FakeLeader())
+        self.app = ManagerApi(FakeLeadership(), FakeLeader(), cluster.store)
         self.app.state.cluster_env = cluster.env
         for routes in (contents, nodes, services, swarm, tasks):
             self.app.include_router(routes.router)

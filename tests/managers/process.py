@@ -57,13 +57,14 @@ class _UnixConnection(http.client.HTTPConnection):
 class ManagerProcess:
     """One manager: its directory, where it listens, and its process while it runs.
 
-    program is the module that it is started from.
+    program is the module that it is started from; release, the folder of an earlier release.
     """
 
     folder: Path
     port: int = field(default_factory=free_port)
     process: subprocess.Popen[bytes] | None = None
     program: str = "manager"
+    release: Path | None = None
 
     @property
     def state(self) -> Path:
@@ -89,6 +90,7 @@ class ManagerProcess:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
+                cwd=self.release,
             )
         assert self.process.stdin is not None
         with suppress(BrokenPipeError):

@@ -18,6 +18,7 @@ from manager.routes import leader_first
 from manager.routes.app import ManagerApi
 from tests.api.served import serve
 from tests.fakes.leadership import FakeLeader, FakeLeadership
+from tests.fakes.small_cluster import SmallCluster
 
 NO_LEADER = "The swarm does not have a leader."
 
@@ -40,7 +41,7 @@ def _app(leadership: FakeLeadership, leader: FakeLeader, failures: list[Exceptio
     async def live() -> Answer:
         return Answer("alive")
 
-    app = ManagerApi(leadership, leader)
+    app = ManagerApi(leadership, leader, SmallCluster().store)
     app.include_router(router)
     return app
 

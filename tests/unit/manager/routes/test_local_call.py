@@ -11,6 +11,7 @@ from manager.ports.outcomes import NotLeader
 from manager.routes.app import ManagerApi
 from manager.routes.local_call import serve_forwarded
 from tests.fakes.leadership import FakeLeader, FakeLeadership
+from tests.fakes.small_cluster import SmallCluster
 
 
 def _app(leadership: FakeLeadership) -> ManagerApi:
@@ -25,7 +26,7 @@ def _app(leadership: FakeLeadership) -> ManagerApi:
     async def nothing() -> Empty:
         return Empty()
 
-    app = ManagerApi(leadership, FakeLeader())
+    app = ManagerApi(leadership, FakeLeader(), SmallCluster().store)
     app.include_router(router)
     return app
 

@@ -1,0 +1,121 @@
+"""Features that need a newer release on all managers, and the requests that use them.
+
+An older leader ignores labels that it does not know, so the manager that receives a request must
+refuse it. The schema of the cluster's state shows when all managers are new enough.
+
+To add a feature: raise `CLUSTER_SCHEMA` if this release has not done so yet, and add a row to
+FEATURES. A test fails for each new label and each new writing route without a row.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from fnmatch import fnmatchcase
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from api.errors import Conflict
+from api.types.configs import ConfigSpec
+from api.types.secrets import SecretSpec
+from api.types.services import ServiceSpec
+
+Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec
+
+
+class Write(Struct, frozen=True):
+    """A writing request: its path, the spec that it sends, and the stored spec that it replaces."""
+
+    path: str
+    spec: Spec | None = None
+    stored: Spec | None = None
+
+
+class Feature(Struct, frozen=True, kw_only=True):
+    """A feature, the schema that it needs, and the ways in which a request asks for it.
+
+    routes:   patterns of paths, with `*` for a variable part.
+    label:    a label of specs of the types `kinds`; the labels `label.…` count too.
+    is_used:  a test for services whose specs use the feature in another way.
+    """
+
+    name: str
+    schema: int
+    routes: tuple[str, ...] = ()
+    label: str = ""
+    kinds: tuple[type[Spec], ...] = (ServiceSpec,)
+    is_used: Callable[[ServiceSpec], bool] | None = None
+
+    def has_route(self, path: str) -> bool:
+        """Return whether a path belongs to the feature."""
+        return any(fnmatchcase(path, pattern) for pattern in self.routes)
+
+    def has_label(self, key: str) -> bool:
+        """Return whether a label belongs to the feature."""
+        return bool(self.label) and (key == self.label or key.startswith(f"{self.label}."))
+
+
+FEATURES: Final = (
+    Feature(name="rollouts", schema=2, label="skep.rollout", routes=("/services/*/rollout/*",)),
+    Feature(name="rollbacks to a revision", schema=2, routes=("/services/*/revisions/*",)),
+    Feature(name="scheduled jobs", schema=2, label="skep.schedule"),
+    Feature(name="dependencies between services", schema=2, label="skep.depends_on"),
+    Feature(
+        name="new versions of secrets and configs",
+        schema=2,
+        label="skep.rotate",
+        kinds=(SecretSpec, ConfigSpec),
+        routes=("/secrets/*/rotate", "/configs/*/rotate"),
+    ),
+)
+
+
+class FeatureUnavailable(Conflict):
+    """A manager of the cluster is too old for a feature."""
+
+    def __init__(self, feature: Feature) -> None:
+        label = f" (label {feature.label})" if feature.label else ""
+        super().__init__(
+            f"{feature.name}{label} need a newer version of Skep on all managers: upgrade the "
+            "managers that run an older version first (docker node ls shows their versions)"
+        )
+
+
+def missing_feature(
+    write: Write, schema: int, features: Iterable[Feature] = FEATURES
+) -> Feature | None:
+    """Return a feature that the request uses and a cluster with this schema lacks."""
+    return next((each for each in features if each.schema > schema and _uses(write, each)), None)
+
+
+def _uses(write: Write, feature: Feature) -> bool:
+    if feature.has_route(write.path):
+        return True
+    spec, stored = write.spec, write.stored
+    if spec is None or not _is_in_spec(feature, spec):
+        return False
+    # An older release may have stored the labels: such a service can still be scaled.
+    return (
+        stored is None
+        or _labels(feature, spec) != _labels(feature, stored)
+        or _changes_content(spec, stored)
+    )
+
+
+def _is_in_spec(feature: Feature, spec: Spec) -> bool:
+    if feature.is_used is not None:
+        return isinstance(spec, ServiceSpec) and feature.is_used(spec)
+    return isinstance(spec, feature.kinds) and bool(_labels(feature, spec))
+
+
+def _labels(feature: Feature, spec: Spec) -> dict[str, str]:
+    return {key: value for key, value in spec.Labels.items() if feature.has_label(key)}
+
+
+def _changes_content(spec: Spec, stored: Spec) -> bool:
+    """Return whether an update replaces a service's tasks, or a secret's or config's data."""
+    return _content(spec) not in (b"", _content(stored))
+
+
+def _content(spec: Spec) -> object:
+    return (spec.TaskTemplate, spec.EndpointSpec) if isinstance(spec, ServiceSpec) else spec.Data

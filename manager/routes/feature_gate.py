@@ -1,0 +1,71 @@
+"""Refuse writes that use a feature which some manager lacks, before they go to the leader."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Any, Final
+
+from starlette.requests import Request
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from api.http.bodies import json_decoder, read_body
+from api.types.configs import ConfigSpec
+from api.types.secrets import SecretSpec
+from api.types.services import ServiceSpec
+from manager.core.features import FEATURES, FeatureUnavailable, Write, missing_feature
+from manager.core.store.query import View
+from manager.ports.leadership import Leadership
+from manager.ports.store import Store
+from manager.routes.leader_first import READS, replay
+
+_DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
+    "services": json_decoder(ServiceSpec),
+    "secrets": json_decoder(SecretSpec),
+    "configs": json_decoder(ConfigSpec),
+}
+_SENDS_SPEC: Final = re.compile(rf"/({'|'.join(_DECODERS)})/(?:create|(.+)/update)")
+
+
+class FeatureGate:
+    """An ASGI application that passes requests to `app`, unless they need newer managers.
+
+    It also checks forwarded requests, since an older manager may have received them.
+    """
+
+    def __init__(self, app: ASGIApp, store: Store, leadership: Leadership) -> None:
+        self._app = app
+        self._store = store
+        self._leadership = leadership
+        self._newest = max(feature.schema for feature in FEATURES)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request. Errors: FeatureUnavailable, InvalidArgument, Unavailable."""
+        if scope["method"] not in READS and self._store.view().schema < self._newest:
+            request = Request(scope, receive)
+            body = await read_body(request)
+            await self._check(request, body)
+            receive = replay(body, receive)
+        await self._app(scope, receive, send)
+
+    async def _check(self, request: Request, body: bytes) -> None:
+        view = self._store.view()
+        if missing_feature(_write_of(request, body, view), view.schema) is None:
+            return
+        # The leader may have raised the schema a moment ago.
+        await self._leadership.read_barrier()
+        view = self._store.view()
+        if feature := missing_feature(_write_of(request, body, view), view.schema):
+            raise FeatureUnavailable(feature)
+
+
+def _write_of(request: Request, body: bytes, view: View) -> Write:
+    path: str = request.scope["path"]
+    match = _SENDS_SPEC.fullmatch(path)
+    # A rollback ignores the spec that it sends.
+    is_rollback = request.query_params.getlist("rollback") == ["previous"]
+    if match is None or not body or (is_rollback and match[1] == "services" and match[2]):
+        return Write(path)
+    nouns, ref = match.groups()
+    stored = getattr(view, nouns).lookup(ref) if ref else []
+    return Write(path, _DECODERS[nouns](body), stored[0].spec if len(stored) == 1 else None)

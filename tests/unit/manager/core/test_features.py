@@ -1,0 +1,84 @@
+"""The table of features that need newer managers."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+import manager
+from api.formats import CLUSTER_SCHEMA
+from api.types.secrets import SecretSpec
+from api.types.services import ServiceSpec
+from api.types.tasks import TaskSpec
+from manager.core.features import FEATURES, Feature, Write, missing_feature
+from manager.manager import _ROUTES
+
+CANARY = ServiceSpec(Name="web", Labels={"skep.rollout.strategy": "canary"})
+ROTATING = SecretSpec(Name="key", Labels={"skep.rotate": "auto"}, Data=b"old")
+UPDATE = "/services/web/update"
+
+FIRST_ROUTES = re.compile(
+    r"/(services|secrets|configs|networks|nodes)/(create|prune|x|x/update)"
+    r"|/swarm/(update|leave|unlock)|/cluster/backup"
+)
+FIRST_LABELS = {
+    "skep.ingress.health-port", "skep.ingress.policy", "skep.overlay.key-rotation",
+    "skep.overlay.port", "skep.rebalance",
+}  # fmt: skip
+# Managers write these labels; no request asks for anything by them.
+OWN_LABELS = {"skep.replaced-at", "skep.version-of"}
+
+
+@pytest.mark.parametrize(
+    ("write", "expected"),
+    [
+        (Write("/services/create", CANARY), "rollouts"),
+        (Write(UPDATE, CANARY, ServiceSpec()), "rollouts"),
+        (Write(UPDATE, replace(CANARY, TaskTemplate=TaskSpec(ForceUpdate=1)), CANARY), "rollouts"),
+        (Write(UPDATE, replace(CANARY, Labels={**CANARY.Labels, "team": "a"}), CANARY), None),
+        (Write(UPDATE, ServiceSpec(), CANARY), None),
+        (Write("/services/create", ServiceSpec(Labels={"skep.rollouts": "x"})), None),
+        (Write("/services/web/rollout/promote"), "rollouts"),
+        (Write("/secrets/key/update", replace(ROTATING, Data=b""), ROTATING), None),
+        (
+            Write("/secrets/key/update", replace(ROTATING, Data=b"new"), ROTATING),
+            "new versions of secrets and configs",
+        ),
+        (Write("/secrets/create", SecretSpec(Labels=CANARY.Labels)), None),
+    ],
+)
+def test_first_schema_lacks_features_that_a_request_uses(write, expected):
+    feature = missing_feature(write, 1)
+
+    assert (feature and feature.name) == expected
+    assert missing_feature(write, CLUSTER_SCHEMA) is None
+
+
+def test_feature_is_recognized_by_its_own_test():
+    forced = Feature(name="forced", schema=2, is_used=lambda s: s.TaskTemplate.ForceUpdate > 0)
+    spec = ServiceSpec(TaskTemplate=TaskSpec(ForceUpdate=1))
+
+    assert missing_feature(Write("/services/create", spec), 1, [forced]) == forced
+    assert missing_feature(Write("/services/create", ServiceSpec()), 1, [forced]) is None
+
+
+def test_every_writing_route_after_the_first_release_has_a_row():
+    paths = {
+        re.sub(r"\{.*?\}", "x", route.path)
+        for module in _ROUTES
+        for route in module.router.routes
+        if route.methods - {"GET", "HEAD"}
+    }
+    added = {path for path in paths if not FIRST_ROUTES.fullmatch(path)}
+
+    assert {path for path in added if not any(each.has_route(path) for each in FEATURES)} == set()
+
+
+def test_every_label_after_the_first_release_has_a_row():
+    sources = "".join(path.read_text() for path in Path(manager.__file__).parent.rglob("*.py"))
+    added = set(re.findall(r'"(skep\.[a-z][a-z_.-]*)"', sources)) - FIRST_LABELS - OWN_LABELS
+
+    assert {key for key in added if not any(each.has_label(key) for each in FEATURES)} == set()
