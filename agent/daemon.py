@@ -16,6 +16,7 @@ import uvloop
 from agent import swarm_root
 from agent.startup.config import DaemonConfig, reloaded
 from agent.startup.notify import notify, notify_reloading
+from agent.startup.origin import write_origin
 from agent.startup.ownership import DataRoot, Inner, PidFile
 from agent.startup.remapping import remapped
 from agent.startup.root_group import leave_root_group
@@ -57,6 +58,7 @@ def run(given: DaemonConfig, read_config: ReadConfig) -> None:
     data_root, exec_root = given.settings.data_root, given.settings.exec_root
     config = replace(given, settings=remapped(given.settings))
     with DataRoot(data_root, exec_root, _inner(config.settings)), PidFile(config.pidfile):
+        write_origin(config.settings.data_root, config.origin)
         listeners = listen(config.addresses, config.access)
         _warn_of_strangers(config, listeners)
         settings = replace(config.settings, api_sockets=socket_paths(listeners))
@@ -75,7 +77,7 @@ def _warn_of_strangers(config: DaemonConfig, listeners: Iterable[Listener]) -> N
     if tls is not None and not tls.verify and any(each.tls for each in listeners):
         log.warning(
             "daemon.clients_not_verified",
-            reason="tlsverify is false: whoever reaches the TCP port is root on this machine",
+            reason="whoever reaches the TCP port is root on this machine, without a certificate",
         )
 
 

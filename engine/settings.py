@@ -127,6 +127,7 @@ class Settings:
     builder: BuilderSettings = BuilderSettings()
 
     insecure_registries: tuple[str, ...] = ()
+    is_insecure_on_any_port: bool = True
     registry_mirrors: tuple[str, ...] = ()
     max_concurrent_downloads: int = 3
     max_concurrent_uploads: int = 5

@@ -5,12 +5,14 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from agent.cli.daemon_flags import add_flags, flags_as_keys
 from agent.cli.version_flag import add_version_flag
 from agent.startup.config import DEFAULT_FILE, DaemonConfig, read_config
 from api.errors import SkepError
+from api.http.listeners import check_access
 from process.lasting_imports import lasting_imports
 
 
@@ -33,10 +35,14 @@ def run(parsed: argparse.Namespace) -> int:
         flags = flags_as_keys(parsed)
         config = read_config(parsed.config_file, flags)
         if parsed.validate:
+            check_access(config.addresses, config.access)
             sys.stderr.writelines(f"warning: {each}\n" for each in config.warnings)
             sys.stdout.write("configuration OK\n")
             return 0
-        return _run_daemon(config, lambda: read_config(parsed.config_file, flags))
+        # A file that vanishes must not reset the settings at a reload.
+        must_exist = parsed.config_file is not None and parsed.config_file.exists()
+        reread = partial(read_config, parsed.config_file, flags, must_exist=must_exist)
+        return _run_daemon(config, reread)
     except (SkepError, ValueError) as error:
         sys.stderr.write(f"skep daemon: {error}\n")
         return 1

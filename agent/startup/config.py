@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 import platform
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any
@@ -18,17 +18,18 @@ from agent.core.docker_keys import SELINUX, set_aside
 from agent.core.generic_resources import parse_generic_resources
 from agent.startup.builder_options import builder_settings
 from agent.startup.options import KEYS, Options, ProxyOptions
+from agent.startup.origin import Origin, read_origin
+from agent.startup.tls import choose_tls
 from api.errors import InvalidArgument
-from api.http.listeners import Access, Address, TcpAddress, TlsFiles, parse_address
+from api.http.listeners import Access, Address, TcpAddress, UnixAddress, parse_address
 from api.types.containers import LogConfig
-from engine.core.images.registry_settings import read_insecure, read_mirrors, superfluous_schemes
+from engine.core.images.registry_settings import read_insecure, read_mirrors, registry_warnings
 from engine.core.logs.log_options import check_log
 from engine.core.runtime.seccomp import parse_profile
 from engine.settings import AddressPool, RuntimeBinary, Settings
 
 DEFAULT_FILE = Path("/etc/skep/daemon.json")
 DEFAULT_HOST = "unix:///run/skep.sock"
-DEFAULT_CERTIFICATES = Path("/etc/skep")
 LOG_LEVELS = ("debug", "info", "warn", "error", "fatal")
 
 # What a reload changes; all else needs a restart.
@@ -79,16 +80,24 @@ class DaemonConfig:
     warnings: tuple[str, ...] = ()
     metrics_address: Address | None = None
     proxies: Mapping[str, str] = field(default_factory=dict)
+    origin: Origin = field(default_factory=Origin)
 
 
-def read_config(file: Path | None, flags: Mapping[str, Any]) -> DaemonConfig:
+def read_config(
+    file: Path | None, flags: Mapping[str, Any], *, must_exist: bool = False
+) -> DaemonConfig:
     """Merge file and flags: flags win, key by key.
 
-    Without a file the usual one is read, if it exists; one that was named must.
+    Without a file the usual one is read. A missing file counts as empty, with a warning if it
+    was named.
     Errors:  InvalidConfiguration.
     """
     where = file or DEFAULT_FILE
-    return make_config({**read_file(where, must_exist=file is not None), **flags}, where)
+    config = make_config({**read_file(where, must_exist=must_exist), **flags}, where, read_origin)
+    if file is None or file.exists():
+        return config
+    warning = f"config-file: {file} does not exist; only flags and defaults are used"
+    return replace(config, warnings=(warning, *config.warnings))
 
 
 def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
@@ -110,9 +119,15 @@ def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
     return found
 
 
-def make_config(given: Mapping[str, Any], file: Path = DEFAULT_FILE) -> DaemonConfig:
+def make_config(
+    given: Mapping[str, Any],
+    file: Path = DEFAULT_FILE,
+    origin_of: Callable[[Path], Origin] = lambda _: Origin(),
+) -> DaemonConfig:
     """Return the configuration that these keys make; empty values stand for the defaults.
 
+    A value with which an earlier release started gets a warning, never an error.
+    origin_of: returns the origin of a data root.
     Errors:  InvalidConfiguration.
     """
     said = {key: value for key, value in given.items() if not _is_empty(key, value)}
@@ -124,16 +139,36 @@ def make_config(given: Mapping[str, Any], file: Path = DEFAULT_FILE) -> DaemonCo
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     try:
+        settings = _settings(options)
+        addresses = tuple(map(parse_address, _or(options.hosts, [DEFAULT_HOST])))
+        origin = origin_of(settings.data_root)
+        tls, tls_warning = choose_tls(options, origin)
+        has_tcp = not all(isinstance(address, UnixAddress) for address in addresses)
+        is_anonymous = options.tlsverify is UNSET and tls is not None and not tls.verify
+        is_any_port = not origin.has_exact_registry_ports
         return DaemonConfig(
-            settings=_settings(options),
-            addresses=tuple(map(parse_address, _or(options.hosts, [DEFAULT_HOST]))),
-            access=_access(options),
+            settings=replace(settings, is_insecure_on_any_port=is_any_port),
+            addresses=addresses,
+            access=Access(
+                group=_or(options.group, ""),
+                tls=tls,
+                allow_plain_tcp=_or(options.allow_plain_tcp, default=False),
+            ),
+            # After one start with other settings, a lost file no longer opens the port.
+            origin=msgspec.structs.replace(origin, allows_anonymous_tls=is_anonymous),
             pidfile=Path(options.pidfile) if options.pidfile else None,
             log_level=_one_of("log-level", _or(options.log_level, "info"), LOG_LEVELS),
             log_format=_one_of("log-format", _or(options.log_format, "text"), ("text", "json")),
             default_advertise=_or(options.swarm_default_advertise_addr, ""),
             warnings=(
-                *superfluous_schemes(_or(options.insecure_registries, [])),
+                *([tls_warning] if tls_warning and has_tcp else []),
+                *registry_warnings(
+                    _or(options.insecure_registries, []),
+                    _or(options.registry_mirrors, []),
+                    is_any_port=is_any_port,
+                ),
+                *_label_warnings(settings),
+                *_seccomp_warnings(settings),
                 *without_effect,
                 *_unknown_features(options),
             ),
@@ -274,13 +309,17 @@ def _check_names(settings: Settings) -> None:
         raise InvalidConfiguration(f"bridge: not a name of an interface: {settings.bridge!r}")
     if not _TABLE.fullmatch(settings.firewall_table):
         raise InvalidConfiguration(f"firewall-table: not a name: {settings.firewall_table!r}")
+    for label in settings.labels:
+        if not label.partition("=")[0]:
+            raise InvalidConfiguration(f"labels: not of the form key=value: {label!r}")
+
+
+def _label_warnings(settings: Settings) -> Iterator[str]:
     values: dict[str, str] = {}
     for label in settings.labels:
         key, _, value = label.partition("=")
-        if not key:
-            raise InvalidConfiguration(f"labels: not of the form key=value: {label!r}")
         if values.setdefault(key, value) != value:
-            raise InvalidConfiguration(f"labels: {key} has two values: {values[key]}, {value}")
+            yield f"labels: {key} has two values: {values[key]}, {value}"
 
 
 def _check_runtime(settings: Settings) -> None:
@@ -350,20 +389,18 @@ def _check_logs(settings: Settings) -> None:
         raise InvalidConfiguration(f"log-driver, log-opts: {error.message}") from error
 
 
-def _check_seccomp(settings: Settings) -> None:
-    """Read the profile now: without it every container would fail."""
+def _seccomp_warnings(settings: Settings) -> Iterator[str]:
     profile = settings.seccomp_profile
     if profile in _BUILT_IN_PROFILES:
         return
+    effect = "containers that use this profile will not start"
     try:
         text = Path(profile).read_text(encoding="utf-8", errors="replace")
         parse_profile(text, frozenset(), platform.machine(), _ANY_KERNEL)
     except OSError as error:
-        raise InvalidConfiguration(
-            f"seccomp-profile: cannot read {profile}: {error.strerror}"
-        ) from error
+        yield f"seccomp-profile: cannot read {profile}: {error.strerror}; {effect}"
     except InvalidArgument as error:
-        raise InvalidConfiguration(f"seccomp-profile: {profile}: {error.message}") from error
+        yield f"seccomp-profile: {profile}: {error.message}; {effect}"
 
 
 _CHECKS = (
@@ -374,7 +411,6 @@ _CHECKS = (
     _check_modes,
     _check_remap,
     _check_logs,
-    _check_seccomp,
 )
 
 
@@ -390,24 +426,3 @@ def _one_of(key: str, value: str, allowed: tuple[str, ...]) -> str:
         shown = ", ".join(filter(None, allowed))
         raise InvalidConfiguration(f"{key}: {value!r} is none of {shown}")
     return value
-
-
-def _access(options: Options) -> Access:
-    """Return who may connect; with TLS, certificates lie in /etc/skep unless said otherwise.
-
-    Clients must show a certificate unless `tlsverify` is false. Either value of it means TLS.
-    """
-    verify = _or(options.tlsverify, default=True)
-    tls = None
-    if options.tlsverify is not UNSET or _or(options.tls, default=False):
-        tls = TlsFiles(
-            cert=Path(_or(options.tlscert, str(DEFAULT_CERTIFICATES / "cert.pem"))),
-            key=Path(_or(options.tlskey, str(DEFAULT_CERTIFICATES / "key.pem"))),
-            ca=Path(_or(options.tlscacert, str(DEFAULT_CERTIFICATES / "ca.pem"))),
-            verify=verify,
-        )
-    return Access(
-        group=_or(options.group, ""),
-        tls=tls,
-        allow_plain_tcp=_or(options.allow_plain_tcp, default=False),
-    )

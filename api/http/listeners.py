@@ -70,7 +70,10 @@ Address = UnixAddress | TcpAddress | InheritedAddress
 
 @dataclass(frozen=True, slots=True)
 class TlsFiles:
-    """PEM files; with `verify` clients must show a certificate signed by `ca`."""
+    """PEM files; with `verify` clients must show a certificate signed by `ca`.
+
+    With `verify` and without `ca`, no client is accepted.
+    """
 
     cert: Path
     key: Path
@@ -155,6 +158,19 @@ def socket_paths(listeners: Sequence[Listener]) -> tuple[str, ...]:
     return tuple(os.path.realpath(name) for name in names if isinstance(name, str) and name)
 
 
+def check_access(addresses: Sequence[Address], access: Access) -> None:
+    """Check the group and the TLS files, without binding a socket. Errors: CannotListen."""
+    for address in addresses:
+        if isinstance(address, TcpAddress):
+            _resolve_tcp(address, access)
+        elif isinstance(address, UnixAddress) and access.group and not access.group.isdecimal():
+            try:
+                grp.getgrnam(access.group)
+            except KeyError:
+                message = f"cannot listen on {address}: no such group: {access.group}"
+                raise CannotListen(message) from None
+
+
 def _listen_unix(path: Path, group: str) -> Listener:
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -207,6 +223,13 @@ def _give_to_group(path: Path, group: str) -> None:
 
 
 def _listen_tcp(address: TcpAddress, access: Access) -> list[Listener]:
+    return _bind_all(*_resolve_tcp(address, access))
+
+
+def _resolve_tcp(
+    address: TcpAddress, access: Access
+) -> tuple[Sequence[tuple[Any, ...]], str, ssl.SSLContext | None]:
+    """Return the socket addresses, their name in messages, and the TLS. Errors: CannotListen."""
     context = None if access.tls is None else tls_context(access.tls)
     port = address.port
     if port is None:
@@ -221,7 +244,7 @@ def _listen_tcp(address: TcpAddress, access: Access) -> list[Listener]:
     if context is None:
         for *_, where in found:
             _refuse_plain(str(where[0]), spelled, access)
-    return _bind_all(found, spelled, context)
+    return found, spelled, context
 
 
 def _refuse_plain(host: str, spelled: str, access: Access) -> None:
@@ -305,10 +328,11 @@ def tls_context(files: TlsFiles) -> ssl.SSLContext:
     try:
         context.load_cert_chain(files.cert, files.key)
         if files.verify:
-            context.load_verify_locations(files.ca)
+            if files.ca is not None:
+                context.load_verify_locations(files.ca)
             context.verify_mode = ssl.CERT_REQUIRED
             trust_as_named(context)
-    except (OSError, ssl.SSLError, TypeError) as error:
+    except (OSError, ssl.SSLError) as error:
         raise CannotListen(
             f"cannot use the TLS files {files.cert}, {files.key}, {files.ca}: {error}"
         ) from error

@@ -70,4 +70,6 @@ class RegistryHosts:
         self._failed.put(endpoint.url, value=True)
 
     async def _is_insecure(self, host: str, listed: tuple[str, ...]) -> bool:
-        return is_insecure(host, listed, []) or is_insecure(host, listed, await self._lookup(host))
+        is_any_port = self._settings.current.is_insecure_on_any_port
+        is_listed = is_insecure(host, listed, [], is_any_port=is_any_port)
+        return is_listed or is_insecure(host, listed, await self._lookup(host))

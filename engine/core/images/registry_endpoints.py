@@ -55,13 +55,18 @@ def hosts(domain: str, mirrors: Sequence[str]) -> list[str]:
     return [urlsplit(url).netloc for url in mirrors] if domain == DEFAULT_DOMAIN else [domain]
 
 
-def is_insecure(host: str, listed: Collection[str], addresses: Collection[str]) -> bool:
+def is_insecure(
+    host: str, listed: Collection[str], addresses: Collection[str], *, is_any_port: bool = False
+) -> bool:
     """Return whether a registry may be asked without TLS.
 
     It may where it is listed to the letter, its port included, or where one of its addresses is in
-    a range that is listed, or of the loopback.
+    a range that is listed, or of the loopback. With `is_any_port`, a listed host without a port
+    stands for all its ports.
     """
     if host in listed or urlsplit(f"//{host}").hostname == "localhost":
+        return True
+    if is_any_port and host.rpartition(":")[0] in listed:
         return True
     ranges = [ipaddress.ip_network(each, strict=False) for each in (*_LOOPBACK, *listed)
               if is_range(each)]  # fmt: skip

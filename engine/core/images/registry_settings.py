@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from urllib.parse import urlsplit
 
 from api.errors import InvalidArgument
@@ -23,36 +24,54 @@ class InvalidRegistry(InvalidArgument):
     """An entry that names neither a registry nor a range of addresses."""
 
     def __init__(self, entry: str) -> None:
+        shown = entry.rpartition("@")[2]
         super().__init__(
-            f"insecure-registries: {entry!r} is no host, host:port or range of addresses"
+            f"insecure-registries: {shown!r} is no host, host:port or range of addresses"
         )
 
 
 def read_mirrors(urls: Iterable[str]) -> tuple[str, ...]:
-    """Return the mirrors, each once. Errors: InvalidMirror, without a password that it has."""
-    return tuple(dict.fromkeys(map(_mirror, urls)))
+    """Return the valid mirrors, each once."""
+    return _valid(_mirror, urls)
 
 
 def read_insecure(entries: Iterable[str]) -> tuple[str, ...]:
-    """Return the insecure registries and ranges, without a scheme that is in front of one.
-
-    Errors:  InvalidRegistry.
-    """
-    return tuple(dict.fromkeys(map(_insecure, entries)))
+    """Return the valid insecure registries and ranges, each once and without a scheme."""
+    return _valid(_insecure, entries)
 
 
-def superfluous_schemes(entries: Iterable[str]) -> tuple[str, ...]:
-    """Return a warning for each insecure registry that is written with a scheme."""
-    return tuple(
-        f"insecure-registries: {entry!r} should not have a scheme; {_insecure(entry)!r} is taken"
-        for entry in entries
-        if "://" in entry
-    )
+def registry_warnings(
+    insecure: Iterable[str], mirrors: Iterable[str], *, is_any_port: bool = False
+) -> Iterator[str]:
+    """Yield a warning for each entry that is ignored or unwise; passwords are left out."""
+    for entry in insecure:
+        try:
+            name = _insecure(entry)
+        except InvalidRegistry as error:
+            yield f"{error.message}; it is ignored"
+            continue
+        if "://" in entry:
+            yield f"insecure-registries: {entry!r} should not have a scheme; {name!r} is taken"
+        if is_any_port and not is_range(name) and urlsplit(f"//{name}").port is None:
+            yield f"insecure-registries: {name!r} has no port, so all its ports are insecure"
+    for url in mirrors:
+        try:
+            _mirror(url)
+        except InvalidMirror as error:
+            yield f"{error.message}; it is ignored"
+
+
+def _valid(read: Callable[[str], str], entries: Iterable[str]) -> tuple[str, ...]:
+    names: dict[str, None] = {}
+    for entry in entries:
+        with suppress(InvalidMirror, InvalidRegistry):
+            names[read(entry)] = None
+    return tuple(names)
 
 
 def _mirror(url: str) -> str:
     scheme, mark, rest = url.partition("://")
-    shown = f"{scheme}://{rest.rpartition('@')[2]}" if mark else url
+    shown = f"{scheme}://{rest.rpartition('@')[2]}" if mark else url.rpartition("@")[2]
     if scheme not in _SCHEMES or not mark:
         raise InvalidMirror(shown, "it must begin with https:// or http://")
     try:

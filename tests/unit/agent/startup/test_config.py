@@ -111,9 +111,6 @@ def test_unknown_keys_are_all_named(tmp_path: Path) -> None:
         ({"mtu": 10}, "mtu"),
         ({"labels": "a=b"}, "labels: expected `array`"),
         ({"labels": ["=b"]}, "labels"),
-        ({"labels": ["zone=a", "zone=b"]}, "labels: zone has two values: a, b"),
-        ({"seccomp-profile": "/nowhere/x.json"}, "seccomp-profile: cannot read /nowhere/x.json"),
-        ({"seccomp-profile": "/dev/null"}, "seccomp-profile: /dev/null: Decoding"),
         ({"log-opts": {"max-size": "1m", "max-file": 3}}, 'log-opts: max-file: .* write "3"'),
         ({"default-runtime": "none"}, "default-runtime"),
         ({"runtimes": {"x": {"pat": "/x"}}}, "runtimes: object contains unknown field `pat`"),
@@ -132,8 +129,6 @@ def test_unknown_keys_are_all_named(tmp_path: Path) -> None:
         ({"hosts": ["http://x"]}, "http://x"),
         ({"hosts": ["tcp://x:99999"]}, "99999"),
         ({"hosts": ["unix://relative"]}, "absolute"),
-        ({"registry-mirrors": ["mirror.lan"]}, "'mirror.lan': it must begin with https://"),
-        ({"insecure-registries": ["a/b"]}, "insecure-registries: 'a/b' is no host"),
         ({"log-level": "loud"}, "log-level"),
         ({"default-ipc-mode": "x"}, "default-ipc-mode"),
         ({"log-driver": "splunk"}, "log-driver, log-opts: logger: no log driver named 'splunk'"),
@@ -200,18 +195,20 @@ def test_validate_names_what_is_wrong(tmp_path: Path, capsys: pytest.CaptureFixt
     ],
 )
 def test_only_an_explicit_no_lets_strangers_in(
-    options: dict[str, bool], verifies: bool | None
+    options: dict[str, bool], verifies: bool | None, tmp_path: Path
 ) -> None:
     """And that no is none to TLS itself, on loopback neither."""
-    tls = make_config(options).access.tls
+    tls = make_config({**options, "tlscert": str(_file(tmp_path, {}))}).access.tls
 
     assert verifies == (None if tls is None else tls.verify)
 
 
-def test_a_file_that_was_named_must_exist(tmp_path: Path) -> None:
-    """Without it the daemon would run on another data root, open to others."""
+def test_named_file_that_is_missing_warns_at_the_start_and_fails_a_reload(tmp_path: Path) -> None:
+    (warning,) = read_config(tmp_path / "absent.json", {}).warnings
+
+    assert "absent.json does not exist" in warning
     with pytest.raises(InvalidConfiguration, match=r"absent\.json: No such file"):
-        read_config(tmp_path / "absent.json", {})
+        read_config(tmp_path / "absent.json", {}, must_exist=True)
 
 
 def test_empty_values_are_defaults() -> None:

@@ -79,3 +79,11 @@ def test_insecure_are_the_loopback_and_what_is_listed(
 def test_a_home_is_known_however_it_is_spelled(url: str, expected: bool) -> None:
     """There the credentials go."""
     assert expected is Endpoint("https://r.lan").is_home_of(url)
+
+
+@pytest.mark.parametrize(
+    ("host", "expected"),
+    [("r.lan:5000", True), ("[fd00::1]:5000", True), ("s.lan:5001", False), ("r.lan.io:1", False)],
+)
+def test_listed_host_without_a_port_can_stand_for_all_ports(host: str, expected: bool) -> None:
+    assert is_insecure(host, ["r.lan", "[fd00::1]", "s.lan:5000"], [], is_any_port=True) == expected

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import InvalidArgument
-from engine.core.images.registry_settings import read_insecure, read_mirrors, superfluous_schemes
+from engine.core.images.registry_settings import read_insecure, read_mirrors, registry_warnings
 
 
 def test_mirrors_are_taken_as_they_are() -> None:
@@ -34,13 +33,15 @@ def test_mirrors_are_taken_as_they_are() -> None:
         ("gopher://ann:secret@a.lan", "'gopher://a.lan': it must begin with"),
     ],
 )
-def test_a_mirror_that_cannot_work_is_refused(url: str, words: str) -> None:
-    """And named, without its password."""
-    with pytest.raises(InvalidArgument) as caught:
-        read_mirrors(["https://good.lan", url])
+def test_mirror_that_cannot_work_is_ignored_with_a_warning(url: str, words: str) -> None:
+    """The warning does not have its password."""
+    urls = ["https://good.lan", url]
 
-    assert words in str(caught.value)
-    assert "secret" not in str(caught.value)
+    (warning,) = registry_warnings([], urls)
+
+    assert read_mirrors(urls) == ("https://good.lan",)
+    assert words in warning
+    assert "secret" not in warning
 
 
 def test_insecure_registries_lose_their_scheme() -> None:
@@ -53,15 +54,15 @@ def test_insecure_registries_lose_their_scheme() -> None:
     assert (
         "insecure-registries: 'http://r.lan:5000' should not have a scheme; 'r.lan:5000' is taken",
         "insecure-registries: 'HTTPS://s.lan/' should not have a scheme; 's.lan' is taken",
-    ) == superfluous_schemes(entries)
+    ) == tuple(registry_warnings(entries, []))
 
 
 @pytest.mark.parametrize(
     "entry",
     ["", "ftp://r.lan", "r.lan/path", "-r.lan", "r lan", "r.lan:99999", "r.lan:x", "10.0.0.0/99"],
 )
-def test_an_entry_that_is_no_registry_is_refused(entry: str) -> None:
-    with pytest.raises(InvalidArgument, match="insecure-registries: ") as caught:
-        read_insecure([entry])
+def test_entry_that_is_no_registry_is_ignored_with_a_warning(entry: str) -> None:
+    (warning,) = registry_warnings([entry], [])
 
-    assert repr(entry) in str(caught.value)
+    assert read_insecure([entry]) == ()
+    assert warning.startswith(f"insecure-registries: {entry!r} is no host")

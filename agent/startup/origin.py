@@ -1,0 +1,62 @@
+"""The meanings that a node keeps where releases 0.1.0 and 0.2.0 read a setting differently.
+
+The first start after these releases tells them apart by the data root, and records the result.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import structlog
+
+from agent.core.claim import REMAPPED_PART
+from protos.identity.durable import replace_file
+
+log = structlog.get_logger(__name__)
+
+_FILE: Final = "origin.json"
+
+
+class Origin(msgspec.Struct, frozen=True, kw_only=True):
+    """The defaults are those of a new node.
+
+    allows_anonymous_tls:      `tls` without an authority's file accepts every client, as in 0.1.0.
+    has_exact_registry_ports:  an insecure registry without a port means 443 alone, as in 0.2.0.
+    """
+
+    allows_anonymous_tls: bool = False
+    has_exact_registry_ports: bool = False
+
+
+_STRICT: Final = Origin(has_exact_registry_ports=True)
+
+
+def read_origin(data_root: Path) -> Origin:
+    """Return the origin of a data root; the strict meanings if it cannot be read."""
+    try:
+        roots = [data_root, *_remapped_parts(data_root)]
+        for root in roots:
+            with suppress(FileNotFoundError):
+                return msgspec.json.decode((root / _FILE).read_bytes(), type=Origin)
+        if any((root / "build").exists() for root in roots):  # 0.2.0 creates it at each start
+            return _STRICT
+        return Origin(allows_anonymous_tls=any((root / "engine-id").exists() for root in roots))
+    except (OSError, msgspec.MsgspecError):
+        return _STRICT
+
+
+def write_origin(data_root: Path, origin: Origin) -> None:
+    """Record the origin. A full disk does not stop the daemon; the next start is then strict."""
+    path, content = data_root / _FILE, msgspec.json.encode(origin)
+    try:
+        if not path.exists() or path.read_bytes() != content:
+            replace_file(path, content)
+    except OSError as error:
+        log.warning("daemon.origin_not_recorded", path=str(path), error=error.strerror)
+
+
+def _remapped_parts(data_root: Path) -> list[Path]:
+    return sorted(path for path in data_root.glob("*.*") if REMAPPED_PART.fullmatch(path.name))

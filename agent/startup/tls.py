@@ -1,0 +1,54 @@
+"""Choose the TLS of the daemon's TCP addresses from its options."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+from pathlib import Path
+
+from msgspec import UNSET
+
+from agent.startup.options import Options
+from agent.startup.origin import Origin
+from api.http.listeners import TlsFiles
+
+DEFAULT_CERTIFICATES = Path("/etc/skep")
+
+
+def choose_tls(options: Options, origin: Origin) -> tuple[TlsFiles | None, str]:
+    """Return the TLS files, None for plain TCP, and a warning or "".
+
+    Either value of `tlsverify` means TLS, and clients need a certificate unless it is false.
+    Release 0.1.0 needed fewer files, so two combinations start without them.
+    """
+    if options.tlsverify is UNSET and options.tls is not True:
+        return None, ""
+    files = TlsFiles(
+        cert=Path(options.tlscert or DEFAULT_CERTIFICATES / "cert.pem"),
+        key=Path(options.tlskey or DEFAULT_CERTIFICATES / "key.pem"),
+        ca=Path(options.tlscacert or DEFAULT_CERTIFICATES / "ca.pem"),
+        verify=options.tlsverify is not False,
+    )
+    if options.tlsverify is False and options.tls is not True and _is_missing(files.cert):
+        return None, f"tlsverify: there is no certificate {files.cert}, so TCP has no TLS"
+    if options.tlsverify is UNSET and _is_missing(files.ca):
+        problem = f"tls: there is no authority {files.ca} to verify clients"
+        if origin.allows_anonymous_tls:
+            return replace(files, verify=False), (
+                f"{problem}, so whoever reaches the TCP port is root on this machine, as with "
+                'Skep 0.1.0: set tlscacert, or "tlsverify": false'
+            )
+        return replace(files, ca=None), (
+            f"{problem}, so the TCP port refuses all of them: set tlscacert, or "
+            '"tlsverify": false to accept clients without a certificate'
+        )
+    return files, ""
+
+
+def _is_missing(path: Path | None) -> bool:
+    """Return whether a file does not exist; an unreadable one is an error later."""
+    try:
+        os.lstat(path or "")
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
