@@ -1,6 +1,6 @@
 """The sender of a request: the user of a unix socket, or the name in a client's certificate.
 
-The daemon passes it to the manager in a header, placed before the client's own headers.
+The daemon, or the front of a manager without one, puts it in a header before the client's own.
 """
 
 from __future__ import annotations

@@ -18,7 +18,9 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from api.errors import SkepError, Unavailable, Unsupported
 from api.http.app import Api
+from api.http.author import header
 from api.http.bodies import Answer, Whole
+from api.http.hijack import connection_of
 from api.types.swarm import SwarmInfo
 from api.types.system import (
     ComponentVersion,
@@ -69,6 +71,10 @@ class DockerFront:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         is_own = scope["type"] == "http" and _first_word(scope["path"]) in _OWN
+        if not is_own and (connection := connection_of(scope)) is not None:
+            # Before the client's own headers: the first one counts.
+            name, author = header(connection.author)
+            scope["headers"] = [(name.lower(), author), *scope["headers"]]
         await (self._own if is_own else self._manager)(scope, receive, send)
 
     def _routes(self) -> APIRouter:

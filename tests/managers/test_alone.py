@@ -6,6 +6,7 @@ import http.client
 import json
 import shutil
 import ssl
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -257,6 +258,13 @@ def test_docker_api_wants_a_client_certificate(manager: ManagerProcess, tmp_path
     assert _tls_get(port, context, "/v1.47/info")["Swarm"]["ControlAvailable"]
     assert 1 == len(_tls_get(port, context, "/v1.47/nodes"))
     assert "without an engine" in _tls_get(port, context, "/containers/json")["message"]
+    spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}
+    headers = {"Content-Type": "application/json", "Skep-Author": "somebody else"}
+    connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=20, context=context)
+    with closing(connection):
+        connection.request("POST", "/services/create", json.dumps(spec), headers)
+        assert connection.getresponse().status == 201
+    assert _tls_get(port, context, "/services/web/revisions")[0]["Author"] == "client"
 
 
 def _tls_get(port: int, context: ssl.SSLContext, path: str) -> Any:
