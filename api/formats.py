@@ -10,6 +10,9 @@ from typing import Final
 CLUSTER_SCHEMA: Final = 2
 """The newest schema of the replicated state that managers of this release read."""
 
+FIRST_READERS: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
+"""By schema of the replicated state: the first release that reads it."""
+
 FILES: Final = {
     "engine.db": 1,
     "swarm/node.json": 1,

@@ -60,5 +60,10 @@ fi
 extra=
 [ "$purpose" = dev ] && extra='[dev]'
 echo "Installing Skep${extra} and its packages"
+# Release 0.1.0 had the name skep.
+if compgen -G "$venv/lib/*/site-packages/skep-*.dist-info" >/dev/null; then
+    "$venv/bin/python" -m pip uninstall -q -y --disable-pip-version-check skep
+fi
+rm -f "$venv"/.skep-*
 "$venv/bin/python" -m pip install -q --disable-pip-version-check -c constraints.txt -e ".$extra"
 echo "$wanted" >"$venv/.skep-$purpose"

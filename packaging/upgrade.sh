@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Restart the running node with the version that is checked out here; its containers go on running.
-# Stops before anything is changed where `skep upgrade --check` names something to mend first.
+# The daemon keeps running if `skep upgrade --check` finds an obstacle.
 #   TO=COMMIT                 check that version out first, to take the node back for example
 #   SKEP_SOCKET, SKEP_STATE   as for up.sh
 set -euo pipefail
@@ -9,50 +9,114 @@ cd "$(dirname "$0")/.."
 socket=${SKEP_SOCKET:-/run/skep.sock}
 state=${SKEP_STATE:-build}
 pidfile=$state/skep.pid
+command=()
 
-answers() { curl -sf --max-time 5 --unix-socket "$socket" http://skep/_ping >/dev/null; }
+fail() {
+    echo "$*" >&2
+    exit 1
+}
 
-restart_in_background() { # with the command line that it has
-    local pid command
+ask() { curl -sf --max-time 5 --unix-socket "$socket" "http://skep$1"; }
+answers() { ask /_ping >/dev/null; }
+is_service() { [ "$socket" = /run/skep.sock ] && [ -e /etc/systemd/system/skep.service ]; }
+is_alive() { grep -qs . "/proc/$1/cmdline"; } # a zombie has no command line
+check() { .venv/bin/skep upgrade --check --host "unix://$socket" "$@"; }
+
+install() {
+    packaging/system_packages.sh run && packaging/environment.sh run
+}
+
+read_command() { # the daemon's directory, environment and command line
+    local pid variables words
+    pid=$(cat "$pidfile") || fail "The daemon was not started by make up: restart it yourself."
+    is_alive "$pid" && mapfile -d '' -t words <"/proc/$pid/cmdline"
+    [[ " ${words[*]:-} " == *" daemon "* ]] || fail "Process $pid of $pidfile is no daemon of Skep."
+    mapfile -d '' -t variables <"/proc/$pid/environ"
+    command=(env -i -C "$(readlink "/proc/$pid/cwd")" "${variables[@]}" "${words[@]}")
+}
+
+restart() { # fails if the new daemon ends, or does not answer within two minutes
+    local pid
+    if is_service; then
+        systemctl restart skep.service
+        return
+    fi
     pid=$(cat "$pidfile")
-    mapfile -d '' -t command <"/proc/$pid/cmdline"
-    [[ " ${command[*]} " == *" daemon "* ]] || {
-        echo "The process $pid of $pidfile is no daemon of Skep." >&2
-        exit 1
-    }
-    kill -TERM "$pid"
-    while kill -0 "$pid" 2>/dev/null; do sleep 0.05; done
+    if is_alive "$pid"; then kill -TERM "$pid"; fi
+    while is_alive "$pid"; do sleep 0.05; done
     ulimit -n "$(ulimit -Hn)"
     setsid nohup "${command[@]}" >>"$state/skep.log" 2>&1 </dev/null &
-    echo $! >"$pidfile"
+    pid=$!
+    echo "$pid" >"$pidfile"
+    for _ in $(seq 1200); do
+        answers && return
+        kill -0 "$pid" 2>/dev/null || break
+        sleep 0.1
+    done
+    tail -n 5 "$state/skep.log" >&2
+    return 1
+}
+
+check_older() { # an older version cannot check itself against newer data
+    local folder code=0
+    folder=$(mktemp -d)
+    git archive "$1" | tar -x -C "$folder"
+    check --release "$folder" || code=$?
+    rm -rf "$folder"
+    return "$code"
+}
+
+switch_to() { # on a branch that follows the present one, so that `git pull` leads forward again
+    local upstream
+    upstream=$(git rev-parse -q --abbrev-ref '@{upstream}' 2>/dev/null || git branch --show-current)
+    git checkout -q -B installed "$1"
+    if [ -n "$upstream" ] && [ "$upstream" != installed ]; then
+        git branch -q --set-upstream-to "$upstream"
+    fi
+    rm -f .venv/.skep-*
+}
+
+switch_back() { # to a branch ("" for none) and its commit
+    if [ -n "$1" ]; then git checkout -q -B "$1" "$2"; else git checkout -q "$2"; fi
+    rm -f .venv/.skep-*
+    install
+}
+
+change_to() {
+    local target branch commit is_older=
+    target=$(git rev-parse -q --verify "$1^{commit}") || fail "There is no commit $1."
+    branch=$(git branch --show-current)
+    commit=$(git rev-parse HEAD)
+    if git merge-base --is-ancestor "$target" HEAD; then
+        is_older=1
+        check_older "$target"
+    fi
+    switch_to "$target"
+    if ! install || { [ -z "$is_older" ] && ! check; }; then
+        switch_back "$branch" "$commit"
+        fail "The daemon was not restarted."
+    fi
+    if ! restart; then
+        switch_back "$branch" "$commit"
+        restart || fail "The daemon starts neither with $1 nor with the version from before."
+        fail "The daemon did not start with $1, and runs the version from before again."
+    fi
 }
 
 main() { # read as a whole: the version that is checked out may have no such file
-    answers || {
-        echo "No node answers on $socket: start it with make up." >&2
-        exit 1
-    }
-    if [ -n "${TO:-}" ]; then git checkout -q "$TO"; fi
-    packaging/system_packages.sh run
-    packaging/environment.sh run
-    # The first version has nothing to say before its start.
-    if [ -e agent/cli/upgrade_command.py ]; then
-        .venv/bin/skep upgrade --check --host "unix://$socket"
-    fi
-    if [ "$socket" = /run/skep.sock ] && [ -e /etc/systemd/system/skep.service ]; then
-        systemctl restart skep.service
+    answers || fail "No node answers on $socket: start it with make up."
+    is_service || read_command
+    install
+    if [ -n "${TO:-}" ]; then
+        change_to "$TO"
     else
-        restart_in_background
+        check
+        restart || fail "The daemon did not start; see its log."
     fi
-    for _ in $(seq 300); do
-        answers && break
-        sleep 0.1
-    done
-    answers || {
-        echo "The daemon does not answer on $socket; see its log" >&2
-        exit 1
-    }
     .venv/bin/skep version
+    if [[ $(ask /info) == *'"LocalNodeState":"locked"'* ]]; then
+        echo "This manager is locked: run docker -H unix://$socket swarm unlock"
+    fi
     exit
 }
 

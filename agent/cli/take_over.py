@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import select
 import signal
@@ -21,7 +22,7 @@ _CREDENTIALS = struct.Struct("3i")  # pid, uid, gid: unix(7), SO_PEERCRED
 
 def main() -> int:
     """End it in order; return 1 where it does not end."""
-    pid = _listener(_SOCKET)
+    pid = listener_pid(_SOCKET)
     if not _is_started_by_hand(pid):
         return 0
     sys.stdout.write(f"Ending the daemon that somebody started by hand, process {pid}.\n")
@@ -37,7 +38,13 @@ def main() -> int:
     return 0
 
 
-def _listener(path: Path) -> int:
+def is_listening(path: Path) -> bool:
+    """Return whether a socket has a listener; a killed daemon leaves only the file."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(str(path)) not in {errno.ENOENT, errno.ECONNREFUSED}
+
+
+def listener_pid(path: Path) -> int:
     """Return the process that listens on a socket, 0 if none does."""
     with socket.socket(socket.AF_UNIX) as probe:
         try:

@@ -4,23 +4,54 @@ from __future__ import annotations
 
 import argparse
 import json
+import runpy
 import sqlite3
 import sys
-from collections.abc import Iterator
+import tomllib
+from collections.abc import Iterator, Mapping
 from contextlib import closing
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from agent.cli.host_flag import add_host_flag, socket_of
+from agent.cli.take_over import is_listening
 from agent.cli.unix_http import ask
-from agent.core.upgrade import Cluster, File, Finding, Manager, Node, check_cluster, check_node
-from api.errors import SkepError
+from agent.cli.upgrade_start import (
+    INSTALLED,
+    CommandLine,
+    check_clients,
+    check_start,
+    running_command_line,
+)
+from agent.core.upgrade import (
+    Cluster,
+    File,
+    Finding,
+    Manager,
+    Node,
+    check_closed_manager,
+    check_cluster,
+    check_node,
+    schema_read_by,
+)
+from api.errors import InvalidArgument, SkepError
 from api.formats import CLUSTER_SCHEMA, FILES
 from api.versions import OWN_COMPONENT
 from engine.settings import Settings
 from process.version import own_version
 
 _FIRST = 1
+
+
+@dataclass(frozen=True, slots=True)
+class _Release:
+    """The version that would start: its source, and the newest formats that it reads."""
+
+    folder: Path
+    version: str
+    schema: int
+    files: Mapping[str, int]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -36,41 +67,93 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=Path,
         help=f"the node's data, where no daemon answers (default: {Settings().data_root})",
     )
+    parser.add_argument(
+        "--release",
+        type=Path,
+        metavar="FOLDER",
+        help="check the version whose source is in this folder, instead of the installed one",
+    )
+    parser.add_argument(
+        "--allow-downtime",
+        action="store_true",
+        help="do not fail if containers stop, or managers lose their quorum, during the restart",
+    )
     add_host_flag(parser, "the daemon's")
 
 
 def run(parsed: argparse.Namespace) -> int:
     """Print a line for each finding; return 1 if one of them is an obstacle."""
     try:
-        findings = [*_findings(socket_of(parsed.host), parsed.data_root)]
+        release = _release(parsed.release)
+        findings = [*_findings(socket_of(parsed.host), parsed.data_root, release)]
     except SkepError as error:
         sys.stderr.write(f"skep upgrade: {error.message}\n")
         return 1
+    is_free = True
     for finding in findings:
-        sys.stdout.write(f"{'WAIT: ' if finding.is_obstacle else ''}{finding.text}\n")
-    is_free = not any(each.is_obstacle for each in findings)
+        must_wait = finding.is_obstacle and not (finding.is_downtime and parsed.allow_downtime)
+        is_free = is_free and not must_wait
+        sys.stdout.write(f"{'WAIT: ' if must_wait else ''}{finding.text}\n")
     sys.stdout.write(
-        "Restart the daemon to run the installed version.\n" if is_free else "Mend this first.\n"
+        f"Restart the daemon to run Skep {release.version}.\n"
+        if is_free
+        else "Fix this before you restart the daemon.\n"
     )
     return 0 if is_free else 1
 
 
-def _findings(socket: Path, data_root: Path | None) -> Iterator[Finding]:
+def _release(folder: Path | None) -> _Release:
+    """Return the version in a folder, or the installed one. Errors: InvalidArgument."""
+    if folder is None:
+        return _Release(INSTALLED, own_version(), CLUSTER_SCHEMA, FILES)
+    try:
+        version = tomllib.loads((folder / "pyproject.toml").read_text())["project"]["version"]
+    except (OSError, ValueError, KeyError) as error:
+        raise InvalidArgument(f"--release: {folder} has no source of Skep") from error
+    path = folder / "api/formats.py"
+    if not path.exists():  # release 0.1.0
+        return _Release(folder, version, _FIRST, dict.fromkeys(FILES, _FIRST))
+    formats = runpy.run_path(str(path))
+    return _Release(folder, version, formats["CLUSTER_SCHEMA"], formats["FILES"])
+
+
+def _findings(socket: Path, data_root: Path | None, release: _Release) -> Iterator[Finding]:
     info = _info(socket)
     root = data_root or Path(info.get("DockerRootDir") or Settings().data_root)
-    swarm = info.get("Swarm") or {}
+    running = _running_version(socket) if info else ""
     yield from check_node(
         Node(
-            installed=own_version(),
-            running=_running_version(socket) if info else "",
-            files=[*_files(root)],
+            installed=release.version,
+            running=running,
+            files=[*_files(root, release)],
             containers=info.get("ContainersRunning", 0),
             is_live_restore=info.get("LiveRestoreEnabled", True),
         )
     )
+    line = running_command_line(socket, root) if info else CommandLine()
+    if line is None:
+        yield Finding(
+            "The daemon's configuration cannot be read: run this as root on its machine.",
+            is_obstacle=True,
+        )
+    else:
+        yield from check_start(release.folder, line)
+        if release.version != running:
+            yield from check_clients(line, running)
+    yield from _swarm_findings(socket, info.get("Swarm") or {}, release)
+
+
+def _swarm_findings(socket: Path, swarm: Mapping[str, Any], release: _Release) -> Iterator[Finding]:
+    state = swarm.get("LocalNodeState", "inactive")
+    managers = {each["NodeID"] for each in swarm.get("RemoteManagers") or []}
     if swarm.get("ControlAvailable"):
-        yield from check_cluster(_cluster(socket))
-    elif swarm.get("LocalNodeState", "inactive") != "inactive":
+        spec = (swarm.get("Cluster") or {}).get("Spec") or {}
+        is_autolock = bool((spec.get("EncryptionConfig") or {}).get("AutoLockManagers"))
+        yield from check_cluster(_cluster(socket, release, is_autolock=is_autolock))
+    elif state == "locked" or swarm.get("NodeID") in managers:
+        is_older = release.schema < CLUSTER_SCHEMA
+        yield check_closed_manager(is_locked=state == "locked", is_older=is_older)
+    elif state != "inactive":
         yield Finding(
             "A worker can be upgraded at any time; run this on a manager to check the cluster."
         )
@@ -78,7 +161,7 @@ def _findings(socket: Path, data_root: Path | None) -> Iterator[Finding]:
 
 def _info(socket: Path) -> dict[str, Any]:
     """Return the daemon's information; {} if none runs."""
-    if not socket.exists():
+    if not is_listening(socket):
         return {}
     with ask(socket, "GET", "/info") as answer:
         found: dict[str, Any] = json.loads(answer.read())
@@ -93,27 +176,29 @@ def _running_version(socket: Path) -> str:
     return str(versions.get(OWN_COMPONENT, found["Version"]))
 
 
-def _cluster(socket: Path) -> Cluster:
-    """Return the managers' information; those of the first release report no schema."""
+def _cluster(socket: Path, release: _Release, *, is_autolock: bool) -> Cluster:
+    """Return the managers' information; a manager of 0.1.0 shows only their versions."""
     with ask(socket, "GET", "/cluster/status") as answer:
         found = json.loads(answer.read())
     managers = [
         Manager(
             hostname=each["Hostname"],
             version=each["Version"],
-            schema=each.get("Schema") or _FIRST,
+            schema=each.get("Schema") or schema_read_by(each["Version"]),
             is_leader=each["IsLeader"],
             is_reachable=each["IsReachable"],
             is_here=each["NodeID"] == found["NodeID"],
         )
         for each in found["Members"]
     ]
-    return Cluster(managers, found.get("Schema") or _FIRST, own_version(), CLUSTER_SCHEMA)
+    return Cluster(
+        managers, found.get("Schema") or _FIRST, release.version, release.schema, is_autolock
+    )
 
 
-def _files(root: Path) -> Iterator[File]:
+def _files(root: Path, release: _Release) -> Iterator[File]:
     """Yield the existing files with their versions."""
-    for name, readable in FILES.items():
+    for name, readable in release.files.items():
         path = root / name
         if path.exists():
             written = _json_version(path) if path.suffix == ".json" else _database_version(path)

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
+from api.formats import FIRST_READERS
+
 
 class File(Struct, frozen=True):
     """A stored file: its version, and the newest version that the installed release reads.
@@ -30,7 +32,10 @@ class Manager(Struct, frozen=True):
 
 
 class Node(Struct, frozen=True, kw_only=True):
-    """The node; `running` is its daemon's version, "" without an answer."""
+    """The node; `running` is its daemon's version, "" without an answer.
+
+    `installed` is the version that would start.
+    """
 
     installed: str
     running: str
@@ -46,19 +51,24 @@ class Cluster(Struct, frozen=True):
     schema: int
     installed: str
     installed_schema: int
+    is_autolock: bool = False
 
 
 class Finding(Struct, frozen=True):
-    """One sentence; an obstacle is a reason to wait."""
+    """One statement; an obstacle is a reason to wait.
+
+    is_downtime: the obstacle lasts only as long as the restart.
+    """
 
     text: str
     is_obstacle: bool = False
+    is_downtime: bool = False
 
 
 def check_node(node: Node) -> Iterator[Finding]:
     """Yield the effects on this node's files and containers."""
     running = f"{node.running} is running" if node.running else "no daemon answers"
-    yield Finding(f"Skep {node.installed} is installed; {running}.")
+    yield Finding(f"Skep {node.installed} will start; {running}.")
     for file in node.files:
         yield _file(file)
     if node.containers:
@@ -86,7 +96,41 @@ def _containers(node: Node) -> Finding:
     count = f"{node.containers} running container{'' if node.containers == 1 else 's'}"
     if node.is_live_restore:
         return Finding(f"{count} will continue while the daemon restarts.")
-    return Finding(f"{count} will stop: live-restore is off.", is_obstacle=True)
+    return Finding(f"{count} will stop: live-restore is off.", is_obstacle=True, is_downtime=True)
+
+
+def check_tls(running: str, *, had_tls: bool, is_verified_by_default: bool) -> Iterator[Finding]:
+    """Yield the changes for clients of a TCP port with TLS, after release 0.1.0."""
+    if running != FIRST_READERS[1]:
+        return
+    if is_verified_by_default:
+        yield Finding(
+            'With "tls" and an authority\'s file, clients will need a certificate: set "tlsverify" '
+            "to true to confirm this, or to false to accept all clients as before.",
+            is_obstacle=True,
+        )
+    elif not had_tls:
+        yield Finding(
+            '"tlsverify": false will switch TLS on: remove it to keep plain TCP, or set "tls".',
+            is_obstacle=True,
+        )
+
+
+def check_closed_manager(*, is_locked: bool, is_older: bool) -> Finding:
+    """Return the finding for a manager that cannot show the cluster's state."""
+    reason = "is locked (docker swarm unlock)" if is_locked else "does not serve (docker info)"
+    if is_older:
+        return Finding(
+            f"This manager {reason}, so it is unknown whether the older version can read the "
+            "cluster's state.",
+            is_obstacle=True,
+        )
+    return Finding(f"This manager {reason}, so the cluster was not checked.")
+
+
+def schema_read_by(version: str) -> int:
+    """Return the newest schema that a release reads; the first one for an unknown release."""
+    return next((schema for schema, first in FIRST_READERS.items() if first == version), 1)
 
 
 def check_cluster(cluster: Cluster) -> Iterator[Finding]:
@@ -96,6 +140,11 @@ def check_cluster(cluster: Cluster) -> Iterator[Finding]:
     if here is not None and others:
         yield _quorum(others)
     yield _schema(cluster, others)
+    if cluster.is_autolock:
+        yield Finding(
+            "This manager will be locked after the restart: run `docker swarm unlock` with the "
+            "key that `docker swarm unlock-key` shows now, before you restart the next one."
+        )
     behind = [each for each in others if each.version != cluster.installed]
     if here is not None and here.is_leader and behind:
         yield Finding(f"This manager leads: upgrade {_names(behind)} first, and this one last.")
@@ -110,6 +159,7 @@ def _quorum(others: Sequence[Manager]) -> Finding:
         return Finding(
             f"The other managers have no quorum without this one: bring {_names(silent)} back.",
             is_obstacle=True,
+            is_downtime=True,
         )
     return Finding(
         "Of two managers none has a quorum alone: the cluster accepts no changes while this "
@@ -127,14 +177,23 @@ def _schema(cluster: Cluster, others: Sequence[Manager]) -> Finding:
         )
     if written == installed:
         return Finding(
-            "The cluster's state does not change: managers can return to their old version."
+            f"The cluster's state stays at schema {written}: managers need {_release(written)}."
         )
-    behind = [each for each in others if each.schema < installed]
-    when = f"{_names(behind)} can read it too" if behind else "this manager has started"
+    readable = min([installed, *(each.schema for each in others)])
+    if readable > written:
+        return Finding(
+            f"With this restart the cluster's state goes from schema {written} to {readable}. "
+            f"There is no way back: managers then need {_release(readable)}."
+        )
+    behind = [each for each in others if each.schema <= written]
     return Finding(
-        f"The cluster's state goes from schema {written} to {installed} once {when}. After "
-        "that, no manager can return to its old version."
+        f"The cluster's state stays at schema {written} until {_names(behind)} can read a newer "
+        "one. Until then, this manager can return to its old version."
     )
+
+
+def _release(schema: int) -> str:
+    return f"Skep {FIRST_READERS.get(schema, 'of this version')} or newer"
 
 
 def _names(managers: Iterable[Manager]) -> str:

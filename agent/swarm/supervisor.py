@@ -109,7 +109,10 @@ class Supervisor:
             child = await self._launcher.launch(arguments)
             ready = await child.ready()
             log.info("manager.ready", node_id=ready.node_id, locked=ready.locked)
-            self._set(ManagerPhase.LOCKED if ready.locked else ManagerPhase.SERVING, "")
+            if ready.locked:  # It has not read its state yet, so the last error may still hold.
+                self._set(ManagerPhase.LOCKED, self.status.error)
+            else:
+                self._set(ManagerPhase.SERVING, "")
             if first is not None and not first.done():
                 first.set_result(ready)
             return True, _why(await child.ended())

@@ -4,7 +4,17 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from agent.core.upgrade import Cluster, File, Manager, Node, check_cluster, check_node
+from agent.core.upgrade import (
+    Cluster,
+    File,
+    Manager,
+    Node,
+    check_closed_manager,
+    check_cluster,
+    check_node,
+    check_tls,
+    schema_read_by,
+)
 
 NODE = Node(installed="2", running="1", files=[File("engine.db", 1, 1)], containers=2)
 HERE = Manager("a", "1", 1, is_leader=False, is_reachable=True, is_here=True)
@@ -75,11 +85,41 @@ def test_the_point_of_no_return_is_told_with_those_that_are_waited_for() -> None
     waiting = texts(check_cluster(cluster(HERE, OTHER, ready, installed=2)))
     last = texts(check_cluster(cluster(HERE, ready, installed=2)))
 
-    assert "goes from schema 1 to 2 once b (1) can read it too" in waiting
-    assert (
-        "once this manager has started. After that, no manager can return to its old version"
-        in last
-    )
+    assert "stays at schema 1 until b (1) can read a newer one" in waiting
+    assert "goes from schema 1 to 2. There is no way back: managers then need Skep 0.2.0" in last
+
+
+def test_schema_rises_as_far_as_the_oldest_other_manager_reads() -> None:
+    second = replace(OTHER, version="0.2.0", schema=schema_read_by("0.2.0"))
+
+    assert "from schema 1 to 2." in texts(check_cluster(cluster(HERE, second, installed=3)))
+
+
+def test_raised_schema_names_the_oldest_version_that_managers_can_run() -> None:
+    found = texts(check_cluster(cluster(HERE, schema=2, installed=2)))
+
+    assert found == "The cluster's state stays at schema 2: managers need Skep 0.2.0 or newer."
+
+
+def test_autolock_is_announced() -> None:
+    found = texts(check_cluster(replace(cluster(HERE), is_autolock=True)))
+
+    assert "run `docker swarm unlock`" in found
+
+
+def test_locked_manager_can_be_upgraded_but_not_downgraded() -> None:
+    found = [check_closed_manager(is_locked=True, is_older=older) for older in (False, True)]
+
+    assert [each.is_obstacle for each in found] == [False, True]
+
+
+def test_new_need_for_client_certificates_is_an_obstacle_after_the_first_release() -> None:
+    found = [
+        len(obstacles(check_tls(running, had_tls=True, is_verified_by_default=True)))
+        for running in ("0.1.0", "0.2.0")
+    ]
+
+    assert found == [1, 0]
 
 
 def test_an_older_version_than_the_clusters_is_refused_beforehand() -> None:

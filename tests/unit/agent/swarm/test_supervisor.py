@@ -170,3 +170,18 @@ async def test_a_locked_manager_serves_once_it_has_its_key() -> None:
         bed.supervisor.unlocked()
 
         assert SERVING == bed.supervisor.status
+
+
+async def test_locked_manager_keeps_the_reason_of_its_last_end() -> None:
+    """A manager that is too old for the cluster's state finds this out after each unlock."""
+    locked = Ready("node", locked=True)
+    bed = Bed(locked, locked)
+
+    async with bed.running():
+        await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.LOCKED)
+        bed.launcher.launched[-1][1].end(1, "upgrade this manager")
+        await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.STARTING)
+        bed.clock.advance(60)
+        await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.LOCKED)
+
+        assert bed.supervisor.status.error == "the manager ended: upgrade this manager"

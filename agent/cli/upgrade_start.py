@@ -1,0 +1,99 @@
+"""Find out whether a version of Skep would start with the running daemon's configuration."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import chdir, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.cli import daemon_command
+from agent.cli.daemon_flags import flags_as_keys
+from agent.cli.take_over import listener_pid
+from agent.core.claim import LOCK
+from agent.core.upgrade import Finding, check_tls
+from agent.startup.config import DEFAULT_FILE, read_config, read_file
+from api.errors import SkepError
+from api.http.listeners import UnixAddress
+
+INSTALLED = Path(__file__).parents[2]
+_TIMEOUT_S = 120.0
+_WARNING = "warning: "
+_LOAD_MODULES = "import agent.daemon, manager.manager"
+
+
+@dataclass(frozen=True, slots=True)
+class CommandLine:
+    """The daemon's arguments, and the directory in which their relative paths begin."""
+
+    arguments: Sequence[str] = ()
+    directory: Path = Path("/")
+
+
+def running_command_line(socket: Path, data_root: Path) -> CommandLine | None:
+    """Return the command line of the daemon behind a socket; None if it cannot be read."""
+    pids = [listener_pid(socket)]
+    # The socket may be systemd's. With userns-remap, the lock is one level above the data root.
+    for root in (data_root, data_root.parent):
+        with suppress(OSError, ValueError):
+            pids.append(int((root / LOCK).read_text()))
+    for pid in pids:
+        with suppress(OSError, ValueError):
+            words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
+            arguments = words[words.index("daemon") + 1 :]
+            return CommandLine(arguments, Path(f"/proc/{pid}/cwd").readlink())
+    return None
+
+
+def check_start(release: Path, line: CommandLine) -> Iterator[Finding]:
+    """Yield the warnings and errors of the version in the folder `release`, in its own words."""
+    validated = _python(release, line, "-m", "agent", "daemon", *line.arguments, "--validate")
+    lines = validated.stderr.splitlines()
+    for warning in (each for each in lines if each.startswith(_WARNING)):
+        yield Finding(f"Configuration: {warning.removeprefix(_WARNING)}.")
+    outcome = validated if validated.returncode else _python(release, line, "-c", _LOAD_MODULES)
+    if outcome.returncode:
+        reason = outcome.stderr.strip().rpartition("\n")[2]
+        yield Finding(f"The daemon would not start: {reason}", is_obstacle=True)
+    else:
+        yield Finding("The daemon will start with its present configuration.")
+
+
+def check_clients(line: CommandLine, running: str) -> Iterator[Finding]:
+    """Yield the changes for clients over TCP that the installed version brings."""
+    parser = argparse.ArgumentParser(exit_on_error=False)
+    daemon_command.add_arguments(parser)
+    # `check_start` reports a configuration that cannot be read.
+    with suppress(argparse.ArgumentError, SkepError, OSError, ValueError), chdir(line.directory):
+        parsed, _ = parser.parse_known_args(line.arguments)
+        flags = flags_as_keys(parsed)
+        config = read_config(parsed.config_file, flags)
+        keys = {**read_file(parsed.config_file or DEFAULT_FILE), **flags}
+        tls = config.access.tls
+        if tls is not None and not all(isinstance(each, UnixAddress) for each in config.addresses):
+            yield from check_tls(
+                running,
+                had_tls=bool(keys.get("tls") or keys.get("tlsverify")),
+                is_verified_by_default="tlsverify" not in keys and tls.verify,
+            )
+
+
+def _python(release: Path, line: CommandLine, *words: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-P", *words]
+    try:
+        return subprocess.run(
+            command,
+            cwd=line.directory,
+            env={**os.environ, "PYTHONPATH": str(release.absolute())},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=_TIMEOUT_S,
+            check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return subprocess.CompletedProcess(command, 1, "", str(error))
