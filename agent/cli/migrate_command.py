@@ -19,6 +19,7 @@ from agent.migration.env import MigrationEnv
 from agent.migration.journal_file import open_journal
 from agent.migration.move import move
 from agent.migration.stack import write_stack
+from agent.migration.swarm import load_swarm, save_swarm
 from agent.migration.switch import settle
 from agent.startup.config import DEFAULT_HOST
 from api.errors import InvalidArgument, SkepError
@@ -44,7 +45,25 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="KINDS",
         help="some of images, networks, volumes and containers, with commas",
     )
+    swarm = parser.add_mutually_exclusive_group()
+    swarm.add_argument(
+        "--save-swarm",
+        type=Path,
+        metavar="FILE",
+        help="write the old swarm's services, networks, configs, secrets and node labels, and end",
+    )
+    swarm.add_argument(
+        "--load-swarm",
+        type=Path,
+        metavar="FILE",
+        help="create the objects of --save-swarm on the new daemon's swarm, and end",
+    )
     parser.add_argument(
+        "--rerun-jobs",
+        action="store_true",
+        help="with --load-swarm: also create the jobs that have completed, which runs them again",
+    )
+    swarm.add_argument(
         "--stack-file",
         type=Path,
         metavar="FILE",
@@ -60,7 +79,11 @@ def run(parsed: argparse.Namespace) -> int:
         old = Daemon(socket_of(parsed.source), "the old daemon")
         if parsed.stack_file is not None:
             return _write_stack(old, parsed.stack_file)
+        if parsed.save_swarm is not None:
+            return _save_swarm(old, parsed.save_swarm)
         new = Daemon(socket_of(parsed.host), "the new daemon")
+        if parsed.load_swarm is not None:
+            return _load_swarm(new, parsed)
         old_id, info = old.get("/info")["ID"], new.get("/info")
         if old_id == info["ID"]:
             raise InvalidArgument("both addresses belong to the same daemon")
@@ -129,4 +152,21 @@ def _names(things: Iterable[Json]) -> str:
 def _write_stack(old: Daemon, file: Path) -> int:
     sys.stdout.writelines(f"note: {line}\n" for line in write_stack(old, file))
     sys.stdout.write(f"Deploy it with:  docker stack deploy -c {file} NAME\n")
+    return 0
+
+
+def _save_swarm(old: Daemon, file: Path) -> int:
+    sys.stdout.writelines(f"note: {line}\n" for line in save_swarm(old, file))
+    sys.stdout.write(f"On a manager of the new swarm, run:  skep migrate --load-swarm {file}\n")
+    return 0
+
+
+def _load_swarm(new: Daemon, parsed: argparse.Namespace) -> int:
+    if parsed.dry_run:
+        raise InvalidArgument("--load-swarm has no --dry-run; it only adds missing objects")
+    say = ProgressLines().say
+    if failures := load_swarm(new, parsed.load_swarm, say, rerun_jobs=parsed.rerun_jobs):
+        say(f"{failures} could not be created. Run the command again for the rest.")
+        return 1
+    say("Done.")
     return 0

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.core.migration.swarm import lost_settings
 from tests.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.docker_plugins import CONFIGS, needs_plugins
 from tests.root.images import busybox_archive
@@ -54,7 +55,7 @@ services:
     image: busybox
     command: sleep 999
     stop_signal: KILL
-    environment: {PRICE: "5$$ 🐝"}
+    environment: {PRICE: "5$$ 🐝", ODD: "a\\x7f\\x85\\u2028b"}
     secrets: [key]
     configs: [site]
     volumes: [data:/data]
@@ -177,12 +178,14 @@ def test_links_lan_addresses_pauses_and_mounts_behind_links_come_along(sides, tm
     start(docker, "web", "--link=db:sql", f"-v={tmp_path}:/var/run/host:ro", image="linked")
     start(docker, "passing", "--rm")
     docker.docker("pause", "dns")
+    hostname = shell(docker, "db", "hostname")
 
     migrate(docker, skep)
 
     dns = skep.inspect("dns")
     assert "10.231.0.53" == dns["NetworkSettings"]["Networks"]["lan"]["IPAddress"]
     assert dns["State"]["Paused"]
+    assert shell(skep, "db", "hostname") == hostname
     assert "rows\n" == shell(skep, "db", "cat /data/rows")
     assert "host" == shell(skep, "web", "ping -c1 sql >/dev/null; cat /tmp/host/file")
     assert ["passing"] == running(docker)
@@ -249,7 +252,8 @@ def test_stack_comes_over_with_its_secret_config_and_volume(sides, tmp_path):
     wait_until(lambda: "1/1" in docker.docker("service", "ls").stdout, "the old task", 60)
     (folder(docker, "shop_data") / "rows").write_text("rows ")
 
-    migrate(docker, skep, "--stack-file", str(file))
+    notes = migrate(docker, skep, "--stack-file", str(file))
+    assert "loses" not in notes
     docker.docker("swarm", "leave", "--force")
     wait_until(lambda: not docker.get("/containers/json?all=1"), "the old task's end")
     migrate(docker, skep)
@@ -259,5 +263,65 @@ def test_stack_comes_over_with_its_secret_config_and_volume(sides, tmp_path):
     wait_until(lambda: bool(running(skep)), "the new task")
     script = "cat /run/secrets/key /site /data/rows; echo $PRICE"
     assert "secret config rows 5$ 🐝\n" == shell(skep, running(skep)[0], script)
+    assert shell(skep, running(skep)[0], 'printf %s "$ODD"') == "a\x7f\x85\u2028b"
     assert 0 == skep.get("/services/shop_idle")["Spec"]["Mode"]["Replicated"]["Replicas"]
     assert 0o600 == (tmp_path / "s.json.files/secret-key").stat().st_mode & 0o777
+
+
+def test_saved_swarm_is_loaded_with_unchanged_specs(sides, tmp_path):
+    docker, skep = sides
+    file, create = tmp_path / "swarm.json", ("service", "create", "-d", "--no-resolve-image")
+    docker.docker("swarm", "init", "--advertise-addr", docker.address)
+    node = docker.info()["NodeID"]
+    docker.docker("node", "update", "--label-add=disk=ssd", node)
+    docker.docker("network", "create", "-d=overlay", "--subnet=10.56.0.0/24", "spare")
+    docker.docker("secret", "create", "--label=a=b", "key", "-", stdin=b"secret")
+    docker.docker("secret", "create", "unused", "-", stdin=b"other")
+    docker.docker("config", "create", "site", "-", stdin=b"config")
+    docker.docker("volume", "create", "shared")
+    (folder(docker, "shared") / "public").mkdir()
+    (folder(docker, "shared") / "public/page").touch()
+    docker.docker(
+        *create, "--name=web", "--secret=key", "--config=site", "--stop-signal=KILL",
+        "--mount=type=volume,src=shared,dst=/v,volume-subpath=public", "--group=7",
+        "--dns-option=ndots:2", "--restart-delay=0s", "--constraint=node.labels.disk==ssd",
+        f"--constraint=node.id=={node}", "busybox", "sleep", "999",
+    )  # fmt: skip
+    pinned = f"app:1@sha256:{'a' * 64}"
+    docker.docker(*create, "--name=idle", "--replicas=0", "--network=spare", pinned)
+    docker.docker(*create, "--name=near", "--replicas=0", "--network=host", "busybox")
+    docker.docker(*create, "--name=once", "--mode=replicated-job", "busybox", "true")
+
+    def states():
+        return sorted(task["Status"]["State"] for task in docker.get("/tasks"))
+
+    wait_until(lambda: states() == ["complete", "running"], "the old tasks", 60)
+    before = docker.get("/services/web")["Spec"]
+    assert "secret unused cannot be read" in migrate(docker, skep, "--save-swarm", str(file))
+    docker.docker("swarm", "leave", "--force")
+    wait_until(lambda: not docker.get("/containers/json?all=1"), "the old tasks' end")
+    migrate(docker, skep)
+    skep.docker("swarm", "init", "--advertise-addr", skep.address)
+
+    first = migrate(docker, skep, "--load-swarm", str(file), code=1)
+    skep.docker("secret", "create", "unused", "-", stdin=b"other")
+    migrate(docker, skep, "--load-swarm", str(file))
+
+    assert "failed: secret unused: its content was not saved" in first
+    assert "service once: not created" in first
+    assert "without" not in first
+    services = {each["Spec"]["Name"]: each["Spec"] for each in skep.get("/services")}
+    assert sorted(services) == ["idle", "near", "web"]
+    changed = [each.partition("=")[0] for each in lost_settings(before, services["web"])]
+    assert sorted(path.rpartition(".")[2] for path in changed) == [
+        "ConfigID",
+        "Constraints",
+        "SecretID",
+    ]
+    assert services["idle"]["TaskTemplate"]["ContainerSpec"]["Image"] == pinned
+    assert skep.get("/networks/spare")["IPAM"]["Config"][0]["Subnet"] == "10.56.0.0/24"
+    assert skep.get("/secrets/key")["Spec"]["Labels"] == {"a": "b"}
+    wait_until(lambda: bool(running(skep)), "the new task")
+    script = "cat /run/secrets/key /site; ls /v"
+    assert shell(skep, running(skep)[0], script) == "secretconfigpage\n"
+    assert file.stat().st_mode & 0o777 == 0o600

@@ -126,7 +126,7 @@ def _networks(old: Side, new: Side, remarks: list[str]) -> tuple[Json, ...]:
         if name in PREDEFINED or name in there:
             continue
         if each.get("Scope") == "swarm":
-            remarks.append(f"network {name}: it is the swarm's; see --stack-file")
+            remarks.append(f"network {name}: it is the swarm's; see --save-swarm")
             continue
         found.append(each)
     return tuple(found)
@@ -189,7 +189,7 @@ def _why_staying(
     container: Json, old: Side, taken: Collection[str], barred: Mapping[str, str]
 ) -> str:
     if _is_task(container):
-        return "it is a task of the swarm; see --stack-file"
+        return "it is a task of the swarm; see --save-swarm"
     if name_of(container) in taken:
         return "Skep has a container of this name"
     if container["HostConfig"].get("AutoRemove") and is_running(container):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.core.migration.side import NAMESPACE_KEYS, Json, Side, endpoints_of
+from agent.core.migration.side import NAMESPACE_KEYS, Json, Side, endpoints_of, is_running
 
 _LOG_DRIVERS = frozenset(
     {"", "fluentd", "gelf", "journald", "json-file", "local", "none", "syslog"}
@@ -31,6 +31,17 @@ def differences(container: Json, old: Side) -> list[str]:
     ]
     if fixed:
         lines.append(f"its fixed address on {', '.join(fixed)} is not kept")
+    changing = {
+        endpoint.get("IPAddress") or (endpoint.get("IPAMConfig") or {}).get("IPv4Address")
+        for other in old.containers
+        for network, endpoint in endpoints_of(other).items()
+        if not _keeps_addresses(network, old)
+    }
+    for entry in host.get("ExtraHosts") or ():
+        if entry.replace("=", ":").partition(":")[2] in changing:
+            lines.append(f"its extra host {entry} names a container whose address changes")
+    if not is_running(container) and (code := container["State"].get("ExitCode")):
+        lines.append(f"it will show as created, without its exit code {code}")
     return lines
 
 
@@ -58,9 +69,9 @@ def container_request(container: Json, old: Side) -> dict[str, Any]:
     host = _host_config(container, old)
     config = dict(container["Config"])
     is_guest = host["NetworkMode"].startswith("container:")
-    if is_guest or config.get("Hostname") == container["Id"][:12]:
-        config["Hostname"] = ""
+    # Otherwise the host name stays, also a generated one: programs name their data by it.
     if is_guest:
+        config["Hostname"] = ""
         config["ExposedPorts"] = None
     endpoints = {
         name: _endpoint(endpoint, container["Id"], keeps_addresses=_keeps_addresses(name, old))

@@ -7,24 +7,23 @@ that they get no prefix of the new stack, and services find the volumes that wer
 from __future__ import annotations
 
 import base64
+import json
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from agent.core.migration.side import Json
 from agent.core.migration.stack_service import own_labels, service_entry, without_unset
+from agent.core.migration.swarm import SavedSwarm, attachments_of
 
 _NAMESPACE = "com.docker.stack.namespace"
+# JSON allows these as they are; YAML 1.1 refuses them, or takes them for line breaks.
+_NOT_YAML = re.compile(r"[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 
 
-def stack_of(
-    services: Sequence[Json],
-    networks: Sequence[Json],
-    configs: Sequence[Json],
-    secrets: Mapping[str, bytes],
-    folder: str,
-) -> tuple[dict[str, Any], dict[str, bytes], list[str]]:
+def stack_of(saved: SavedSwarm, folder: str) -> tuple[dict[str, Any], dict[str, bytes], list[str]]:
     """Return the file's content, the files that it expects in `folder`, and remarks."""
-    specs = [each["Spec"] for each in services]
+    specs, networks = [each["Spec"] for each in saved.services], saved.networks
     stacks = {(spec.get("Labels") or {}).get(_NAMESPACE, "") for spec in specs}
     stack_name = stacks.pop() if len(stacks) == 1 else ""
     prefix = f"{stack_name}_" if stack_name else ""
@@ -43,29 +42,33 @@ def stack_of(
         "secrets": {},
     }
     files, remarks = {}, []
-    for spec in (each["Spec"] for each in configs):
+    for spec in (each["Spec"] for each in saved.configs):
         file = f"config-{spec['Name']}"
         files[file] = base64.b64decode(spec.get("Data") or "")
         stack["configs"][spec["Name"]] = _config(spec, f"./{folder}/{file}")
-    for name in sorted(
-        {each["source"] for it in entries.values() for each in it.get("secrets", ())}
-    ):
-        if name in secrets:
-            files[f"secret-{name}"] = secrets[name]
-            stack["secrets"][name] = {"name": name, "file": f"./{folder}/secret-{name}"}
-        else:
+    mounted = {each["source"] for entry in entries.values() for each in entry.get("secrets", ())}
+    for spec in (each["Spec"] for each in saved.secrets):
+        name = spec["Name"]
+        if name in saved.secret_data:
+            files[f"secret-{name}"] = base64.b64decode(saved.secret_data[name])
+            stack["secrets"][name] = _config(spec, f"./{folder}/secret-{name}")
+            continue
+        if name in mounted:
             stack["secrets"][name] = {"external": True}
-            remarks.append(f"secret {name} cannot be read here: docker secret create {name} FILE")
-    if secrets:
+        remarks.append(f"secret {name} cannot be read here: docker secret create {name} FILE")
+    if saved.secret_data:
         remarks.append(f"{folder} holds secrets in plain text: delete it after the deployment")
     if stack_name:
         remarks.append(f"the services keep their names when the stack is called {stack_name}")
+    elif specs:
+        remarks.append("the services' names get the stack's name as a prefix")
     return _escaped(without_unset(stack)), files, remarks
 
 
-def attachments_of(spec: Json) -> Sequence[Json]:
-    """Return a service's attachments to networks, from their present or their former place."""
-    return spec["TaskTemplate"].get("Networks") or spec.get("Networks") or []
+def stack_text(stack: Json) -> str:
+    """Return the file's text: JSON that YAML reads alike."""
+    text = json.dumps(stack, indent=2, ensure_ascii=False)
+    return _NOT_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n"
 
 
 def _attachments(spec: Json, names: Mapping[str, str]) -> dict[str, Any]:
@@ -80,10 +83,13 @@ def _network(network: Json) -> dict[str, Any]:
     if network["Driver"] != "overlay":
         return {"external": True}
     options = network.get("Options") or {}
+    pools = (network.get("IPAM") or {}).get("Config") or ()
+    subnets = [{"subnet": pool["Subnet"]} for pool in pools if pool.get("Subnet")]
     return without_unset(
         {
             "name": network["Name"],
             "driver": network["Driver"],
+            "ipam": without_unset({"config": subnets}),
             "attachable": network.get("Attachable"),
             "internal": network.get("Internal"),
             "labels": own_labels(network.get("Labels")),

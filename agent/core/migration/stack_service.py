@@ -21,7 +21,7 @@ def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
     health = container.get("Healthcheck") or {}
     return without_unset(
         {
-            "image": container.get("Image", "").partition("@")[0],
+            "image": container.get("Image"),
             "entrypoint": container.get("Command"),
             "command": container.get("Args"),
             "environment": container.get("Env"),
@@ -199,7 +199,7 @@ def own_labels(labels: Mapping[str, str] | None) -> dict[str, str]:
 
 
 def _span(nanoseconds: int | None) -> str | None:
-    return f"{nanoseconds}ns" if nanoseconds else None
+    return f"{nanoseconds}ns" if nanoseconds is not None else None
 
 
 def without_unset(given: dict[str, Any]) -> dict[str, Any]:

@@ -9,7 +9,7 @@ import pytest
 from agent.core.migration.journal import Journal
 from agent.core.migration.own_files import own_paths
 from agent.core.migration.plan import plan
-from agent.core.migration.requests import container_request
+from agent.core.migration.requests import container_request, differences
 from agent.core.migration.side import Side
 from api.errors import InvalidArgument
 
@@ -82,7 +82,7 @@ def test_container_is_asked_for_as_it_was() -> None:
     assert [f"{'f' * 64}:/data"] == host["Binds"]
     assert ("json-file", "runc") == (host["LogConfig"]["Type"], host["Runtime"])
     assert "StorageOpt" not in host
-    assert "" == request["Hostname"]
+    assert request["Hostname"] == "ab" * 6
     assert {"app": {"Aliases": ["db"]}} == request["NetworkingConfig"]["EndpointsConfig"]
 
 
@@ -172,3 +172,15 @@ def test_repeated_run_leaves_a_name_with_the_image_that_was_built_since() -> Non
 def test_daemons_that_map_users_differently_are_refused() -> None:
     with pytest.raises(InvalidArgument, match="userns-remap"):
         plan(OLD, Side(root_ids="100000.100000"))
+
+
+def test_exit_code_and_extra_hosts_that_change_are_named() -> None:
+    container = {
+        "HostConfig": {"ExtraHosts": ["db:10.1.0.9", "printer:192.0.2.7"]},
+        "State": {"Running": False, "ExitCode": 3},
+    }
+
+    assert differences(container, OLD) == [
+        "its extra host db:10.1.0.9 names a container whose address changes",
+        "it will show as created, without its exit code 3",
+    ]

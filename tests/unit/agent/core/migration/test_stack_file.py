@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
-from agent.core.migration.stack_file import stack_of
+import copy
+
+import yaml
+
+from agent.core.migration.stack_file import stack_of, stack_text
+from agent.core.migration.stack_losses import stack_losses
+from agent.core.migration.swarm import SavedSwarm
 
 WEB = {
     "Spec": {
@@ -26,16 +32,21 @@ WEB = {
 
 
 def test_services_become_a_stack() -> None:
-    stack, files, remarks = stack_of(
-        [WEB],
-        [{"Id": "n1", "Name": "shop_front", "Driver": "overlay"}, {"Id": "n2", "Name": "host"}],
-        [{"Spec": {"Name": "site", "Data": "aGk="}}],
-        {},
-        "files",
+    saved = SavedSwarm(
+        services=[WEB],
+        networks=[
+            {"Id": "n1", "Name": "shop_front", "Driver": "overlay"},
+            {"Id": "n2", "Name": "host"},
+        ],
+        configs=[{"Spec": {"Name": "site", "Data": "aGk="}}],
+        secrets=[{"Spec": {"Name": "key"}}],
     )
 
+    stack, files, remarks = stack_of(saved, "files")
+
+    assert list(stack_losses(saved)) == []
     web = stack["services"]["web"]
-    assert ("web:1", ["echo", "$$HOME"]) == (web["image"], web["command"])
+    assert ("web:1@sha256:" + "a" * 64, ["echo", "$$HOME"]) == (web["image"], web["command"])
     assert {"shop_front": {"aliases": ["web"]}} == web["networks"]
     assert [{"target": 80, "published": 8080}] == web["ports"]
     assert {"cpus": "0.5", "memory": "1048576"} == web["deploy"]["resources"]["limits"]
@@ -44,3 +55,35 @@ def test_services_become_a_stack() -> None:
     assert {"key": {"external": True}} == stack["secrets"]
     assert ({"data": {"name": "data"}}, {"config-site": b"hi"}) == (stack["volumes"], files)
     assert 2 == len(remarks)
+
+
+def test_characters_that_yaml_treats_specially_are_escaped() -> None:
+    stack = {"value": "a\x7f\x83\x85 \u2028 \u2029\ufeff\uffff 🐝"}
+
+    assert yaml.safe_load(stack_text(stack)) == stack
+
+
+def test_every_setting_that_the_file_lacks_is_named() -> None:
+    service = copy.deepcopy(WEB)
+    service["Spec"]["Mode"] = {"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 2}}
+    container = service["Spec"]["TaskTemplate"]["ContainerSpec"]
+    container["Mounts"][0]["VolumeOptions"] = {"Subpath": "public"}
+    container |= {"Privileges": {"NoNewPrivileges": True}, "Isolation": "default", "Future": [7]}
+    node = {"Spec": {"Labels": {"disk": "ssd"}, "Availability": "active"}}
+    saved = SavedSwarm(
+        services=[service],
+        networks=[{"Id": "n3", "Name": "spare", "Driver": "overlay"}],
+        nodes=[{**node, "Description": {"Hostname": "a"}}],
+        completed_jobs=["shop_web"],
+    )
+
+    assert list(stack_losses(saved)) == [
+        "service shop_web loses Mode.ReplicatedJob.MaxConcurrent=1",
+        "service shop_web loses Mounts.VolumeOptions.Subpath=public: its tasks will see the whole "
+        "volume",
+        "service shop_web loses Privileges.NoNewPrivileges=True",
+        "service shop_web loses Future=7",
+        "service shop_web has completed, and will run again",
+        "network spare is left out: no service uses it",
+        "node a loses its settings: disk=ssd, availability active",
+    ]

@@ -1,0 +1,137 @@
+"""A saved swarm, and the requests that create its objects unchanged on another swarm."""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from agent.core.migration.side import Json
+
+_NODE_ID = re.compile(r"(\s*node\.id\s*[=!]=\s*)(\w+)\s*", re.IGNORECASE)
+_NETWORK_KEYS = ("Name", "Driver", "Internal", "Attachable", "EnableIPv6", "Labels", "IPAM")
+
+
+class SavedSwarm(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A swarm's objects as its API shows them.
+
+    secret_data:     by name, in base64: the secrets that could be read.
+    completed_jobs:  the names of jobs that have a completed task.
+    """
+
+    services: list[dict[str, Any]]
+    networks: list[dict[str, Any]] = []
+    configs: list[dict[str, Any]] = []
+    secrets: list[dict[str, Any]] = []
+    nodes: list[dict[str, Any]] = []
+    secret_data: dict[str, str] = {}
+    completed_jobs: list[str] = []
+
+    @property
+    def unread_secrets(self) -> list[str]:
+        """The names of the secrets whose data is missing, except those of a driver."""
+        specs = (each["Spec"] for each in self.secrets)
+        return sorted(
+            spec["Name"]
+            for spec in specs
+            if spec["Name"] not in self.secret_data and not spec.get("Driver")
+        )
+
+
+class Missing(LookupError):
+    """The new swarm lacks an object that a service needs; the message names it."""
+
+
+def attachments_of(spec: Json) -> Sequence[dict[str, Any]]:
+    """Return a service's attachments to networks, from their present or their former place."""
+    return spec["TaskTemplate"].get("Networks") or spec.get("Networks") or []
+
+
+def completed_jobs(services: Sequence[Json], tasks: Sequence[Json]) -> list[str]:
+    """Return the names of the jobs that have a completed task."""
+    ids = {task["ServiceID"] for task in tasks if task["Status"]["State"] == "complete"}
+    return sorted(
+        service["Spec"]["Name"]
+        for service in services
+        if service["ID"] in ids and {"ReplicatedJob", "GlobalJob"} & service["Spec"]["Mode"].keys()
+    )
+
+
+def hostname_of(node: Json) -> str:
+    """Return a node's host name, by which the swarms' nodes are matched."""
+    return str((node.get("Description") or {}).get("Hostname", ""))
+
+
+def has_node_settings(node: Json) -> bool:
+    """Return whether an operator has labelled, paused or drained a node."""
+    return bool(node["Spec"].get("Labels")) or node["Spec"].get("Availability") != "active"
+
+
+def node_spec(old: Json, new: Json) -> dict[str, Any]:
+    """Return a new node's spec with the labels and availability of the old one."""
+    labels = {**(old["Spec"].get("Labels") or {}), **(new["Spec"].get("Labels") or {})}
+    return {**new["Spec"], "Labels": labels, "Availability": old["Spec"]["Availability"]}
+
+
+def overlay_request(network: Json) -> dict[str, Any]:
+    """Return the request that creates a swarm's network with its subnets, but new VXLAN ids."""
+    options = {k: v for k, v in (network.get("Options") or {}).items() if "vxlanid" not in k}
+    request = {key: network[key] for key in _NETWORK_KEYS if network.get(key)}
+    if (network.get("ConfigFrom") or {}).get("Network"):
+        request["ConfigFrom"] = network["ConfigFrom"]
+        request.pop("IPAM", None)
+    return {**request, "Options": options, "Scope": "swarm"}
+
+
+def service_spec(
+    spec: Json, saved: SavedSwarm, ids: Mapping[str, Mapping[str, str]]
+) -> dict[str, Any]:
+    """Return a spec that refers to the new swarm's objects, and is otherwise unchanged.
+
+    ids: by kind (`network`, `secret`, `config`, `node`) and name, the new swarm's ids.
+    Errors:  Missing.
+    """
+
+    def new_id(kind: str, name: str) -> str:
+        if name not in ids[kind]:
+            raise Missing(f"the swarm has no {kind} {name}")
+        return ids[kind][name]
+
+    new = copy.deepcopy(dict(spec))
+    task = new["TaskTemplate"]
+    container = task.get("ContainerSpec") or {}
+    networks = {each["Id"]: each["Name"] for each in saved.networks}
+    for attachment in (*(task.get("Networks") or ()), *(new.get("Networks") or ())):
+        attachment["Target"] = new_id("network", networks.get(attachment["Target"], ""))
+    for kind in ("Secret", "Config"):
+        for reference in container.get(f"{kind}s") or ():
+            reference[f"{kind}ID"] = new_id(kind.lower(), reference[f"{kind}Name"])
+    hostnames = {each["ID"]: hostname_of(each) for each in saved.nodes}
+    constraints = (task.get("Placement") or {}).get("Constraints") or []
+    for index, constraint in enumerate(constraints):
+        if (match := _NODE_ID.fullmatch(constraint)) and match[2] in hostnames:
+            constraints[index] = match[1] + new_id("node", hostnames[match[2]])
+    return new
+
+
+def settings_of(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the values of a spec that are set, with paths such as `Mounts.Source`."""
+    if isinstance(value, dict):
+        for key, each in value.items():
+            yield from settings_of(each, f"{path}.{key}" if path else key)
+    elif isinstance(value, list):
+        for each in value:
+            yield from settings_of(each, path)
+    elif value:
+        yield path, value
+
+
+def lost_settings(sent: Json, stored: Json) -> list[str]:
+    """Return the settings of a request that the stored spec lacks, each as `path=value`."""
+    kept = set(settings_of(stored))
+    # The former place of networks is moved into the task's template.
+    sent = {key: value for key, value in sent.items() if key != "Networks"}
+    return [f"{path}={value}" for path, value in settings_of(sent) if (path, value) not in kept]

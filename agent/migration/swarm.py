@@ -1,0 +1,195 @@
+"""Save a swarm's objects to a file, and create them unchanged on another swarm by its API."""
+
+from __future__ import annotations
+
+import base64
+import shlex
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from agent.core.migration.side import PREDEFINED, Json
+from agent.core.migration.swarm import (
+    Missing,
+    SavedSwarm,
+    attachments_of,
+    completed_jobs,
+    has_node_settings,
+    hostname_of,
+    lost_settings,
+    node_spec,
+    overlay_request,
+    service_spec,
+)
+from agent.migration.daemon import Daemon, Refused, query
+from api.errors import InvalidArgument
+from protos.identity.durable import replace_file
+
+_Step = Callable[[], str]
+"""Creates one object, and returns the outcome in words. Errors: Missing, Refused."""
+
+_EXISTS = "exists already, and is left as it is"
+
+
+def read_swarm(old: Daemon) -> SavedSwarm:
+    """Return the objects of a manager's swarm. Errors: Refused, Unavailable."""
+    services, secrets = old.get("/services"), old.get("/secrets")
+    # The list of networks lacks the ids that the swarm has for `host` and `bridge`.
+    ids = {each["Target"] for service in services for each in attachments_of(service["Spec"])}
+    ids |= {each["Id"] for each in old.get("/networks") if each["Scope"] == "swarm"}
+    return SavedSwarm(
+        services=services,
+        networks=[{**old.get(f"/networks/{each}"), "Id": each} for each in sorted(ids)],
+        configs=old.get("/configs"),
+        secrets=secrets,
+        nodes=old.get("/nodes"),
+        secret_data=_secret_data(old, secrets),
+        completed_jobs=completed_jobs(services, old.get("/tasks")),
+    )
+
+
+def save_swarm(old: Daemon, file: Path) -> list[str]:
+    """Write a file that only its owner can read; return remarks. Errors: Refused, OSError."""
+    saved = read_swarm(old)
+    replace_file(file, msgspec.json.format(msgspec.json.encode(saved)) + b"\n")
+    remarks = [
+        f"secret {name} cannot be read here: get its content before you leave the swarm"
+        for name in saved.unread_secrets
+    ]
+    if saved.secret_data:
+        remarks.append(f"{file} holds secrets in plain text: delete it afterwards")
+    return remarks
+
+
+def load_swarm(new: Daemon, file: Path, report: Callable[[str], None], *, rerun_jobs: bool) -> int:
+    """Create the objects that the swarm lacks, and report each; return the number of failures.
+
+    Errors:  InvalidArgument for another file; Refused if the daemon is no manager; OSError.
+    """
+    try:
+        saved = msgspec.json.decode(file.read_bytes(), type=SavedSwarm)
+        steps = list(_steps(new, saved, rerun_jobs=rerun_jobs))
+    except (msgspec.MsgspecError, KeyError, TypeError) as error:
+        raise InvalidArgument(f"{file} was not written by --save-swarm: {error}") from error
+    new.get("/swarm")
+    failures = 0
+    for name, step in steps:
+        try:
+            report(f"{name}: {step()}")
+        except (Missing, Refused) as error:
+            failures += 1
+            report(f"failed: {name}: {error}")
+    return failures
+
+
+def _secret_data(old: Daemon, secrets: list[Json]) -> dict[str, str]:
+    """Return the secrets of this node's tasks, from their tmpfs: the API never returns one."""
+    containers = Path(old.get("/info")["DockerRootDir"]) / "containers"
+    found = {}
+    # A task has the result of a template, not the template.
+    for secret in (each for each in secrets if not each["Spec"].get("Templating")):
+        with suppress(OSError):  # The task has ended, or this is not root.
+            for file in containers.glob(f"*/mounts/secrets/{secret['ID']}"):
+                found[secret["Spec"]["Name"]] = base64.b64encode(file.read_bytes()).decode()
+    return found
+
+
+def _steps(new: Daemon, saved: SavedSwarm, *, rerun_jobs: bool) -> Iterator[tuple[str, _Step]]:
+    for node in filter(has_node_settings, saved.nodes):
+        yield f"node {hostname_of(node)}", partial(_update_node, new, node)
+    for network in saved.networks:
+        if network.get("Ingress"):
+            yield f"network {network['Name']}", partial(_compare_ingress, new, network)
+        elif network["Name"] not in PREDEFINED:
+            yield f"network {network['Name']}", partial(_create_network, new, network)
+    for spec in (each["Spec"] for each in saved.configs):
+        yield f"config {spec['Name']}", partial(_create_content, new, "config", spec)
+    for spec in (each["Spec"] for each in saved.secrets):
+        whole = {**spec, "Data": saved.secret_data.get(spec["Name"], "")}
+        yield f"secret {spec['Name']}", partial(_create_content, new, "secret", whole)
+    for spec in (each["Spec"] for each in saved.services):
+        is_done = spec["Name"] in saved.completed_jobs and not rerun_jobs
+        step = _skip_job if is_done else partial(_create_service, new, spec, saved)
+        yield f"service {spec['Name']}", step
+
+
+def _ids(new: Daemon, kind: str) -> dict[str, str]:
+    """Return the ids of the swarm's objects by their names."""
+    listed = new.get(f"/{kind}s")
+    if kind == "network":
+        own = {each["Name"]: each["Id"] for each in listed if each["Scope"] == "swarm"}
+        return {**{name: name for name in PREDEFINED}, **own}
+    if kind == "node":
+        # Of two nodes with one name, the one that is ready counts.
+        listed.sort(key=lambda node: node["Status"]["State"] == "ready")
+        return {hostname_of(each): each["ID"] for each in listed}
+    return {each["Spec"]["Name"]: each["ID"] for each in listed}
+
+
+def _update_node(new: Daemon, old: Json) -> str:
+    node_id = _ids(new, "node").get(hostname_of(old))
+    if node_id is None:
+        raise Missing("it has not joined, so its labels and availability are not set")
+    node = new.get(f"/nodes/{node_id}")
+    target = query(f"/nodes/{node_id}/update", version=node["Version"]["Index"])
+    new.post(target, node_spec(old, node))
+    return "has its labels and availability"
+
+
+def _compare_ingress(new: Daemon, old: Json) -> str:
+    present = next((each for each in new.get("/networks") if each.get("Ingress")), None)
+    if present is None:
+        new.post("/networks/create", {**overlay_request(old), "Ingress": True})
+        return "created"
+    lost = lost_settings({**overlay_request(old), "Name": ""}, present)
+    hint = f", without {', '.join(lost)}; remove it and repeat this to get them" if lost else ""
+    return f"the swarm has its own{hint}"
+
+
+def _create_network(new: Daemon, network: Json) -> str:
+    if network["Name"] in _ids(new, "network"):
+        return _EXISTS
+    new.post("/networks/create", overlay_request(network))
+    return "created"
+
+
+def _create_content(new: Daemon, kind: str, spec: Json) -> str:
+    if spec["Name"] in _ids(new, kind):
+        return _EXISTS
+    if not spec.get("Data") and not spec.get("Driver"):
+        labels = spec.get("Labels") or {}
+        flags = [f"--label {shlex.quote(f'{k}={v}')}" for k, v in labels.items()]
+        flags += ["--template-driver golang"] if spec.get("Templating") else []
+        command = " ".join(("docker", kind, "create", *flags, spec["Name"], "FILE"))
+        raise Missing(f"its content was not saved: {command}")
+    new.post(f"/{kind}s/create", spec)
+    return "created"
+
+
+def _skip_job() -> str:
+    return "not created: this job has completed, and would run again (--rerun-jobs)"
+
+
+def _create_service(new: Daemon, old: Json, saved: SavedSwarm) -> str:
+    if old["Name"] in _ids(new, "service"):
+        return _EXISTS
+    ids = {kind: _ids(new, kind) for kind in ("network", "secret", "config", "node")}
+    spec = service_spec(old, saved, ids)
+    created = new.post("/services/create", spec)
+    stored = new.get(f"/services/{created['ID']}")["Spec"]
+    # The swarm stores an id for the networks `host` and `bridge`.
+    lost = [each for each in lost_settings(spec, stored) if ".Networks.Target=" not in each]
+    ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
+    remarks = [
+        *(created.get("Warnings") or ()),
+        *([f"without {', '.join(lost)}"] if lost else ()),
+        *(
+            f"port {port['TargetPort']} is published on a new number"
+            for port in ports
+            if not port.get("PublishedPort")
+        ),
+    ]
+    return "; ".join(("created", *remarks))
