@@ -20,8 +20,10 @@ fi
 answers() { curl -sf --max-time 5 --unix-socket "$socket" http://skep/_ping >/dev/null; }
 
 start_service() {
-    sed "s|^ExecStart=[^ ]*|ExecStart=$PWD/.venv/bin/skep|" packaging/skep.service \
-        >/etc/systemd/system/skep.service
+    local unit program=${PWD//%/%%}/.venv/bin/skep
+    unit=$(<packaging/skep.service)
+    if [[ $program == *" "* ]]; then program=\"$program\"; fi
+    printf '%s\n' "${unit/\/usr\/bin\/skep/"$program"}" >/etc/systemd/system/skep.service
     systemctl daemon-reload
     systemctl enable --now skep.service
 }

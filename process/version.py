@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from importlib.metadata import PackageNotFoundError, version
+import json
+from importlib.metadata import PackageNotFoundError, distribution, version
 from pathlib import Path
 
 _CHECKOUT = Path(__file__).parents[1] / ".git"
@@ -27,11 +28,20 @@ def revision(git: Path = _CHECKOUT) -> str:
     """
     if pointer := _read(git):
         git = git.parent / pointer.removeprefix("gitdir: ")
-    head = _read(git / "HEAD") or _read(_WRITTEN)
+    head = _read(git / "HEAD") or _read(_WRITTEN) or _installed_commit()
     if head.startswith("ref: "):
         shared = git / (_read(git / "commondir") or ".")
         head = _commit_of(shared, head.removeprefix("ref: "))
     return head[:7]
+
+
+def _installed_commit() -> str:
+    """Return the commit that pip or uv installed from a repository (PEP 610), "" for none."""
+    try:
+        source = json.loads(distribution(DISTRIBUTION).read_text("direct_url.json") or "{}")
+        return str(source["vcs_info"]["commit_id"])
+    except (PackageNotFoundError, ValueError, KeyError):
+        return ""
 
 
 def _commit_of(git: Path, ref: str) -> str:

@@ -8,9 +8,11 @@ import importlib.util
 import platform
 import shutil
 import sys
+from importlib.metadata import distributions
 from pathlib import Path
 
 from agent.core.requirements import FEATURES, PROGRAMS, Requirement, install_command, missing
+from process.version import DISTRIBUTION
 
 _MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
 _OURS = ("process", "api", "agent", "engine", "manager", "protos")
@@ -26,7 +28,7 @@ def run(parsed: argparse.Namespace) -> int:
     del parsed
     programs = missing(PROGRAMS, _programs())
     features = missing(FEATURES, _features())
-    foreign = foreign_modules(Path(__file__).parents[2])
+    foreign = foreign_modules(Path(__file__).parents[2]) + former_distribution()
     for each in (*programs, *features):
         sys.stdout.write(f"{_line(each)}\n")
     for line in foreign:
@@ -55,6 +57,17 @@ def foreign_modules(root: Path) -> list[str]:
     return lines
 
 
+def former_distribution() -> list[str]:
+    """Return a line if release 0.1.0, which had the name `skep`, is still installed."""
+    for distribution in distributions(name="skep"):
+        if "agent/daemon.py," in (distribution.read_text("RECORD") or ""):
+            return [
+                f"wrong      skep {distribution.version} shares its files with {DISTRIBUTION}: "
+                f"uninstall both, then install {DISTRIBUTION} again"
+            ]
+    return []
+
+
 def _line(lacking: Requirement) -> str:
     kind = "missing" if lacking.is_needed else "not found"
     return f"{kind:<10} {' or '.join(lacking.any_of)}: {lacking.purpose}"
@@ -69,7 +82,7 @@ def _programs() -> set[str]:
             except OSError:
                 continue
             found.add(name)
-        elif shutil.which(name):
+        elif shutil.which(name) or shutil.which(name, path="/usr/libexec/docker"):
             found.add(name)
     return found
 

@@ -24,9 +24,11 @@ from agent.core.installation import (
     Remove,
     Step,
     Write,
+    configuration_notes,
     describe,
     install_steps,
     restore_steps,
+    unit_for,
 )
 from agent.startup.config import read_config
 from api.errors import InvalidArgument
@@ -67,6 +69,7 @@ def run(parsed: argparse.Namespace) -> int:
             else install_steps(found, unit, replace_docker=parsed.replace_docker)
         )
         sys.stdout.writelines(f"{describe(each)}\n" for each in steps)
+        sys.stdout.writelines(f"note: {line}\n" for line in configuration_notes(found))
         if parsed.replace_docker and found.dockers_units:
             sys.stdout.write("Docker's running containers end with its daemon.\n")
         if not parsed.yes and not agreed("Do it?"):
@@ -114,7 +117,7 @@ def _unit() -> str:
     """Return a unit that starts this installation."""
     text = (_INSTALLED_UNIT if _INSTALLED_UNIT.exists() else _UNIT).read_text()
     program = Path(sys.prefix) / "bin/skep"
-    return text.replace("/usr/bin/skep", str(program))
+    return unit_for(text, str(program))
 
 
 def _do(step: Step, root: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -18,10 +19,13 @@ DOCKERS_UNITS = ("docker.socket", "docker.service")
 # packaging/deb/daemon.json: no choice of the user's.
 _PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
 
-# Keys with paths that still belong to Docker.
-_ITS_PLACES = frozenset(
-    {"data-root", "exec-root", "hosts", "pidfile", "bridge", "containerd", "fixed-cidr", "bip"}
-)
+_OWN_FILES = "Skep has its own files"
+_OWN_BRIDGE = f"Docker's bridge keeps its name and addresses; set others in /{CONFIGURATION}"
+_LEFT_TO_DOCKER = {
+    **dict.fromkeys(("data-root", "exec-root", "pidfile", "containerd"), _OWN_FILES),
+    **dict.fromkeys(("bridge", "bip", "fixed-cidr"), _OWN_BRIDGE),
+    "hosts": f"Skep listens on /{SOCKET}; add other addresses in /{CONFIGURATION}",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,13 +84,37 @@ def install_steps(found: Found, unit: str, *, replace_docker: bool) -> list[Step
     if replace_docker:
         if found.dockers_units:
             steps.append(Control(("disable", "--now", *found.dockers_units)))
-        if found.dockers_configuration and found.configuration in (None, _PACKAGED_CONFIGURATION):
+        if found.dockers_configuration and not _has_own_configuration(found):
             merged = _merged(found.configuration or {}, found.dockers_configuration)
             steps.append(Write(CONFIGURATION, merged))
             start.append(Control(("restart", "skep.service")))
         steps.append(Write(LINK_AT_BOOT, f"L+ /{DOCKERS_SOCKET} - - - - /{SOCKET}\n"))
         steps.append(Link(DOCKERS_SOCKET, f"/{SOCKET}"))
     return [*steps, *start]
+
+
+def configuration_notes(found: Found) -> list[str]:
+    """Return a line for each of Docker's settings that Skep does not take over."""
+    dockers = found.dockers_configuration or {}
+    if dockers and _has_own_configuration(found):
+        return [f"/{DOCKERS_CONFIGURATION} is not taken over: /{CONFIGURATION} has your settings"]
+    return [
+        f'"{key}": {json.dumps(value)} is not taken over: {_LEFT_TO_DOCKER[key]}'
+        for key, value in dockers.items()
+        if key in _LEFT_TO_DOCKER
+    ]
+
+
+def unit_for(template: str, program: str) -> str:
+    """Return the packaged unit with another program, quoted as systemd.service(5) requires."""
+    word = program.replace("%", "%%")
+    if not re.fullmatch(r"[\w%/.+@:-]+", word):
+        word = '"' + word.replace("\\", "\\\\").replace('"', '\\"') + '"'
+    return template.replace("/usr/bin/skep", word)
+
+
+def _has_own_configuration(found: Found) -> bool:
+    return found.configuration not in (None, _PACKAGED_CONFIGURATION)
 
 
 def restore_steps(found: Found) -> list[Step]:
@@ -114,5 +142,5 @@ def describe(step: Step) -> str:
 
 def _merged(packaged: Mapping[str, Any], dockers: Mapping[str, Any]) -> str:
     """Return Docker's settings; the package's log rotation stays unless they choose a driver."""
-    kept = {key: value for key, value in dockers.items() if key not in _ITS_PLACES}
+    kept = {key: value for key, value in dockers.items() if key not in _LEFT_TO_DOCKER}
     return json.dumps(kept if "log-driver" in kept else {**packaged, **kept}, indent=2) + "\n"

@@ -36,9 +36,9 @@ PROGRAMS = (
         ("ps",), "docker top", _everywhere("procps-ng", **{"apt-get": "procps", "apk": "procps"})
     ),
     Requirement(
-        ("docker-init", "tini", "catatonit"),
+        ("docker-init", "catatonit", "tini-static"),  # only static programs run in any image
         "docker run --init",
-        _everywhere("catatonit", **{"apt-get": "tini", "apk": "tini"}),
+        _everywhere("catatonit", **{"apt-get": "tini", "apk": "tini-static"}),
         is_needed=False,
     ),
     Requirement(

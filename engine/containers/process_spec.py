@@ -230,7 +230,7 @@ def _init_path(env: ContainersEnv, host: HostConfig) -> str:
     path = env.settings.current.init_path or env.host.files.init_program()
     if not path:
         raise InvalidArgument(
-            "no init program was found: install catatonit or tini, or set init-path"
+            "no init program was found: install catatonit or tini-static, or set init-path"
         )
     return path
 

@@ -25,7 +25,7 @@ _ID = re.compile(r"[0-9a-f]{64}")
 # Files in a container's directory, besides its log. Other engines' directories contain other files.
 _CONTENT = frozenset({"hosts", "hostname", "resolv.conf", "shm"})
 # Only static programs: the container's image lacks the libraries of others.
-_INIT_PROGRAMS = ("docker-init", "catatonit", "tini-static")
+INIT_PROGRAMS = ("docker-init", "catatonit", "tini-static")
 # A container can write to its files; larger ones than this stay unchanged.
 _LONGEST_EDITED = 1 << 20
 _PROGRAM_PATH = "/usr/libexec/docker:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -132,7 +132,7 @@ class DiskContainerFiles:
 
     def init_program(self) -> str:
         """Return the path of a static init program for containers, "" if the host has none."""
-        found = (shutil.which(name, path=_PROGRAM_PATH) for name in _INIT_PROGRAMS)
+        found = (shutil.which(name, path=_PROGRAM_PATH) for name in INIT_PROGRAMS)
         return next((path for path in found if path), "")
 
     def hostname(self) -> str:

@@ -41,3 +41,15 @@ def test_a_checkout_knows_its_commit(
 
 def test_an_installed_package_knows_none(tmp_path: Path) -> None:
     assert "" == revision(tmp_path / ".git")
+
+
+def test_package_installed_from_git_knows_its_commit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    about = tmp_path / "skep_engine-9.dist-info"
+    about.mkdir()
+    (about / "METADATA").write_text("Name: skep-engine\nVersion: 9\n")
+    (about / "direct_url.json").write_text(f'{{"vcs_info": {{"commit_id": "{COMMIT}"}}}}')
+    monkeypatch.syspath_prepend(tmp_path)
+
+    assert revision(tmp_path / ".git") == COMMIT[:7]

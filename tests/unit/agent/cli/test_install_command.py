@@ -7,9 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.check_command import foreign_modules
+from agent.cli.check_command import foreign_modules, former_distribution
 from agent.cli.completion_command import script
 from agent.cli.main import COMMANDS, main
+from agent.core.requirements import PROGRAMS
+from engine.adapters.runtime.container_files import INIT_PROGRAMS
 
 REPOSITORY = Path(__file__).parents[4]
 
@@ -76,3 +78,21 @@ def test_manual_and_completion_know_every_command() -> None:
 
     assert {*COMMANDS, "manager"} <= {name for line in described for name in line.split(", ")}
     assert all(f"{name}) words=" in script() for name in COMMANDS)
+
+
+def test_check_looks_for_the_init_programs_that_the_engine_uses() -> None:
+    assert INIT_PROGRAMS in [each.any_of for each in PROGRAMS]
+
+
+def test_wheel_of_the_former_distribution_is_found(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    about = tmp_path / "skep-0.1.0.dist-info"
+    about.mkdir()
+    (about / "METADATA").write_text("Name: skep\nVersion: 0.1.0\n")
+    (about / "RECORD").write_text("agent/daemon.py,,\n")
+    monkeypatch.syspath_prepend(tmp_path)
+
+    (line,) = former_distribution()
+
+    assert "uninstall both" in line

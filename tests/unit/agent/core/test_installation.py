@@ -10,9 +10,11 @@ from agent.core.installation import (
     Found,
     Link,
     Write,
+    configuration_notes,
     describe,
     install_steps,
     restore_steps,
+    unit_for,
 )
 
 DOCKER = Found(
@@ -65,3 +67,19 @@ def test_dockers_own_socket_is_left_alone() -> None:
     ]
 
     assert [False, True] == ["remove /run/docker.sock" in each for each in removed]
+
+
+def test_settings_that_stay_with_docker_are_named() -> None:
+    found = replace(DOCKER, dockers_configuration={"bip": "10.9.0.1/24", "icc": False})
+
+    (note,) = configuration_notes(found)
+    (whole,) = configuration_notes(replace(found, configuration={"debug": True}))
+
+    assert note.startswith('"bip": "10.9.0.1/24" is not taken over')
+    assert whole.startswith("/etc/docker/daemon.json is not taken over")
+
+
+def test_program_with_a_blank_or_percent_sign_is_quoted_in_the_unit() -> None:
+    unit = unit_for("ExecStart=/usr/bin/skep daemon", "/opt/my 100%/bin/skep")
+
+    assert unit == 'ExecStart="/opt/my 100%%/bin/skep" daemon'
