@@ -3,9 +3,11 @@ image:
   # Built by packaging/image/Dockerfile and pushed where your nodes pull from.
   repository: skep
   tag: ""  # the chart's appVersion
+  digest: ""  # sha256:…, to pin the image
   pullPolicy: IfNotPresent
   pullSecrets: []  # names
 
+fullnameOverride: ""  # the objects' name instead of the release's; set it only at the installation
 clusterDomain: cluster.local
 
 managers:
@@ -27,6 +29,10 @@ managers:
   nodeSelector: {}
   tolerations: []
   annotations: {}
+  podLabels: {}
+  priorityClassName: ""
+  topologySpreadConstraints: []  # [] spreads them over zones where that is possible
+  env: []  # as in a container
 
 api:
   service:
@@ -39,6 +45,8 @@ api:
   # Secrets with ca.pem, cert.pem and key.pem, of the server and of its clients; "" makes them.
   serverSecret: ""
   clientSecret: ""
+  # kubernetes: these Secrets have ca.crt, tls.crt and tls.key instead, as those of cert-manager.
+  secretFormat: docker
 
 agents:
   enabled: true
@@ -52,6 +60,20 @@ agents:
   nodeSelector: {}
   tolerations: []
   annotations: {}
+  podLabels: {}
+  priorityClassName: ""
+  env: []  # of the daemon, as in a container: HTTPS_PROXY, for example
+  # Paths of the machines that services may bind-mount. Any other path is one of the agent's pod.
+  hostPaths: []
+  # More volumes of the daemon, such as a registry's certificate below /etc/skep/certs.d.
+  extraVolumes: []
+  extraVolumeMounts: []
+
+backup:
+  schedule: ""  # as in cron; "" for no backups
+  claimName: ""  # an existing PersistentVolumeClaim for the files
+  keySecret: ""  # an existing Secret whose entry `key` encrypts them
+  keep: 14
 
 # Services of Kubernetes for ports that services of the swarm publish:
 #   - {name: web, port: 80, published: 8080, protocol: TCP, type: LoadBalancer}

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
 
 _KINDS = {
     "v1": {
@@ -51,8 +52,10 @@ def _discovery() -> dict[str, object]:
 
 
 @contextmanager
-def kubernetes_with(name: str, namespace: str, replicas: int) -> Iterator[str]:
-    """Lend a server that knows a StatefulSet and nothing else; yield its URL."""
+def kubernetes_with(
+    name: str, namespace: str, replicas: int, secrets: Sequence[dict[str, Any]] = ()
+) -> Iterator[str]:
+    """Lend a server that knows only a StatefulSet and these Secrets; yield its URL."""
     path = f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}"
     found = {
         "kind": "StatefulSet",
@@ -61,6 +64,8 @@ def kubernetes_with(name: str, namespace: str, replicas: int) -> Iterator[str]:
         "spec": {"replicas": replicas},
     }
     answers = {**_discovery(), path: found}
+    for secret in secrets:
+        answers[f"/api/v1/namespaces/{namespace}/secrets/{secret['metadata']['name']}"] = secret
     missing = {"kind": "Status", "apiVersion": "v1", "reason": "NotFound", "code": 404}
 
     class Handler(BaseHTTPRequestHandler):

@@ -24,7 +24,12 @@ pytestmark = pytest.mark.skipif(
 )
 
 _ALL = {
-    "image": {"repository": "registry.example/skep", "pullSecrets": ["pull"]},
+    "image": {
+        "repository": "registry.example/skep",
+        "pullSecrets": ["pull"],
+        "digest": f"sha256:{'a' * 64}",
+    },
+    "backup": {"schedule": "0 3 * * *", "claimName": "backups", "keySecret": "backup-key"},
     "managers": {
         "replicas": 5,
         "antiAffinity": "preferred",
@@ -32,13 +37,22 @@ _ALL = {
         "nodeSelector": {"disk": "ssd"},
         "tolerations": [{"operator": "Exists"}],
         "annotations": {"a": "b"},
+        "podLabels": {"team": "a"},
+        "priorityClassName": "high",
+        "env": [{"name": "HTTPS_PROXY", "value": "http://proxy.example:3128"}],
         "storage": {"size": "1Gi", "className": "fast"},
     },
     "agents": {
         "config": {"debug": True},
+        "hostPaths": ["/srv/data"],
+        "extraVolumes": [{"name": "certs", "configMap": {"name": "registry"}}],
+        "extraVolumeMounts": [{"name": "certs", "mountPath": "/etc/skep/certs.d/r.example"}],
         "nodeSelector": {"skep": "yes"},
         "tolerations": [{"operator": "Exists"}],
         "annotations": {"a": "b"},
+        "podLabels": {"team": "a"},
+        "priorityClassName": "high",
+        "env": [{"name": "HTTPS_PROXY", "value": "http://proxy.example:3128"}],
     },
     "published": [{"name": "web", "port": 80, "published": 8080, "type": "LoadBalancer"}],
     "networkPolicy": {
@@ -163,6 +177,38 @@ def test_certificates_are_by_one_authority_and_name_the_service() -> None:
     )
 
 
+def test_agents_mount_listed_paths_of_the_machine_at_the_same_place() -> None:
+    pod = _render(_ALL)["DaemonSet", "hive-skep-agents"]["spec"]["template"]["spec"]
+    mounts = {each["name"]: each["mountPath"] for each in pod["containers"][0]["volumeMounts"]}
+
+    assert {"name": "host-0", "hostPath": {"path": "/srv/data"}} in pod["volumes"]
+    assert (mounts["host-0"], mounts["certs"]) == ("/srv/data", "/etc/skep/certs.d/r.example")
+    assert pod["containers"][0]["image"].endswith(f"@sha256:{'a' * 64}")
+
+
+def test_secrets_of_cert_manager_fit_under_another_name() -> None:
+    api = {"serverSecret": "mine", "clientSecret": "theirs", "secretFormat": "kubernetes"}
+    made = _render({"api": api, "fullnameOverride": "swarm"})
+    volumes = made["StatefulSet", "swarm"]["spec"]["template"]["spec"]["volumes"]
+
+    (tls,) = (each["secret"] for each in volumes if each["name"] == "tls")
+    assert {"key": "tls.crt", "path": "cert.pem"} in tls["items"]
+
+
+@pytest.mark.parametrize(("name", "code"), [("old.example", 0), ("new.example", 1)])
+def test_upgrade_refuses_a_name_that_the_certificate_lacks(name: str, code: int) -> None:
+    secrets = _render({"api": {"names": ["old.example"]}})
+    kept = [secrets["Secret", f"hive-skep-{side}"] for side in ("server", "client")]
+
+    with kubernetes_with("hive-skep", "apps", 3, kept) as server:
+        looking_up = ("--is-upgrade", "--dry-run=server", "--kube-apiserver", server)
+        done = _helm({"api": {"names": [name]}}, *looking_up, "--disable-openapi-validation")
+
+    assert done.returncode == code, done.stderr
+    assert ("certificate lacks new.example" in done.stderr) == bool(code)
+    assert (kept[0]["data"]["cert.pem"] in done.stdout) == (not code)
+
+
 def test_given_certificates_are_used_and_none_made() -> None:
     made = _render({"api": {"serverSecret": "mine", "clientSecret": "theirs"}})
     volumes = made["StatefulSet", "hive-skep"]["spec"]["template"]["spec"]["volumes"]
@@ -177,6 +223,7 @@ def test_given_certificates_are_used_and_none_made() -> None:
         ({"managers": {"replicas": 2}}, "replicas"),
         ({"managers": {"replica": 3}}, "replica"),
         ({"published": [{"name": "web"}]}, "port"),
+        ({"backup": {"schedule": "@daily"}}, "backup.claimName"),
         ({"api": {"serverSecret": "mine"}}, "belong together"),
     ],
 )

@@ -147,6 +147,24 @@ def test_check_succeeds_only_with_all_managers(manager: ManagerProcess, files: P
     assert [] == manager.get("/configs")
 
 
+def test_backup_is_verified_and_replaces_the_oldest(manager: ManagerProcess, files: Path) -> None:
+    api = _start_with_api(manager, files)
+    folder, key = files / "backups", files / "backup.key"
+    folder.mkdir()
+    old = [folder / f"cluster-2020010{day}T000000Z.bak" for day in (1, 2)]
+    for path in old:
+        path.touch()
+
+    key.write_text("no key")
+    assert _run("back_up.py", *api, key, folder, "2") == 1
+    assert sorted(folder.iterdir()) == old
+
+    key.write_text(f"SKEPBACKUP-1-{'a' * 42}A\n")
+    assert _run("back_up.py", *api, key, folder, "2") == 0
+    kept, new = sorted(folder.iterdir())
+    assert (kept, new.stat().st_size > 0) == (old[1], True)
+
+
 def test_retired_managers_leave_no_node(
     manager: ManagerProcess, files: Path, tmp_path: Path
 ) -> None:

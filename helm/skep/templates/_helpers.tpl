@@ -1,5 +1,6 @@
 {{- define "skep.name" -}}
-{{- if contains "skep" .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-skep{{ end -}}
+{{- if .Values.fullnameOverride }}{{ .Values.fullnameOverride }}
+{{- else if contains "skep" .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-skep{{ end -}}
 {{- end }}
 
 {{- define "skep.selector" -}}
@@ -15,7 +16,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 
 {{- define "skep.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ with .Values.image.digest }}@{{ . }}{{ end }}
 {{- end }}
 
 {{- define "skep.pullSecrets" -}}
@@ -48,6 +49,18 @@ imagePullSecrets:
 {{ .Values.api.clientSecret | default (printf "%s-client" (include "skep.name" .)) }}
 {{- end }}
 
+{{- /* The source of a volume with ca.pem, cert.pem and key.pem from the Secret .name. */ -}}
+{{- define "skep.certificates" -}}
+secretName: {{ .name }}
+defaultMode: 0440
+{{- if and .root.Values.api.serverSecret (eq (toString .root.Values.api.secretFormat) "kubernetes") }}
+items:
+  - {key: ca.crt, path: ca.pem}
+  - {key: tls.crt, path: cert.pem}
+  - {key: tls.key, path: key.pem}
+{{- end }}
+{{- end }}
+
 {{- /* A container that runs one of the chart's scripts and may do nothing else. */ -}}
 {{- define "skep.confined" -}}
 allowPrivilegeEscalation: false
@@ -55,7 +68,8 @@ readOnlyRootFilesystem: true
 capabilities: {drop: [ALL]}
 {{- end }}
 
-{{- /* A pod that runs .script of the ConfigMap .settings on the Docker API, with .args after it. */ -}}
+{{- /* A pod that runs .script of the ConfigMap .settings on the Docker API, with .args after it;
+.mounts and .volumes are optional. */ -}}
 {{- define "skep.apiClient" -}}
 {{- $name := include "skep.name" .root -}}
 {{- include "skep.pullSecrets" .root }}
@@ -81,9 +95,11 @@ containers:
     volumeMounts:
       - {name: settings, mountPath: /etc/skep/settings, readOnly: true}
       - {name: client, mountPath: /etc/skep/client, readOnly: true}
+      {{- with .mounts }}{{ toYaml . | nindent 6 }}{{ end }}
 volumes:
   - name: settings
     configMap: {name: {{ .settings }}}
   - name: client
-    secret: {secretName: {{ include "skep.clientSecret" .root }}, defaultMode: 0440}
+    secret: {{- include "skep.certificates" (dict "root" .root "name" (include "skep.clientSecret" .root)) | nindent 6 }}
+  {{- with .volumes }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}

@@ -18,6 +18,7 @@ spec:
     metadata:
       labels: {{- include "skep.labels" . | nindent 8 }}
         app.kubernetes.io/component: agent
+        {{- with .Values.agents.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
         checksum/settings: {{ include (print .Template.BasePath "/agent_settings.yaml") . | sha256sum }}
         {{- with .Values.agents.annotations }}{{ toYaml . | nindent 8 }}{{ end }}
@@ -30,6 +31,9 @@ spec:
       hostPID: true
       dnsPolicy: ClusterFirstWithHostNet
       terminationGracePeriodSeconds: 90
+      {{- with .Values.agents.priorityClassName }}
+      priorityClassName: {{ . }}
+      {{- end }}
       {{- with .Values.agents.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -48,6 +52,9 @@ spec:
             - --host=unix://{{ .Values.agents.runRoot }}/skep.sock
             # Out of the pod's own group, containers run on while the pod is replaced.
             - --monitor-cgroup=/skep/monitors
+          {{- with .Values.agents.env }}
+          env: {{- toYaml . | nindent 12 }}
+          {{- end }}
           securityContext: {privileged: true}
           resources: {{- toYaml .Values.agents.resources | nindent 12 }}
           readinessProbe:
@@ -65,6 +72,10 @@ spec:
             - {name: groups, mountPath: /sys/fs/cgroup}
             - {name: modules, mountPath: /lib/modules, readOnly: true}
             - {name: settings, mountPath: /etc/skep/settings, readOnly: true}
+            {{- range $number, $path := .Values.agents.hostPaths }}
+            - {name: host-{{ $number }}, mountPath: {{ $path | quote }}, mountPropagation: HostToContainer}
+            {{- end }}
+            {{- with .Values.agents.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
         # Joins the machine to the cluster, now and after it has left.
         - name: join
           image: {{ include "skep.image" . }}
@@ -101,4 +112,9 @@ spec:
           configMap: {name: {{ $name }}-agents}
         - name: join
           secret: {secretName: {{ $name }}-agents, defaultMode: 0400}
+        {{- range $number, $path := .Values.agents.hostPaths }}
+        - name: host-{{ $number }}
+          hostPath: {path: {{ $path | quote }}}
+        {{- end }}
+        {{- with .Values.agents.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- end }}

@@ -6,7 +6,19 @@
 {{- if not .Values.api.serverSecret }}
 {{- $server := (lookup "v1" "Secret" .Release.Namespace (print $name "-server")).data }}
 {{- $client := (lookup "v1" "Secret" .Release.Namespace (print $name "-client")).data }}
-{{- if not (and $server $client) }}
+{{- /* The authority's key is not kept, so the certificate cannot get more names. */}}
+{{- $named := concat .Values.api.names .Values.api.addresses | join " " }}
+{{- $kept := dig "metadata" "annotations" "skep/names" "unknown" (lookup "v1" "Secret" .Release.Namespace (print $name "-server")) }}
+{{- if and $server $client }}
+{{- if ne $kept "unknown" }}
+{{- range concat .Values.api.names .Values.api.addresses }}
+{{- if not (has . (splitList " " $kept)) }}
+{{- fail (printf "the API's certificate lacks %s: delete the Secrets %s-server and %s-client, upgrade again, restart the managers, and give clients the new certificate" . $name $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $named = $kept }}
+{{- else }}
 {{- $days := 3650 }}
 {{- $ca := genCA (print $name "-docker-api") $days }}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
@@ -21,6 +33,8 @@ kind: Secret
 metadata:
   name: {{ $name }}-server
   labels: {{- include "skep.labels" . | nindent 4 }}
+  annotations:
+    skep/names: {{ $named | quote }}
 data: {{- toYaml $server | nindent 2 }}
 ---
 # Whoever has this is an administrator of the cluster.

@@ -22,6 +22,7 @@ spec:
     metadata:
       labels: {{- include "skep.labels" . | nindent 8 }}
         app.kubernetes.io/component: manager
+        {{- with .Values.managers.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
         checksum/settings: {{ include (print .Template.BasePath "/settings.yaml") . | sha256sum }}
         {{- with .Values.managers.annotations }}{{ toYaml . | nindent 8 }}{{ end }}
@@ -55,11 +56,25 @@ spec:
                   matchLabels: {{- include "skep.selector" . | nindent 20 }}
                     app.kubernetes.io/component: manager
           {{- end }}
+      {{- with .Values.managers.priorityClassName }}
+      priorityClassName: {{ . }}
+      {{- end }}
       {{- with .Values.managers.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- with .Values.managers.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.managers.topologySpreadConstraints }}
+      topologySpreadConstraints: {{- toYaml . | nindent 8 }}
+      {{- else }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "skep.selector" . | nindent 14 }}
+              app.kubernetes.io/component: manager
       {{- end }}
       containers:
         - name: manager
@@ -87,6 +102,7 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- with .Values.managers.env }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: cluster, containerPort: 2377}
             - {name: docker, containerPort: 2376}
@@ -141,7 +157,7 @@ spec:
         - name: join
           secret: {secretName: {{ $name }}-managers, defaultMode: 0440}
         - name: tls
-          secret: {secretName: {{ include "skep.serverSecret" . }}, defaultMode: 0440}
+          secret: {{- include "skep.certificates" (dict "root" . "name" (include "skep.serverSecret" .)) | nindent 12 }}
         - name: account
           projected:
             defaultMode: 0440
