@@ -69,6 +69,7 @@ def test_what_the_first_release_stored_opens_whole() -> None:
         open_archive(hosts, ARCHIVE)
 
         check_objects(hosts[0])
+        assert "1 (current)" in hosts[0].skep("service", "history", "web")
 
 
 @needs_plugins

@@ -31,7 +31,15 @@ class NoSuchRevision(NotFound):
 async def list_revisions(env: ClusterEnv, ref: str) -> list[ServiceRevision]:
     """Return the revisions of a service, newest first. Errors: NoSuchService."""
     view = env.store.view()
-    found = revisions_of(view, resolve_service(view.services, ref).id)
+    service = resolve_service(view.services, ref)
+    found = revisions_of(view, service.id)
+    if not found:  # stored by release 0.1.0; its next change records this spec as revision 1
+        created = to_api_time(service.meta.updated_ns)
+        return [
+            ServiceRevision(
+                Number=1, CreatedAt=created, Author="", IsCurrent=True, Spec=service.spec
+            )
+        ]
     return [
         ServiceRevision(
             Number=each.number,
