@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-CLUSTER_SCHEMA: Final = 2
+CLUSTER_SCHEMA: Final = 3
 """The newest schema of the replicated state that managers of this release read."""
 
 FIRST_READERS: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0"}
