@@ -1,4 +1,7 @@
-"""Forward requests to the local manager, and its answers to clients, unchanged."""
+"""Forward requests to the local manager, and its answers to clients.
+
+Both pass unchanged, except for the services of old clients: see `image_pinning`.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +15,10 @@ from fastapi import APIRouter, Depends, Request
 from starlette.responses import Response
 
 from agent.core.standing import Standing, refusal
+from agent.image_pinning import FindDigest, needs_pinning, pin_image, with_warnings
 from agent.ports.manager_api import Header, Incoming, ManagerApi, Outgoing
 from api.http.author import header
-from api.http.bodies import StreamAnswer, Whole, while_connected
+from api.http.bodies import StreamAnswer, Whole, read_body, while_connected
 from api.http.head_spelling import canonical
 from api.http.hijack import connection_of
 from api.versions import spell, version_of
@@ -38,6 +42,7 @@ class GatewayEnv:
     standing: Callable[[], Standing]
     known: Callable[[], Awaitable[None]]
     manager: ManagerApi
+    find_digest: FindDigest
 
 
 async def _from_app(request: Request) -> GatewayEnv:
@@ -76,18 +81,16 @@ async def relay_to_manager(env: GatewayEnv, request: Request) -> Response:
     refused = refusal(env.standing())
     if refused is not None:
         raise refused
-    outgoing = Outgoing(
-        method=request.method.encode(),
-        target=_target(request),
-        headers=_with_author(request),
-        body=await _body(request),
-    )
+    outgoing, warnings = await _outgoing(env, request)
     async with AsyncExitStack() as stack:
         # If the client disconnects before the answer starts, stop waiting.
         answer = await while_connected(
             request, stack.enter_async_context(env.manager.send(outgoing))
         )
         whole = answer.whole()
+        if warnings and answer.status < 300:
+            whole = whole or b"".join([piece async for piece in answer.pieces()])
+            whole = with_warnings(whole, warnings)
         if whole is not None:
             return Whole(answer.status, _whole_lines(answer, whole), whole)
         headers = {
@@ -96,6 +99,17 @@ async def relay_to_manager(env: GatewayEnv, request: Request) -> Response:
         media_type = headers.pop("content-type", "application/octet-stream")
         pieces = _Pieces(answer, stack.pop_all())
         return StreamAnswer(pieces, media_type, status=answer.status, headers=headers)
+
+
+async def _outgoing(env: GatewayEnv, request: Request) -> tuple[Outgoing, list[str]]:
+    """Return the request for the manager, and warnings to add to its answer."""
+    method, target, headers = request.method.encode(), _target(request), _with_author(request)
+    is_rollback = request.query_params.get("rollback") == "previous"
+    if not needs_pinning(request.method, request.scope["path"], version_of(request)) or is_rollback:
+        return Outgoing(method, target, headers, await _body(request)), []
+    auth = request.headers.get("x-registry-auth", "")
+    body, warnings = await pin_image(await read_body(request), auth, env.find_digest)
+    return Outgoing(method, target, headers, body), warnings
 
 
 def _target(request: Request) -> bytes:

@@ -34,6 +34,8 @@ from api.http.listeners import Access, Listener, listen
 from api.http.server import ApiServer
 from api.types.nodes import NodeDescription
 from engine.engine import Engine
+from engine.images.credentials import credentials
+from engine.images.distribution import distribution
 from engine.ports.cluster import NoCluster
 from engine.system.info import info
 from process.clock import SystemClock
@@ -117,6 +119,10 @@ def install(part: SwarmPart, app: FastAPI, engine: Engine) -> SwarmEnv:
         )
         return node
 
+    async def find_digest(image: str, auth: str) -> str:
+        found = await distribution(engine.containers.images, image, credentials(auth))
+        return found.descriptor.digest
+
     async def remove_tasks(node_id: str) -> None:
         root = await asyncio.to_thread(_node_root)
         await root.remove_tasks(engine, node_id)
@@ -134,7 +140,7 @@ def install(part: SwarmPart, app: FastAPI, engine: Engine) -> SwarmEnv:
     )
     app.state.swarm_env = env
     app.state.gateway_env = GatewayEnv(
-        lambda: part.membership.standing, part.membership.known, part.manager
+        lambda: part.membership.standing, part.membership.known, part.manager, find_digest
     )
     app.include_router(swarm_routes.router)
     app.include_router(gateway.router)

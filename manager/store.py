@@ -92,12 +92,15 @@ class Store:
         """
         return Subscription(self._watchers, matches, since, limit)
 
-    def find_version(self, table: Table[T], object_id: str, version: int) -> T | None:
-        """Return an object at its present version or a recently replaced one; else None."""
+    def states_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
+        """Return an object's states from one of its recent versions until now; else []."""
         present = self.view().rows(table).get(object_id)
-        if present is not None and present.meta.version_index == version:
-            return present
-        return self._watchers.find_replaced(table, object_id, version)
+        if present is None:
+            return []
+        if present.meta.version_index == version:
+            return [present]
+        states = [*self._watchers.replaced_since(table, object_id, version), present]
+        return states if states[0].meta.version_index == version else []
 
     # Writing
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import msgspec
+import structlog
 
 from agent.core.connections import incoming
 from agent.core.task_files import PlacedFile
@@ -26,7 +27,10 @@ from engine.containers.wait import wait
 from engine.core.containers.health import HealthStatus, probe_of
 from engine.images.credentials import credentials
 from engine.images.pull import pull
+from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
+
+log = structlog.get_logger(__name__)
 
 # More simultaneous starts would only compete for the processors.
 _STARTS_AT_ONCE = 8
@@ -46,21 +50,14 @@ class EngineExecutor:
         self._starts = asyncio.Semaphore(_STARTS_AT_ONCE)
 
     async def provide_image(self, reference: str, auth: str) -> None:
-        """Pull the image if it is missing; tasks that need the same one share a pull.
+        """Pull the image if it is missing or its tag has moved; tasks share a pull.
 
-        An existing image is not pulled again: managers pin images by digest, and if they could not
-        reach the registry, a node hardly can.
+        If the registry fails, the node's image of that name is used.
         """
-        try:
-            self._env.images.store.resolve(reference)
-        except NotFound:
-            pass
-        else:
-            return
         key = f"{reference} {auth}"
         pulling = self._pulls.get(key)
         if pulling is None:
-            pulling = asyncio.ensure_future(self._pull(reference, auth))
+            pulling = asyncio.ensure_future(self._provide(reference, auth))
             self._pulls[key] = pulling
             pulling.add_done_callback(lambda _: self._pulls.pop(key, None))
         try:
@@ -144,6 +141,17 @@ class EngineExecutor:
         with suppress(NoSuchContainer):
             await remove(self._env, container_id, force=True, volumes=True)
         self._overlay.placed.discard(container_id)
+
+    async def _provide(self, reference: str, auth: str) -> None:
+        try:
+            self._env.images.store.resolve(reference)
+        except NotFound:
+            await self._pull(reference, auth)
+            return
+        try:
+            await refresh_tag(self._env.images, reference, credentials(auth))
+        except SkepError as error:
+            log.warning("task.image_not_refreshed", image=reference, error=error.message)
 
     async def _pull(self, reference: str, auth: str) -> None:
         named = parse_normalized(reference)

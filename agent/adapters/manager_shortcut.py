@@ -23,6 +23,7 @@ _LINE = rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\r\n\0]*\r\n"
 _NOT_PLAIN = re.compile(
     rb"\r\n(?:transfer-encoding|expect|upgrade|connection|te|trailer):", re.IGNORECASE
 )
+_OLD_SERVICE_WRITE = re.compile(rb"POST /v1\.0?[012]?[0-9]/services/")
 _LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*([0-9]{1,6})[ \t]*(?=\r\n)", re.IGNORECASE)
 _ANY_LENGTH = re.compile(rb"\r\ncontent-length", re.IGNORECASE)
 
@@ -45,6 +46,8 @@ class ManagerShortcut:
         """Return the length of the body of a simple request for the manager; None for others."""
         if not self._plain.fullmatch(head) or _NOT_PLAIN.search(head) or b"/logs" in head:
             return None
+        if _OLD_SERVICE_WRITE.match(head):
+            return None  # the gateway pins its image
         named = _ANY_LENGTH.findall(head)
         if not named:
             return 0

@@ -22,7 +22,6 @@ from api.types.objects import Driver
 from api.types.secrets import FileTarget
 
 _SECRETS = "/run/secrets"
-_DEFAULT_MODE = 0o444
 _LARGEST_MODE = 0o7777
 
 
@@ -101,7 +100,7 @@ def files_of(
             target=place,
             uid=_number("UID", target.UID),
             gid=_number("GID", target.GID),
-            mode=(target.Mode or _DEFAULT_MODE) & _LARGEST_MODE,
+            mode=target.Mode & _LARGEST_MODE,
             content=content(data, templating),
         )
         for target, place, data, templating in found

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from contextlib import asynccontextmanager
 from typing import Any
 
 import structlog
@@ -60,6 +62,8 @@ class NodeOverlays:
         self._node_id = node_id
         self._address = address
         self._leaving: set[str] = set()
+        self._announced: set[str] = set()
+        self._held: Counter[str] = Counter()
         self._left = asyncio.Event()
         self._session: tuple[Dispatcher, str] | None = None
         self._attaching = 0
@@ -121,6 +125,24 @@ class NodeOverlays:
         self._leaving.discard(network.ID)
         await self._plane.put(network, self._address())
 
+    @asynccontextmanager
+    async def hold(self, networks: Sequence[ClusterNetwork]) -> AsyncIterator[None]:
+        """Keep a task's networks on this node until its container is on them. Errors: SkepError.
+
+        The node drops a network after its last container. The update that brings it back travels
+        on another stream than the next task, and may arrive later.
+        """
+        ids = Counter(network.ID for network in networks)
+        self._held += ids
+        try:
+            for network in networks:
+                if network.ID not in self._announced and network.ID not in self._plane.known():
+                    self._leaving.add(network.ID)  # unless that update arrives
+                await self._plane.put(network, self._address())
+            yield
+        finally:
+            self._held -= ids
+
     def part_of(self, dispatcher: Dispatcher, session_id: str) -> list[Coroutine[Any, Any, None]]:
         """Return the work of a session: apply updates, and drop unused networks."""
         return [
@@ -139,7 +161,8 @@ class NodeOverlays:
         """
         is_whole = True
         if update.is_complete:
-            self._leaving |= self._plane.known() - {each.network_id for each in update.networks}
+            self._announced = {each.network_id for each in update.networks}
+            self._leaving |= self._plane.known() - self._announced
         for network in update.networks:
             try:
                 await self._take_over(network)
@@ -162,8 +185,10 @@ class NodeOverlays:
 
     async def _take_over(self, update: NetworkUpdate) -> None:
         if update.is_gone:
+            self._announced.discard(update.network_id)
             self._leaving.add(update.network_id)
             return
+        self._announced.add(update.network_id)
         if update.network is not None:
             await self.put(update.network)
         await self._plane.apply(update, self._node_id())
@@ -249,6 +274,9 @@ class NodeOverlays:
         while True:
             await self._clock.sleep(_DROP_AGAIN_S)
             for network_id in sorted(self._leaving):
+                # Dropping an earlier one takes time, in which a task may have arrived for this one.
+                if network_id not in self._leaving or network_id in self._held:
+                    continue
                 try:
                     if await self._plane.drop(network_id):
                         self._leaving.discard(network_id)

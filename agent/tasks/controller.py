@@ -7,6 +7,7 @@ container's present state.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 
 import structlog
@@ -48,6 +49,7 @@ class ControllerEnv:
     """The environment of controllers; `container` and `contents` translate the task.
 
     `settle` waits, for a limited time, until all nodes know that the task gets no new connections.
+    `hold_networks` keeps the task's networks on the node while its block runs.
     """
 
     executor: Executor
@@ -55,6 +57,7 @@ class ControllerEnv:
     container: Callable[[AssignedTask], TaskContainer]
     contents: Callable[[AssignedTask], Sequence[TaskFile]]
     settle: Callable[[str], Awaitable[None]]
+    hold_networks: Callable[[AssignedTask], AbstractAsyncContextManager[None]]
 
 
 class Controller:
@@ -82,7 +85,8 @@ class Controller:
         files = self._env.contents(self._task)
         await self._env.executor.provide_image(container.request.Image, self._task.RegistryAuth)
         placed = await self._env.files.place(self._task.ID, files)
-        await self._env.executor.create(container, placed)
+        async with self._env.hold_networks(self._task):
+            await self._env.executor.create(container, placed)
 
     async def start(self) -> None:
         """Start the container, and wait until it is healthy or has succeeded.
@@ -93,7 +97,8 @@ class Controller:
         container_id = self._existing()
         await self._restore_files()
         try:
-            await self._env.executor.start(container_id)
+            async with self._env.hold_networks(self._task):
+                await self._env.executor.start(container_id)
         except SkepError as error:
             raise TaskFailed(f"starting container failed: {error.message}") from error
         if not await self._env.executor.healthy(container_id):
@@ -145,6 +150,13 @@ class Controller:
                 log.info("task.container_gone", task=task_name(self._task))
         await self._env.files.remove(self._task.ID)
         return code
+
+    async def remove_files(self) -> None:
+        """Delete the secrets and configs of a task that has ended; a failure is only logged."""
+        try:
+            await self._env.files.remove(self._task.ID)
+        except SkepError as error:
+            log.warning("task.files_not_removed", task=task_name(self._task), error=error.message)
 
     async def _withdraw(self, container_id: str) -> None:
         """Keep new connections away from a running container before it is stopped."""

@@ -22,6 +22,8 @@ log = structlog.get_logger(__name__)
 # Messages of registries and programs may have any length.
 _LONGEST_ERROR = 4000
 
+_ENDED_BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
+
 # Stores and reports a task's status.
 Observe = Callable[[AssignedTask, TaskStatus], Awaitable[None]]
 
@@ -132,6 +134,8 @@ class TaskRunner:
 
     async def _see(self, status: TaskStatus, exit_code: int | None) -> None:
         assert status.State > self.status.State, "an observed state only moves forward"
+        if status.State in _ENDED_BY_ITSELF:
+            await self._controller.remove_files()
         self.status = replace(
             status,
             Timestamp=self._now(),

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Any
 
@@ -93,6 +94,7 @@ class Worker:
             container=self._container_of,
             contents=self._files_of,
             settle=self._settle,
+            hold_networks=self._hold_networks,
         )
 
     @property
@@ -197,7 +199,8 @@ class Worker:
         except SkepError as error:  # With a full disk, they stay until the next start.
             log.warning("tasks.old_records_kept", error=error.message)
         self._assigned = Assignments(tasks=tasks, networks=networks)
-        for task_id in await self._env.files.tasks() - set(tasks):
+        live = {task_id for task_id in tasks if not is_over(kept.tasks[task_id].status.State)}
+        for task_id in await self._env.files.tasks() - live:
             await self._env.files.remove(task_id)
         for task_id, task in tasks.items():
             self._add(task, kept.tasks[task_id].status)
@@ -307,6 +310,11 @@ class Worker:
 
     def _container_of(self, task: AssignedTask) -> TaskContainer:
         return container_of(task, self._env.node(), self._assigned.networks)
+
+    def _hold_networks(self, task: AssignedTask) -> AbstractAsyncContextManager[None]:
+        assigned = self._assigned.networks
+        ids = (attachment.NetworkID for attachment in task.Networks)
+        return self._env.networks.hold([assigned[id_] for id_ in ids if id_ in assigned])
 
     def _files_of(self, task: AssignedTask) -> Sequence[TaskFile]:
         assigned = self._assigned

@@ -77,10 +77,11 @@ async def _still_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bo
         return StillTree(root, ids=packed_ids(env))
     await ready_mounts(env, record, root)
     places = await sources(env, record)
+    # Hidden mounts are a task's secrets and configs, which are deleted when it ends.
     binds = [
         Bind(places[mount.destination], mount.destination, mount.read_only)
         for mount in record.mounts
-        if mount.destination in places
+        if mount.destination in places and not mount.hidden
     ]
     read_only = record.host_config.ReadonlyRootfs
     return StillTree(root, binds, read_only=read_only, ids=own_ids(env, record))

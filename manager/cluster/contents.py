@@ -106,7 +106,7 @@ async def remove_contents(env: ClusterEnv, kind: Kind[T], ref: str) -> None:
 
     def change(tx: Transaction) -> None:
         rows = tx.rows(kind.table)
-        found = resolve(kind.table, rows, ref)
+        found: T = resolve(kind.table, rows, ref)
         ids = {found.id, *older_version_ids(tx, kind, found.spec.Name)}
         if names := [service.spec.Name for service in tx.services if _needs(tx, service, ids)]:
             raise UsedByServices(kind.table.kind, found.spec.Name, names)

@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from api.errors import Unavailable
 from manager.cluster.own import ManagerEnv
 from manager.core.object_events import ObjectEvent, to_object_event
 from manager.core.rollout.events import to_rollout_event
@@ -23,20 +24,37 @@ _PAUSE_S = 0.02
 async def stream_events(env: ManagerEnv) -> AsyncIterator[bytes]:
     """Yield JSON lines from now on; ends if the reader is too slow.
 
-    The first line is empty: from then on, no event is missed. After a pause, an event is sent at
-    once.
+    The first line is empty, and comes once this manager has caught up with the cluster: from then
+    on, no event is missed. After a pause, an event is sent at once.
     """
     tables = (NODES, SERVICES, ROLLOUTS, NETWORKS, SECRETS, CONFIGS)
     wanted: list[Match[Any]] = [Match(table) for table in tables]
     with suppress(LaggedBehind), env.store.watch(*wanted) as changes:
-        yield b"\n"
+        started_ns = env.clock.now_ns()
+        await _catch_up(env)
+        # A manager that restarts or joins applies old entries, whose events were published before.
+        backlog = [event for events in iter(changes.take, []) for event in events]
+        yield b"\n" + _encode(env, [e for e in backlog if e.object.meta.updated_ns >= started_ns])
         while True:
             together = await anext(changes)
             while more := changes.take():
                 together += more
-            told = filter(None, (_told(env, each) for each in together))
-            yield b"".join(msgspec.json.encode(each) + b"\n" for each in told)
+            yield _encode(env, together)
             await env.clock.sleep(_PAUSE_S)
+
+
+async def _catch_up(env: ManagerEnv) -> None:
+    """Wait until this manager has applied everything that is committed, which takes a leader."""
+    while True:
+        with suppress(Unavailable):
+            await env.leadership.read_barrier()
+            return
+        await env.clock.sleep(_PAUSE_S)
+
+
+def _encode(env: ManagerEnv, events: list[Event]) -> bytes:
+    told = filter(None, (_told(env, each) for each in events))
+    return b"".join(msgspec.json.encode(each) + b"\n" for each in told)
 
 
 def _told(env: ManagerEnv, event: Event) -> ObjectEvent | None:

@@ -39,8 +39,8 @@ class Store(Protocol):
         """Return the present state; later commits do not change it."""
         ...
 
-    def find_version(self, table: Table[Stored], object_id: str, version: int) -> Stored | None:
-        """Return an object at its present version or a recently replaced one; else None."""
+    def states_since(self, table: Table[Stored], object_id: str, version: int) -> list[Stored]:
+        """Return an object's states from one of its recent versions until now; else []."""
         ...
 
     async def update(self, change: Callable[[Transaction], T]) -> T:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -23,6 +24,7 @@ from api.versions import version_of
 from tests.api.served import Client, serve
 
 SERVING = Standing(in_swarm=True, role=NodeRole.MANAGER, manager=ManagerPhase.SERVING)
+DIGEST = "sha256:" + "1" * 64
 
 
 @dataclass
@@ -86,6 +88,13 @@ async def at_once() -> None:
     """Know where the node is."""
 
 
+async def find_digest(image: str, auth: str) -> str:
+    """Answer as a registry that has only the image `app`."""
+    if image != "app":
+        raise Conflict("unknown image")
+    return DIGEST
+
+
 @pytest.fixture
 async def manager() -> Manager:
     """Lend a manager, not served yet."""
@@ -97,7 +106,7 @@ async def gateway(manager: Manager, tmp_path: Path) -> AsyncIterator[Client]:
     """Lend a client of a daemon whose manager is served."""
     http = ManagerHttp(tmp_path / "manager.sock")
     app = Api()
-    app.state.gateway_env = GatewayEnv(lambda: manager.standing, at_once, http)
+    app.state.gateway_env = GatewayEnv(lambda: manager.standing, at_once, http, find_digest)
     app.include_router(router)
     async with (
         serve(manager.app, tmp_path / "manager.sock"),
@@ -126,6 +135,28 @@ async def test_a_write_passes_with_its_body_and_credentials(gateway: Client) -> 
     assert ['{"Name":"x"}', "abc", "application/json"] == [
         reply.json()[key] for key in ("body", "auth", "type")
     ]
+
+
+@pytest.mark.parametrize(
+    ("version", "image", "stored", "warnings"),
+    [
+        ("1.29", "app", f"app:latest@{DIGEST}", 0),
+        ("1.29", f"other@{DIGEST}", f"other@{DIGEST}", 0),
+        ("1.29", "other", "other", 1),
+        ("1.30", "app", "app", 0),
+    ],
+)
+async def test_image_is_pinned_for_clients_before_api_1_30(
+    gateway: Client, version: str, image: str, stored: str, warnings: int
+) -> None:
+    body = json.dumps({"TaskTemplate": {"ContainerSpec": {"Image": image}}}).encode()
+
+    reply = await gateway.request(
+        "POST", f"/v{version}/services/create", body, "Content-Type: application/json\r\n"
+    )
+
+    assert json.loads(reply.json()["body"])["TaskTemplate"]["ContainerSpec"]["Image"] == stored
+    assert len(reply.json().get("Warnings", ())) == warnings
 
 
 @pytest.mark.parametrize("chunked", [True, False])
@@ -218,7 +249,9 @@ async def test_who_cannot_answer_says_why(
 
 async def test_a_manager_that_does_not_listen_is_being_prepared(tmp_path: Path) -> None:
     app = Api()
-    app.state.gateway_env = GatewayEnv(lambda: SERVING, at_once, ManagerHttp(tmp_path / "no.sock"))
+    app.state.gateway_env = GatewayEnv(
+        lambda: SERVING, at_once, ManagerHttp(tmp_path / "no.sock"), find_digest
+    )
     app.include_router(router)
     async with serve(app, tmp_path / "api.sock") as client:
         reply = await client.request("GET", "/nodes")
@@ -238,7 +271,7 @@ async def test_a_manager_that_ends_in_the_middle_is_told_from_one_that_answered(
 
     app = Api()
     app.state.gateway_env = GatewayEnv(
-        lambda: SERVING, at_once, ManagerHttp(tmp_path / "manager.sock")
+        lambda: SERVING, at_once, ManagerHttp(tmp_path / "manager.sock"), find_digest
     )
     app.include_router(router)
     server = await asyncio.start_unix_server(hang_up, tmp_path / "manager.sock")

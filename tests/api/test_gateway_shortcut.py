@@ -231,6 +231,7 @@ _LINE = b"POST /v1.41/secrets/create HTTP/1.1\r\n"
         (b"GET /nodes?filters=%7B%7D HTTP/1.1\r\nHost: x\r\n\r\n", 0),
         (b"DELETE /v1.41/configs/abc HTTP/1.1\r\n\r\n", 0),
         (_LINE + b"Content-Length: 12\r\n\r\n", 12),
+        (b"POST /v1.29/services/create HTTP/1.1\r\nContent-Length: 12\r\n\r\n", None),
         (_LINE + b"content-length:12 \r\nX-Registry-Auth: abc\r\n\r\n", 12),
         (_LINE + b"Content-Length: 999999\r\n\r\n", None),
         (_LINE + b"Content-Length: 1\r\nContent-Length: 1\r\n\r\n", None),

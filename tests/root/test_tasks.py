@@ -26,6 +26,7 @@ from api.types.container_spec import ContainerSpec
 from api.types.containers import HealthConfig
 from api.types.secrets import FileTarget, SecretReference
 from api.types.tasks import TaskSpec, TaskState, TaskStatus
+from engine.containers.archive import get_archive
 from engine.containers.env import ContainersEnv
 from engine.containers.inspect import inspect
 from engine.engine import start
@@ -36,8 +37,9 @@ from process.clock import SystemClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import idle_overlays
 from tests.root.image_store import pieces
-from tests.root.images import busybox_archive
+from tests.root.images import ImageFile, busybox_archive, make_layer
 from tests.root.node import PATIENCE, Node
+from tests.root.registry import BINARY, run_registry
 
 SPEC = ContainerSpec(Image="busybox", Command=["sleep", "1000"], StopGracePeriod=0)
 TASK = AssignedTask(ID="t", ServiceName="web", Slot=1, NodeID="n")
@@ -183,6 +185,36 @@ async def test_a_secret_is_read_in_the_task_and_shown_nowhere(bed: Bed) -> None:
     shown = await inspect(bed.engine, NAME)
     assert [] == shown.Mounts
     assert "hunter2" not in str(shown)
+
+
+async def test_completed_task_loses_its_secrets_but_its_files_can_be_copied(
+    bed: Bed,
+) -> None:
+    reference = SecretReference(File=FileTarget(Name="pw", Mode=0), SecretID="s", SecretName="pw")
+    bed.manager.pieces.put_nowait(Piece(items=(AssignedSecret(ID="s", Name="pw", Data=b"x"),)))
+    script = "stat -c mode=%a. /run/secrets/pw > /result"
+
+    bed.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
+
+    await bed.told(TaskState.COMPLETE)
+    assert await bed.files.tasks() == set()
+    _, chunks = await get_archive(bed.engine, NAME, "/result")
+    assert b"mode=0." in b"".join([chunk async for chunk in chunks])
+
+
+@pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
+async def test_moved_tag_is_pulled_and_the_local_image_outlasts_its_registry(bed: Bed) -> None:
+    executor, images = EngineExecutor(bed.engine, OverlayState()), bed.engine.images.store
+    with run_registry() as registry:
+        name = f"{registry.host}/app:latest"
+        for content in (b"first", b"second"):
+            pushed = registry.push("app", "latest", [make_layer([ImageFile("version", content)])])
+
+            await executor.provide_image(name, "")
+
+            assert images.resolve_id(name) == pushed.config
+    await executor.provide_image(name, "")
+    assert images.resolve_id(name) == pushed.config
 
 
 def seen(path: str) -> tuple[bytes, int]:

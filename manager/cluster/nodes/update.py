@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import attrgetter
 
 from msgspec.structs import replace
 
@@ -11,6 +12,7 @@ from api.engineless import has_engine
 from api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
+from manager.cluster.versions import effective_version
 from manager.core.member import Member, can_spare
 from manager.core.objects.node import Node
 from manager.core.store.tables import NODES
@@ -33,8 +35,9 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
             raise NodeWithoutEngine
         current = node.meta.version_index
         may_be_older = 0 < version < current and _changes_only_role(node.spec, spec)
+        seen = effective_version(env.store, NODES, node, version, attrgetter("spec"))
         updated = tx.nodes.update(
-            replace(node, spec=spec), version=current if may_be_older else version
+            replace(node, spec=spec), version=current if may_be_older else seen
         )
         if _is_demotion(node, updated):
             _check_demotion(node, tx, members)

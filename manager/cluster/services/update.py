@@ -24,6 +24,7 @@ from api.types.services import (
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import bound, check_ports, check_references
 from manager.cluster.services.refs import resolve_service
+from manager.cluster.versions import effective_version
 from manager.core.content_references import describe_older_versions, without_versions
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
@@ -117,16 +118,8 @@ def rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateResponse
 
 
 def _effective_version(env: ClusterEnv, service: Service, version: int) -> int:
-    """Return the present version if only the managers changed a service since `version`.
-
-    A status changes the version too, but a client that missed it overwrites nobody's change.
-    Otherwise, and if the store no longer remembers, return `version`, which is then refused.
-    """
-    seen = env.store.find_version(SERVICES, service.id, version)
-    user_part = attrgetter("spec", "spec_version", "previous_spec")
-    if seen is not None and user_part(seen) == user_part(service):
-        return service.meta.version_index
-    return version
+    user_part = attrgetter("spec", "spec_version")
+    return effective_version(env.store, SERVICES, service, version, user_part)
 
 
 def _repeats_rotation(service: Service, wanted: ServiceSpec) -> bool:

@@ -204,16 +204,15 @@ class Watchers:
         for mailbox in {mailbox: None for group in everyone for mailbox in group}:
             mailbox.lose("the state was replaced as a whole")
 
-    def find_replaced(self, table: Table[T], object_id: str, version: int) -> T | None:
-        """Return an object as it was at one of its former versions, if the history has it."""
-        for index, events in reversed(self._history):
-            if index <= version:
-                break
-            for event in events:
-                old: T | None = event.old if event.kind == table.kind else None
-                if old is not None and old.id == object_id and old.meta.version_index == version:
-                    return old
-        return None
+    def replaced_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
+        """Return the states of an object that the history's changes after `version` replaced."""
+        return [
+            event.old
+            for index, events in self._history
+            if index > version
+            for event in events
+            if event.kind == table.kind and event.old is not None and event.old.id == object_id
+        ]
 
     def _publish_narrow(self, events: Sequence[Event]) -> None:
         found: dict[Mailbox, list[Event]] = {}

@@ -235,3 +235,21 @@ async def test_a_stream_that_ends_ends_the_session() -> None:
 def _advanced(bed: Bed) -> bool:
     bed.clock.advance(1)
     return True
+
+
+async def test_held_network_is_dropped_only_after_its_release() -> None:
+    bed = Bed()
+
+    def advance_until_only(*network_ids: str) -> bool:
+        bed.clock.advance(2)
+        return bed.plane.known() == {*network_ids}
+
+    async with bed.session():
+        async with bed.overlays.hold([network("held")]):
+            bed.tell(1, whole("unused"), is_complete=True)
+            await until(lambda: bed.manager.confirmed == [1])
+            bed.tell(2, NetworkUpdate(network_id="unused", is_gone=True))
+
+            await until(lambda: advance_until_only("held"))
+
+        await until(advance_until_only)

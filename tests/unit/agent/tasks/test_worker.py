@@ -425,6 +425,35 @@ async def test_secrets_are_laid_down_before_the_start_and_taken_away_after_the_e
     assert {} == bed.files.placed
 
 
+@pytest.mark.parametrize(("code", "state"), [(0, TaskState.COMPLETE), (1, TaskState.FAILED)])
+async def test_secrets_are_deleted_when_a_task_ends_by_itself(
+    bed: Bed, code: int, state: TaskState
+) -> None:
+    secret = AssignedSecret(ID="s", Name="pw", Data=b"x")
+    bed.manager.pieces.put_nowait(Piece(items=(secret, with_secret())))
+    await bed.told(TaskState.RUNNING)
+
+    bed.container.end(code)
+
+    await bed.told(state)
+    assert bed.files.placed == {}
+
+
+async def test_task_recreates_a_network_that_the_node_dropped_after_its_last_task(bed: Bed) -> None:
+    task = replace(TASK, Networks=[AssignedNetwork(NetworkID="net", Addresses=["10.0.1.2/24"])])
+    bed.manager.pieces.put_nowait(Piece(items=(ClusterNetwork(ID="net"), task)))
+    await bed.told(TaskState.RUNNING)
+    bed.container.end(0)
+    await bed.told(TaskState.COMPLETE)
+    plane = bed.networks._plane
+    await plane.drop("net")
+
+    bed.assign(replace(task, ID="next"))
+
+    await bed.told(TaskState.RUNNING, "next")
+    assert plane.known() == {"net"}
+
+
 async def test_a_secret_that_did_not_come_rejects_the_task(bed: Bed) -> None:
     bed.assign(with_secret())
 

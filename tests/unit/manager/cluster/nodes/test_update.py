@@ -10,7 +10,7 @@ from api.engineless import NO_ENGINE
 from api.errors import InvalidArgument
 from api.types.nodes import EngineDescription, NodeDescription, NodeSpec
 from manager.cluster.nodes.update import update_node
-from manager.core.dispatcher.arrival import Arrival, arrived
+from manager.core.dispatcher.arrival import Arrival, arrived, gone
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 WORKER = NodeSpec(Role="worker", Availability="active")
@@ -41,6 +41,16 @@ async def test_update_on_an_older_version_is_refused() -> None:
 
         with pytest.raises(StaleVersion):
             await update_node(cluster.env, "w1", before, WORKER)
+
+
+async def test_change_of_status_does_not_make_a_version_stale() -> None:
+    async with small_cluster(workers=1) as cluster:
+        before, drained = _version(cluster, "w1"), replace(WORKER, Availability="drain")
+        await cluster.change_node("w1", gone)
+
+        await update_node(cluster.env, "w1", before, drained)
+
+        assert cluster.node("w1").spec == drained
 
 
 async def test_a_role_may_change_on_an_older_version() -> None:

@@ -1,0 +1,58 @@
+"""Pin a service's image by digest for clients before API 1.30; later clients do it themselves."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+
+import msgspec
+import structlog
+from msgspec.structs import replace
+
+from api.errors import SkepError
+from api.http.bodies import json_decoder
+from api.references import parse_normalized
+from api.types.services import ServiceSpec
+
+log = structlog.get_logger(__name__)
+
+FindDigest = Callable[[str, str], Awaitable[str]]
+"""Asks the registry for an image's digest, with an X-Registry-Auth header. Errors: SkepError."""
+
+_CLIENTS_PIN_SINCE = (1, 30)
+_SERVICE_WRITE = re.compile(r"/services/(?:create|[^/]+/update)")
+_decode_spec = json_decoder(ServiceSpec)
+
+
+def needs_pinning(method: str, path: str, version: tuple[int, int]) -> bool:
+    """Return whether a request stores a service's spec, and expects the daemon to pin its image."""
+    is_old = version < _CLIENTS_PIN_SINCE
+    return is_old and method == "POST" and _SERVICE_WRITE.fullmatch(path) is not None
+
+
+async def pin_image(body: bytes, auth: str, find_digest: FindDigest) -> tuple[bytes, list[str]]:
+    """Return a spec with a pinned image; or unchanged, with a warning if the registry failed."""
+    try:
+        spec: ServiceSpec = _decode_spec(body)
+    except SkepError:
+        return body, []  # the manager refuses it
+    container = spec.TaskTemplate.ContainerSpec
+    if container is None or not container.Image or "@" in container.Image:
+        return body, []
+    try:
+        reference = parse_normalized(container.Image).with_default_tag()
+        pinned = reference.with_digest(await find_digest(container.Image, auth))
+    except SkepError as error:
+        log.warning("service.image_not_pinned", image=container.Image, error=error.message)
+        return body, [
+            f"image {container.Image} could not be accessed on a registry to record its digest: "
+            "nodes may run different versions of it"
+        ]
+    template = replace(spec.TaskTemplate, ContainerSpec=replace(container, Image=pinned.familiar))
+    return msgspec.json.encode(replace(spec, TaskTemplate=template)), []
+
+
+def with_warnings(answer: bytes, warnings: list[str]) -> bytes:
+    """Add warnings to the answer to a service's creation or update."""
+    fields = msgspec.json.decode(answer)
+    return msgspec.json.encode({**fields, "Warnings": [*warnings, *(fields.get("Warnings") or ())]})

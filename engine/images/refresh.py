@@ -1,0 +1,42 @@
+"""Update a local image whose tag has moved in its registry."""
+
+from __future__ import annotations
+
+from api.references import DEFAULT_DOMAIN, Reference, parse_normalized
+from api.types.registry import AuthConfig
+from engine.images.distribution import distribution
+from engine.images.env import ImagesEnv
+from engine.images.pull import pull
+
+_ANSWER_WITHIN_S = 5.0
+"""The node has an image to fall back on, so a task does not wait long for a silent registry."""
+
+
+async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> None:
+    """Pull a local image again if its registry has another one under the tag.
+
+    Ids and digests cannot move, and need no request.
+    Errors:  those of `distribution` and `pull`; the local image is then unchanged.
+    """
+    if name.startswith("sha256:") or name == env.store.resolve_id(name).removeprefix("sha256:"):
+        return
+    reference = parse_normalized(name).with_default_tag()
+    image_id = env.store.target(str(reference))
+    if reference.digest or image_id is None or _is_local_only(env, reference):
+        return
+    digest = (await distribution(env, name, auth, _ANSWER_WITHIN_S)).descriptor.digest
+    if env.store.target(str(reference.bare().with_digest(digest))) != image_id:
+        await pull(env, str(reference), "", "", auth)
+
+
+def _is_local_only(env: ImagesEnv, reference: Reference) -> bool:
+    """Return whether a name without a registry was never pulled or pushed here.
+
+    Such an image was built or loaded, and Docker Hub's image of that name is somebody else's.
+    """
+    prefix = f"{reference.name}@"
+    return reference.domain == DEFAULT_DOMAIN and not any(
+        name.startswith(prefix)
+        for image in env.store.all()
+        for name in env.store.references(image.id)
+    )
