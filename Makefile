@@ -1,6 +1,6 @@
 # The verbs to know. Each does its own set-up; see packaging/ for how.
 .DEFAULT_GOAL := help
-.PHONY: help up down upgrade test test-environment test-long flaky test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up down upgrade test test-environment test-long flaky test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -92,6 +92,10 @@ bench-networks: environment ## measure overlay networks, on hosts in namespaces;
 bench-upgrade: environment ## upgrade a cluster of the first release under load, and measure it
 	@packaging/system_packages.sh bench
 	$(BIN)/python -m bench.upgrades
+
+bench-durability: environment ## measure what syncing to disk costs, beside a release without it
+	@packaging/system_packages.sh bench
+	$(BIN)/python -m bench.durability
 
 bench-rollouts: environment ## measure canaries and blue-green switches; ARGS=--help
 	@packaging/system_packages.sh bench
