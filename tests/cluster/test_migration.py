@@ -14,6 +14,8 @@ import pytest
 from agent.core.migration.swarm import lost_settings
 from tests.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.docker_plugins import CONFIGS, needs_plugins
+from tests.manual import shell as manual
+from tests.manual.pages import example
 from tests.root.images import busybox_archive
 from tests.root.node import wait_until
 
@@ -91,6 +93,11 @@ def migrate(docker, skep, *flags, code=0):
     return done.stdout
 
 
+def follow(docker, skep, commands, code=0):
+    """Run commands of the manual, with both daemons at their usual sockets."""
+    return manual.run(skep, f"ln -s {docker.socket} /run/docker.sock\n{commands}", code)
+
+
 def start(host, name, *flags, image="busybox"):
     host.docker("run", "-d", "--stop-signal=KILL", f"--name={name}", *flags, image, "sleep", "999")
 
@@ -138,7 +145,7 @@ def test_container_keeps_its_image_when_the_name_has_moved_on(sides):
         docker.docker("commit", "maker", "db:latest")
         start(docker, f"db{version}", image="db")
 
-    migrate(docker, skep)
+    follow(docker, skep, example("install.md", "migrate"))
 
     assert ["1\n", "2\n"] == [shell(skep, name, "cat /version") for name in ("db1", "db2")]
     assert "db" == skep.inspect("db2")["Config"]["Image"]
@@ -268,9 +275,10 @@ def test_stack_comes_over_with_its_secret_config_and_volume(sides, tmp_path):
     assert 0o600 == (tmp_path / "s.json.files/secret-key").stat().st_mode & 0o777
 
 
-def test_saved_swarm_is_loaded_with_unchanged_specs(sides, tmp_path):
+def test_saved_swarm_is_loaded_with_unchanged_specs(sides):
     docker, skep = sides
-    file, create = tmp_path / "swarm.json", ("service", "create", "-d", "--no-resolve-image")
+    file = manual.home(skep) / "swarm.json"
+    create = ("service", "create", "-d", "--no-resolve-image")
     docker.docker("swarm", "init", "--advertise-addr", docker.address)
     node = docker.info()["NodeID"]
     docker.docker("node", "update", "--label-add=disk=ssd", node)
@@ -297,13 +305,12 @@ def test_saved_swarm_is_loaded_with_unchanged_specs(sides, tmp_path):
 
     wait_until(lambda: states() == ["complete", "running"], "the old tasks", 60)
     before = docker.get("/services/web")["Spec"]
-    assert "secret unused cannot be read" in migrate(docker, skep, "--save-swarm", str(file))
-    docker.docker("swarm", "leave", "--force")
+    saving = follow(docker, skep, example("install.md", "save-swarm"))
+    assert "secret unused cannot be read" in saving
     wait_until(lambda: not docker.get("/containers/json?all=1"), "the old tasks' end")
-    migrate(docker, skep)
-    skep.docker("swarm", "init", "--advertise-addr", skep.address)
 
-    first = migrate(docker, skep, "--load-swarm", str(file), code=1)
+    address = {"swarm init": f"swarm init --advertise-addr {skep.address}"}
+    first = follow(docker, skep, example("install.md", "load-swarm", address), code=1)
     skep.docker("secret", "create", "unused", "-", stdin=b"other")
     migrate(docker, skep, "--load-swarm", str(file))
 

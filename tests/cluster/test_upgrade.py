@@ -19,6 +19,8 @@ from tests.cluster.releases import FIRST_RELEASE, SECOND_RELEASE, UpgradedHost, 
 from tests.cluster.services import load_busybox, serve, until_running
 from tests.cluster.steady_client import asking
 from tests.cluster.swarm import configs, leader_of, swarm_of, until_managers, until_state
+from tests.manual import shell
+from tests.manual.pages import example
 from tests.root.node import wait_until
 
 ANSWER = ("busybox", "sh", "-c", "mkdir /w; echo hello > /w/index.html; exec httpd -f -p 80 -h /w")
@@ -140,6 +142,7 @@ def test_paused_canary_of_the_second_release_outlasts_the_upgrade(second_release
         first.docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
         wait_until(lambda: _rollout(first) == ("paused", 50), "the canary's pause", 60)
         before = container_ids(hosts)
+        assert "Wrote before.bak" in shell.run(first, example("swarm.md", "upgrade-backup"))
         leader = leader_of(hosts)
         one, other = (each for each in hosts if each is not leader)
         space = Path("/run/netns", one.network.namespace(one.number))

@@ -17,6 +17,7 @@ import pytest
 from tests.certificates import make_certificates
 from tests.managers.conftest import is_settled
 from tests.managers.process import ManagerProcess, wait_until
+from tests.manual.pages import example
 from tests.ports import free_port
 
 _SCRIPTS = Path(__file__).parents[2] / "helm" / "skep" / "files"
@@ -149,7 +150,7 @@ def test_check_succeeds_only_with_all_managers(manager: ManagerProcess, files: P
 
 def test_backup_is_verified_and_replaces_the_oldest(manager: ManagerProcess, files: Path) -> None:
     api = _start_with_api(manager, files)
-    folder, key = files / "backups", files / "backup.key"
+    folder, key = files / "backups", files / "key"
     folder.mkdir()
     old = [folder / f"cluster-2020010{day}T000000Z.bak" for day in (1, 2)]
     for path in old:
@@ -159,7 +160,7 @@ def test_backup_is_verified_and_replaces_the_oldest(manager: ManagerProcess, fil
     assert _run("back_up.py", *api, key, folder, "2") == 1
     assert sorted(folder.iterdir()) == old
 
-    key.write_text(f"SKEPBACKUP-1-{'a' * 42}A\n")
+    subprocess.run(["bash", "-ec", example("kubernetes.md", "backup-key")], cwd=files, check=True)
     assert _run("back_up.py", *api, key, folder, "2") == 0
     kept, new = sorted(folder.iterdir())
     assert (kept, new.stat().st_size > 0) == (old[1], True)

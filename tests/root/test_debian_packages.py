@@ -10,6 +10,7 @@ import pytest
 from process.version import own_version
 from tests.cluster.docker_host import DOCKER_26, docker_beside_skep
 from tests.cluster.releases import FIRST_RELEASE, unpack
+from tests.manual.pages import example
 from tests.root.booted import Booted
 from tests.root.conftest import new_node, with_busybox
 from tests.root.debian import RELEASES, booted, build_image
@@ -85,11 +86,26 @@ def test_newer_package_leaves_containers_running(machine: Booted) -> None:
     assert daemon != machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep")
 
 
+def test_newer_package_that_would_not_start_leaves_the_daemon_running(machine: Booted) -> None:
+    daemon = machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep")
+    file = machine.root / "etc/skep/daemon.json"
+    packaged = file.read_text()
+    file.write_text('{"colour": "red"}')
+
+    try:
+        output = machine.run("sh", "/var/lib/dpkg/info/skep.postinst", "configure", "0.2.0")
+    finally:
+        file.write_text(packaged)
+
+    assert "WAIT: The daemon would not start" in output
+    assert machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep") == daemon
+
+
 def test_dockers_socket_and_configuration_are_taken_over(machine: Booted) -> None:
     (machine.root / "etc/docker").mkdir()
     (machine.root / "etc/docker/daemon.json").write_text('{"labels": ["from=docker"]}')
 
-    machine.run("skep", "install", "--replace-docker", "--yes")
+    machine.run("sh", "-ec", example("install.md", "replace-docker"))
 
     assert "[from=docker]" == _docker(machine, "info", "-f", "{{.Labels}}")
     assert "/run/skep.sock\n" == machine.run("realpath", "/var/run/docker.sock")

@@ -19,10 +19,14 @@ from api.formats import CLUSTER_SCHEMA
 from tests.certificates import make_certificates
 from tests.cluster.hosts import hosts_on_a_lan
 from tests.cluster.releases import FIRST_RELEASE, UpgradedHost, unpack
+from tests.manual.pages import example
 from tests.root.node import wait_until
 
 REPOSITORY = Path(__file__).parents[2]
-SOURCE = ("agent", "api", "engine", "manager", "process", "protos", "packaging", "pyproject.toml")
+SOURCE = (
+    "agent", "api", "engine", "manager", "process", "protos", "packaging", "pyproject.toml",
+    "Makefile",
+)  # fmt: skip
 
 
 @dataclass
@@ -45,13 +49,14 @@ class Clone:
         self.git("commit", "-qm", tag)
         self.git("tag", tag)
 
-    def upgrade(self, **variables: str) -> tuple[int, str]:
-        """Run the script of `make upgrade` on the host; return its exit code and output."""
+    def run(self, commands: str) -> tuple[int, str]:
+        """Run commands in the clone on the host; return their exit code and output."""
         settings = {"SKEP_SOCKET": str(self.host.socket), "SKEP_STATE": str(self.host.root)}
         space = f"--net=/run/netns/{self.host.network.namespace(self.host.number)}"
         done = subprocess.run(
-            ["nsenter", space, str(self.folder / "packaging/upgrade.sh")],
-            env={**os.environ, **settings, **variables},
+            ["nsenter", space, "bash", "-ec", commands],
+            cwd=self.folder,
+            env={**os.environ, **settings},
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
         )  # fmt: skip
         return done.returncode, done.stdout
@@ -87,7 +92,7 @@ def clone(tmp_path: Path) -> Iterator[Clone]:
                 os.kill(clone.pid, signal.SIGKILL)
 
 
-@pytest.mark.timeout(600)  # four starts of a daemon, and five checks
+@pytest.mark.timeout(600)  # five starts of a daemon, and five checks
 def test_upgrade_checks_the_configuration_and_guards_the_way_back(clone: Clone) -> None:
     host = clone.host
     files = make_certificates(host.root)
@@ -110,12 +115,12 @@ def test_upgrade_checks_the_configuration_and_guards_the_way_back(clone: Clone) 
     # A configuration that cannot start leaves the old daemon running.
     first_pid = clone.pid
     configuration.write_text(json.dumps({**keys, "tlskey": "/nowhere.pem"}))
-    code, output = clone.upgrade()
-    assert (code, clone.pid) == (1, first_pid), output
+    code, output = clone.run("make upgrade")
+    assert (code, clone.pid) == (2, first_pid), output
     assert "WAIT: The daemon would not start: skep daemon: cannot use the TLS files" in output
 
     configuration.write_text(json.dumps(keys))
-    code, output = clone.upgrade()
+    code, output = clone.run("make upgrade")
     assert code == 0, output
     assert clone.pid != first_pid
     assert "invalid mirror 'mirror.example.test'" in output
@@ -127,13 +132,14 @@ def test_upgrade_checks_the_configuration_and_guards_the_way_back(clone: Clone) 
     # The cluster's state is too new for the old version by now.
     host.docker("swarm", "unlock", stdin=key)
     wait_until(lambda: host.get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, "the new schema")
-    code, output = clone.upgrade(TO="old")
-    assert (code, clone.git("describe", "--tags")) == (1, "new"), output
+    code, output = clone.run("make upgrade TO=old")
+    assert (code, clone.git("describe", "--tags")) == (2, "new"), output
     assert f"WAIT: The cluster's state has schema {CLUSTER_SCHEMA}" in output
 
     host.docker("swarm", "leave", "--force")
-    code, output = clone.upgrade(TO="old")
+    code, output = clone.run("make upgrade TO=old")
     assert (code, host.get("/version")["Version"]) == (0, "0.1.0"), output
 
-    clone.git("pull", "-q")
-    assert clone.git("describe", "--tags") == "new"
+    code, output = clone.run(example("swarm.md", "upgrade"))
+    assert (code, clone.git("describe", "--tags")) == (0, "new"), output
+    assert host.get("/version")["Version"] != "0.1.0"

@@ -65,6 +65,13 @@ def test_feature_is_recognized_by_its_own_test():
     assert missing_feature(Write("/services/create", ServiceSpec()), 1, [forced]) is None
 
 
+def test_manual_has_a_row_for_each_feature() -> None:
+    page = (Path(manager.__file__).parents[1] / "docs/formats.md").read_text()
+    rows = re.findall(r"^\| ([^|]+) \| [^|]+ \| (\d+) \| [\d.]+ \|$", page, re.MULTILINE)
+
+    assert rows == [(each.name, str(each.schema)) for each in FEATURES]
+
+
 def test_every_writing_route_after_the_first_release_has_a_row():
     paths = {
         re.sub(r"\{.*?\}", "x", route.path)
