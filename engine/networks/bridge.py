@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from ipaddress import ip_network
@@ -12,13 +13,16 @@ from api.errors import Forbidden
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.network_options import NetworkOptions, parse_options
+from engine.core.networks.port_isolation import ISOLATED_GROUP
 from engine.core.networks.sandbox import is_host_link, mac_from
 from engine.networks.addresses import claim_addresses, with_mac
+from engine.networks.client_routes import has_other_link, masqueraded_clients
 from engine.networks.driver import FirewallPart, NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.forwarding import let_forward
 from engine.networks.gateway import Gateways, gateways
 from engine.networks.link import bridge_link
+from engine.networks.names import OUTSIDE
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import HOST
 from engine.ports.flows import FlowKind, TrackedFlows
@@ -67,6 +71,8 @@ class BridgeDriver(NetworkDriver):
             await self._env.links.ensure_bridge(bridge_order(network))
             undo.push_async_callback(self._env.firewall.remove_network, network_rules(network))
             await self._env.firewall.add_network(network_rules(network))
+            if not network.icc:
+                await self._env.firewall.isolate_ports()
             await let_forward(self._env, ipv6=network.ipv6)
             undo.pop_all()
         return network
@@ -83,10 +89,22 @@ class BridgeDriver(NetworkDriver):
 
     def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkOrder:
         """Return the link to the bridge."""
-        return bridge_link(network, endpoint, chosen)
+        order = bridge_link(network, endpoint, chosen)
+        if network.icc or not self._env.firewall.isolates_ports:
+            return order
+        return dataclasses.replace(order, is_isolated=False, group=ISOLATED_GROUP)
+
+    async def follow(self, sandbox: SandboxRecord) -> None:
+        """Let the sandbox's answers reach outside clients from the subnets of its networks."""
+        # The route to a container must exist before the container sends anything.
+        if any(endpoint.network_name == OUTSIDE for endpoint in sandbox.endpoints):
+            await narrow_outside_routes(self._env)
+        if len(sandbox.endpoints) > 1 and has_other_link(self._env, sandbox):
+            await self._env.firewall.masquerade_clients(masqueraded_clients(self._env))
 
     async def left(self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]) -> None:
-        """Delete tracked flows of datagrams to published ports: the addresses may be reused."""
+        """Undo `follow`, and delete flows to published UDP ports: the addresses may be reused."""
+        await self.follow(sandbox)
         addresses = [address for each in endpoints for address in each.addresses]
         if not addresses or all(each.protocol != "udp" for each in sandbox.publications):
             return
@@ -100,6 +118,10 @@ class BridgeDriver(NetworkDriver):
         await let_forward(self._env, ipv6=any(each.ipv6 for each in bridges))
         for network in bridges:
             await self._env.links.ensure_bridge(bridge_order(network))
+        if not all(network.icc for network in bridges):
+            await self._env.firewall.isolate_ports()
+        await narrow_outside_routes(self._env)
+        await self._env.firewall.masquerade_clients(masqueraded_clients(self._env))
         ours = {endpoint.link for record in kept for endpoint in record.endpoints}
         for network in bridges:
             for name in await self._env.links.bridge_ports(network.bridge) - ours:
@@ -113,19 +135,45 @@ class BridgeDriver(NetworkDriver):
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
         """Connect the host's end of a link again, or create a new link."""
-        if endpoint.link in await self._env.links.bridge_ports(network.bridge):
+        is_intact = endpoint.link in await self._env.links.bridge_ports(network.bridge)
+        # An earlier daemon may have isolated the port in another way.
+        if is_intact and network.icc:
             return False
         pairs = [(self._env.store.get(each.network_id), each) for each in sandbox.endpoints]
-        order = bridge_link(network, endpoint, gateways(pairs))
+        order = self.link(network, endpoint, gateways(pairs))
         if not await self._env.links.adopt(order):
             await self._env.links.attach(sandbox.container_id, order)
-        return True
+        return not is_intact
 
     async def shut_down(self) -> None:
         """Remove our bridges' rules from other programs' chains."""
         for network in self._env.store.all():
             if network.bridge:
                 await self._env.firewall.remove_network(network_rules(network))
+
+
+async def narrow_outside_routes(env: NetworksEnv) -> None:
+    """Route only the containers' addresses to `docker_gwbridge`. Errors: Internal."""
+    network = env.store.find(OUTSIDE)
+    if network is None or not network.bridge:
+        return
+    addresses = [
+        endpoint.settings.IPAddress
+        for sandbox in env.store.sandboxes_on(network.id)
+        for endpoint in sandbox.endpoints
+        if endpoint.network_id == network.id and endpoint.settings.IPAddress
+    ]
+    await env.links.narrow_routes(bridge_order(network), addresses)
+
+
+async def widen_outside_routes(env: NetworksEnv) -> None:
+    """Route the whole subnet to `docker_gwbridge` again. Errors: Internal.
+
+    The next daemon may be of an earlier release, which adds no routes for its containers.
+    """
+    network = env.store.find(OUTSIDE)
+    if network is not None and network.bridge:
+        await env.links.narrow_routes(bridge_order(network), ())
 
 
 def bridge_order(network: NetworkRecord) -> BridgeOrder:

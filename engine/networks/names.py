@@ -10,6 +10,7 @@ from engine.networks.gateway import by_priority
 from engine.networks.record import NetworkRecord, SandboxRecord
 
 DEFAULT_BRIDGE = "bridge"
+OUTSIDE = "docker_gwbridge"
 
 
 def dns_names(

@@ -18,11 +18,10 @@ from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.networks.create import NetworkExists, create
 from engine.networks.endpoint import Guest, make_endpoint
 from engine.networks.env import NetworksEnv
+from engine.networks.names import OUTSIDE
 from engine.networks.record import EndpointRecord, NetworkRecord
 
 log = structlog.get_logger(__name__)
-
-OUTSIDE = "docker_gwbridge"
 
 _BRIDGE = "com.docker.network.bridge."
 _OPTIONS = {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from engine.networks.bridge import widen_outside_routes
 from engine.networks.env import NetworksEnv
 from engine.networks.sandbox import INGRESS_SANDBOX
 
@@ -12,6 +13,7 @@ async def shut_down(env: NetworksEnv) -> None:
     `restore` sets them up again. Errors: Internal.
     """
     if any(each.container_id != INGRESS_SANDBOX for each in env.store.all_sandboxes()):
+        await widen_outside_routes(env)
         return
     for driver in reversed(env.drivers.all()):
         await driver.shut_down()

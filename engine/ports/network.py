@@ -5,11 +5,11 @@ Every call is atomic: when it raises, cancelled calls included, it has ended and
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Sequence, Set
 from dataclasses import dataclass
 from typing import Protocol
 
-from engine.core.networks.firewall import NetworkRules, Publication
+from engine.core.networks.firewall import MasqueradedClients, NetworkRules, Publication
 from engine.core.runtime.id_maps import IdMaps
 
 
@@ -23,8 +23,8 @@ class LinkOrder:
     `space` is the path of the bridge's namespace, "" for the host's: that of an overlay network,
     where the bridge forwards by MAC only. `near` are further directly connected subnets, in CIDR
     form, besides those of the addresses.
-    `is_isolated` forbids traffic to other isolated ports of the bridge. `sysctls` are (path under
-    /proc/sys, value).
+    `is_isolated` forbids traffic to other isolated ports of the bridge. `group` is the interface
+    group of the host's end, 0 for none. `sysctls` are (path under /proc/sys, value).
     """
 
     host_name: str
@@ -35,6 +35,7 @@ class LinkOrder:
     addresses: tuple[str, ...]
     gateways: tuple[str, ...] = ()
     is_isolated: bool = False
+    group: int = 0
     kind: str = "veth"
     parent: str = ""
     mode: str = ""
@@ -121,6 +122,12 @@ class Links(Protocol):
     async def remove_bridge(self, order: BridgeOrder) -> None:
         """Remove the bridge that was created for an order, if it exists. Errors: Internal."""
 
+    async def narrow_routes(self, order: BridgeOrder, addresses: Collection[str]) -> None:
+        """Route only these IPv4 addresses to a bridge of ours; without any, its whole subnets.
+
+        Calls take effect in their order. Errors: Internal.
+        """
+
     def has_ipv6(self) -> bool:
         """Return whether the kernel has IPv6."""
         ...
@@ -176,6 +183,17 @@ class Firewall(Protocol):
 
     async def remove_network(self, rules: NetworkRules) -> None:
         """Remove the rules of a network, if they exist. Errors: Internal."""
+
+    @property
+    def isolates_ports(self) -> bool:
+        """Whether the firewall keeps the ports of `ISOLATED_GROUP` apart."""
+        ...
+
+    async def isolate_ports(self) -> None:
+        """Keep the ports of `ISOLATED_GROUP` apart, if possible, until no network needs that."""
+
+    async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
+        """Masquerade exactly these clients, now or from the first `rebuild`. Errors: Internal."""
 
     async def guard_tunnels(self, ports: Collection[int]) -> None:
         """Block containers from exactly these UDP ports of nodes. Errors: Internal."""

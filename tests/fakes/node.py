@@ -369,6 +369,9 @@ class _Links:
     async def remove_bridge(self, order: BridgeOrder) -> None:
         return
 
+    async def narrow_routes(self, order: BridgeOrder, addresses: object) -> None:
+        return
+
     def has_ipv6(self) -> bool:
         return True
 
@@ -408,6 +411,14 @@ class _Firewall:
         return
 
     async def rebuild(self, networks: object, publications: object, ports: object) -> None:
+        return
+
+    isolates_ports = False
+
+    async def isolate_ports(self) -> None:
+        return
+
+    async def masquerade_clients(self, clients: object) -> None:
         return
 
     async def guard_tunnels(self, ports: object) -> None:

@@ -205,6 +205,7 @@ class Node:
         table = f"skep-{self.name}"
         for family, name in (
             ("inet", table),
+            ("bridge", f"{table}-icc"),
             ("ip", f"{table}-router"),
             ("ip6", f"{table}-router"),
         ):

@@ -151,6 +151,26 @@ async def test_a_container_reaches_its_own_and_anothers_published_port(bed: Bed)
         assert await is_greeted(gateway, _PORT, namespace=server.netns_path)
 
 
+async def test_published_port_is_reached_between_isolated_containers(bed: Bed) -> None:
+    """Also if an earlier release isolated their ports; the containers themselves stay apart."""
+    options = {"com.docker.network.bridge.enable_icc": "false"}
+    await create(bed.env, NetworkCreateRequest(Name="apart", Options=options))
+    server = await open_sandbox(bed.env, request("a1", bindings(), apart=""))
+    client = await open_sandbox(bed.env, request("a2", apart=""))
+    endpoint = server.endpoints["apart"]
+    for box in bed.env.store.all_sandboxes():
+        link = ("ip", "link", "set", box.endpoints[0].link)
+        run(*link, "group", "default", "type", "bridge_slave", "isolated", "on").check_returncode()
+
+    await bed.restart(["a1", "a2"])
+
+    with serving(server.netns_path):
+        assert await is_greeted(endpoint.Gateway, _PORT, namespace=client.netns_path)
+        assert await ask(endpoint.IPAddress, "80", namespace=client.netns_path) == ""
+    inside = ("nsenter", f"--net={client.netns_path}")
+    assert "lladdr" not in run(*inside, "ip", "neighbour", "show", endpoint.IPAddress).stdout
+
+
 async def test_a_port_published_on_loopback_is_not_reached_over_other_addresses(bed: Bed) -> None:
     """Other containers and hosts count as strangers (docs/security.md)."""
     box = await open_sandbox(bed.env, request("a1", bindings("127.0.0.1")))

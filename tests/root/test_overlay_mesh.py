@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from itertools import product
 from pathlib import Path
 
@@ -26,7 +26,16 @@ from engine.overlay.ingress import (
 )
 from engine.overlay.networks import put_overlay
 from tests.cluster.lan import run
-from tests.root.overlay_bed import NET, OverlayNode, in_namespace, member, network, overlay_nodes
+from tests.root.overlay_bed import (
+    NET,
+    OverlayNode,
+    answering,
+    ask,
+    in_namespace,
+    member,
+    network,
+    overlay_nodes,
+)
 from tests.root.sctp import hears_init, raw_socket, send_init
 
 DUAL = (("10.0.7.0/24", 4097), ("fd07::/64", 4098))
@@ -225,6 +234,69 @@ def test_sctp_is_led_to_tasks_here_and_there(pair: list[OverlayNode]) -> None:
             with node.inside(name, raw_socket) as heard, in_namespace(place, raw_socket) as client:
                 send_init(client, address, PORT, source)
                 assert hears_init(heard, PORT)
+
+
+@pytest.mark.parametrize("br_netfilter", ["0", "1"])
+def test_task_reaches_published_port_at_own_node_but_not_its_neighbour(
+    pair: list[OverlayNode], br_netfilter: str
+) -> None:
+    one, _ = pair
+    for family in ("iptables", "ip6tables"):
+        one.host("sysctl", "-qew", f"net.bridge.bridge-nf-call-{family}={br_netfilter}")
+    one.start("t3", *both(3))
+    publish(one, "tcp", {"t1": 1})
+    neighbour = outside_addresses(one.overlay, NET)[both(1)[0]]
+
+    with answering(one, "t1", PORT):
+        answers = [
+            ask(one, client, address, PORT, 20)
+            for client in ("t3", "t1")
+            for address in (one.address, one.address6)
+        ]
+        with pytest.raises(OSError, match=r"timed out|No route"):
+            ask(one, "t3", neighbour, PORT, 0.5)
+
+    assert answers == ["t1"] * 4
+
+
+def test_clients_in_subnets_of_containers_are_answered(pair: list[OverlayNode]) -> None:
+    """Clients elsewhere keep their addresses, also after a restart of the daemon."""
+    one, other = pair
+    gwbridge = ip_network(one.env.store.get("docker_gwbridge").subnets[0].subnet)
+    hidden = ["10.0.7.200", str(gwbridge[200]), "fd07::c8"]
+    for address in hidden:
+        other.host("ip", "address", "add", address, "dev", "lo")
+    for gateway in (other.address, other.address6):
+        one.host("ip", "route", "replace", "default", "via", gateway)
+
+    def exchange(source: str, heard: Callable[[], tuple[bytes, str]]) -> tuple[str, bytes]:
+        family = socket.AF_INET6 if ":" in source else socket.AF_INET
+        with in_namespace(other.place, lambda: socket.socket(family, socket.SOCK_DGRAM)) as client:
+            client.settimeout(20)
+            client.bind((source, 0))
+            client.sendto(b"hello", (one.address6 if ":" in source else one.address, PORT))
+            return heard()[1], client.recv(100)
+
+    with listening(one, "t1") as local, listening(other, "t2") as remote:
+        publish(one, "udp", {"t2": 1})
+        assert [exchange(source, remote)[1] for source in hidden] == [b"t2"] * 3
+        publish(one, "udp", {"t1": 1})
+        assert [exchange(source, local)[1] for source in hidden] == [b"t1"] * 3
+        one.restart(["t1"])
+        assert [exchange(source, local)[1] for source in hidden] == [b"t1"] * 3
+        assert exchange(other.address, local) == (other.address, b"t1")
+
+
+def test_routes_and_masquerading_end_with_the_last_container(pair: list[OverlayNode]) -> None:
+    one, _ = pair
+    subnet = one.env.store.get("docker_gwbridge").subnets[0].subnet
+
+    one.stop("t1")
+    one.do(close_ingress(one.overlay))
+
+    routes = one.host("ip", "route", "show", "dev", "docker_gwbridge").splitlines()
+    assert [route.split()[0] for route in routes] == [subnet]
+    assert "elements" not in one.host("nft", "list", "set", "inet", "skep", "clients4")
 
 
 def inside(node: OverlayNode, name: str) -> Path:

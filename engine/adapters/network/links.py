@@ -15,6 +15,7 @@ import structlog
 
 from api.errors import InvalidArgument
 from engine.adapters.network import namespaces, netlink
+from engine.adapters.network.bridge_routes import BridgeRoutes
 from engine.adapters.network.host_links import delete, exists, explained
 from engine.adapters.network.link_parents import ensure_parent, plug_child
 from engine.adapters.network.netlink import NetlinkError, NetlinkSocket
@@ -57,6 +58,8 @@ class KernelLinks:
         self._directory = directory
         self._users = directory.with_name("userns")
         self._host = NetlinkSocket()
+        self._routes = BridgeRoutes(self._host)
+        self._routing = asyncio.Lock()
         self._threads = asyncio.Semaphore(_AT_ONCE)
 
     def namespace_path(self, key: str) -> str:
@@ -112,6 +115,14 @@ class KernelLinks:
     async def remove_bridge(self, order: BridgeOrder) -> None:
         """Remove the bridge that was created for an order, if it exists. Errors: Internal."""
         await self._run(lambda: self._remove_bridge(order))
+
+    async def narrow_routes(self, order: BridgeOrder, addresses: Collection[str]) -> None:
+        """Route only these IPv4 addresses to a bridge of ours; without any, its whole subnets.
+
+        Calls take effect in their order. Errors: Internal.
+        """
+        async with self._routing:
+            await self._run(lambda: self._narrow_routes(order, addresses))
 
     def has_ipv6(self) -> bool:
         """Return whether the kernel has IPv6."""
@@ -224,10 +235,7 @@ class KernelLinks:
             make = netlink.make_veth(
                 link.host_name, bridge, link.name, link.mac, link.mtu, descriptor
             )
-            # Hairpin: with bridge netfilter, a container's packets to its own published port
-            # return through the same port of the bridge.
-            port = netlink.set_port(link.host_name, hairpin=True, isolated=link.is_isolated)
-            self._host.send(make, port)
+            self._host.send(make, *_port_settings(link))
         finally:
             os.close(descriptor)
 
@@ -257,7 +265,13 @@ class KernelLinks:
             unpin_namespace(self._directory / key)
             unpin_namespace(self._users / key)
 
+    def _narrow_routes(self, order: BridgeOrder, addresses: Collection[str]) -> None:
+        with explained(f"set the routes to the bridge {order.name}"):
+            if exists(order.name):
+                self._routes.narrow(order, addresses)
+
     def _ensure_bridge(self, order: BridgeOrder) -> None:
+        self._routes.forget(order)
         with explained(f"set up the bridge {order.name}"):
             try:
                 self._host.send(netlink.make_bridge(order.name, order.mac, order.mtu))
@@ -299,6 +313,7 @@ class KernelLinks:
             write_sysctl(f"net/ipv4/conf/{order.name}/route_localnet", "1")
 
     def _remove_bridge(self, order: BridgeOrder) -> None:
+        self._routes.forget(order)
         with explained(f"remove the bridge {order.name}"):
             found = self._found(order)
         if (found.kind, found.mac) == ("bridge", order.mac):
@@ -321,10 +336,7 @@ class KernelLinks:
         with explained(f"put {link.host_name} back on {link.bridge}"):
             bridge = self._host.index_of(link.bridge)
             try:
-                self._host.send(
-                    netlink.set_master(link.host_name, bridge),
-                    netlink.set_port(link.host_name, hairpin=True, isolated=link.is_isolated),
-                )
+                self._host.send(netlink.set_master(link.host_name, bridge), *_port_settings(link))
             except NetlinkError as error:
                 if error.errno not in _GONE:
                     raise
@@ -374,6 +386,14 @@ class KernelLinks:
             everything = netlink.links(self._host)
             index = next((each.index for each in everything if each.name == bridge), None)
             return {each.name for each in everything if index is not None and each.master == index}
+
+
+def _port_settings(link: LinkOrder) -> list[netlink.Message]:
+    # The group comes first: it may replace the isolation of a port that is in use.
+    group = [netlink.set_group(link.host_name, link.group)] if link.group else []
+    # Hairpin: with bridge netfilter, a container's packets to its own published port return through
+    # the same port of the bridge.
+    return [*group, netlink.set_port(link.host_name, hairpin=True, isolated=link.is_isolated)]
 
 
 def _name_to_delete(link: LinkOrder) -> str:

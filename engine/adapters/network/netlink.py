@@ -35,7 +35,7 @@ _MAKE = _REQUEST | _ACK | _CREATE | _EXCLUSIVE
 _CHANGE = _REQUEST | _ACK
 
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_LINK, _IFLA_MASTER = 1, 3, 4, 5, 10
-_IFLA_LINKINFO, _IFLA_NET_NS_FD = 18, 28
+_IFLA_LINKINFO, _IFLA_GROUP, _IFLA_NET_NS_FD = 18, 27, 28
 _INFO_KIND, _INFO_DATA, _INFO_SLAVE_KIND, _INFO_SLAVE_DATA = 1, 2, 4, 5
 _VETH_INFO_PEER = 1
 _VLAN_ID = 1
@@ -55,6 +55,7 @@ _IFA_FLAG_NODAD, _IFA_FLAG_PERMANENT = 0x02, 0x80
 _RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_TABLE = 1, 4, 5, 15
 _IFF_UP = 1
 _TABLE_MAIN, _PROTOCOL_BOOT, _TYPE_UNICAST, _SCOPE_LINK = 254, 3, 1, 253
+_ANY_SCOPE = 255
 
 _SOL_NETLINK, _EXT_ACK = 270, 11
 _TIMEOUT_S = 20.0
@@ -260,6 +261,16 @@ def set_port(name: str, *, hairpin: bool, isolated: bool) -> Message:
     return Message(NEW_LINK, _CHANGE, body)
 
 
+def set_group(name: str, group: int) -> Message:
+    """Put an interface into a group, which firewall rules can match."""
+    body = (
+        LINK.pack(0, 0, 0, 0, 0)
+        + attribute(_IFLA_IFNAME, string(name))
+        + attribute(_IFLA_GROUP, u32(group))
+    )
+    return Message(NEW_LINK, _CHANGE, body)
+
+
 def set_up(index: int) -> Message:
     """Set an interface up."""
     return Message(NEW_LINK, _CHANGE, LINK.pack(0, 0, index, _IFF_UP, _IFF_UP))
@@ -311,6 +322,18 @@ def add_near_route(index: int, subnet: str) -> Message:
     )  # fmt: skip
     body = head + attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, u32(index))
     return Message(NEW_ROUTE, _MAKE, body)
+
+
+def delete_route(index: int, subnet: str) -> Message:
+    """Remove the route to a subnet, in CIDR form, over this interface."""
+    network = ip_network(subnet)
+    address = network.network_address
+    head = struct.pack(
+        "=BBBBBBBBI", _family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN, 0,
+        _ANY_SCOPE, 0, 0,
+    )  # fmt: skip
+    body = head + attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, u32(index))
+    return Message(DELETE_ROUTE, _CHANGE, body)
 
 
 def delete_default_route(family: int) -> Message:

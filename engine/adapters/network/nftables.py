@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import json
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any, TypeVarTuple
@@ -17,9 +17,11 @@ from engine.adapters.network.ruleset_watch import RulesetWatch
 from engine.adapters.network.table_content import TableContent
 from engine.core.networks.firewall import (
     FAMILIES,
+    MasqueradedClients,
     NetworkRules,
     Publication,
     add_network_text,
+    clients_text,
     is_translated,
     publish_text,
     remove_network_text,
@@ -28,6 +30,7 @@ from engine.core.networks.firewall import (
 )
 from engine.core.networks.foreign_firewall import closing_text, is_foreign, opening_text
 from engine.core.networks.nft_batch import removal
+from engine.core.networks.port_isolation import isolation_removal_text, isolation_text
 from engine.core.networks.router_guard import close_router_text, open_router_text
 from process.cancelling import to_the_end
 
@@ -118,7 +121,22 @@ class Nftables:
         """Remove the rules of a network, if they exist. Errors: Internal."""
         await self._run(self._content.remove_network, rules)
         await self._run(self._remove, remove_network_text(self._table, rules))
+        if not rules.may_talk_inside:
+            await self._run(self._end_unused_isolation)
         await self._run(self._close_foreign, rules.bridge)
+
+    @property
+    def isolates_ports(self) -> bool:
+        """Whether the firewall keeps the ports of `ISOLATED_GROUP` apart."""
+        return self._content.isolates_ports
+
+    async def isolate_ports(self) -> None:
+        """Keep the ports of `ISOLATED_GROUP` apart, if possible, until no network needs that."""
+        await self._run(self._isolate_ports)
+
+    async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
+        """Masquerade exactly these clients, now or from the first `rebuild`. Errors: Internal."""
+        await self._run(self._masquerade_clients, frozenset(clients))
 
     async def guard_tunnels(self, ports: Collection[int]) -> None:
         """Block containers from exactly these UDP ports of nodes. Errors: Internal."""
@@ -141,6 +159,7 @@ class Nftables:
     async def remove_table(self) -> None:
         """Remove the whole table, if it exists. Errors: Internal."""
         await self._change(removal(self._table), self._forget_table)
+        await self._run(self._end_isolation)
 
     async def close_router(self, version: int, interfaces: Collection[str]) -> None:
         """Drop traffic between the host's own networks. Errors: Internal."""
@@ -173,6 +192,37 @@ class Nftables:
     def _look_again(self) -> None:
         with suppress(RuntimeError):  # the lane has ended
             self._lane.submit(self._look)
+
+    def _isolate_ports(self) -> None:
+        if self._content.isolates_ports:
+            return
+        try:
+            self._apply(isolation_text(self._table))
+        except FirewallFailed as error:
+            log.warning(
+                "firewall.no_bridge_family",
+                reason="on networks with enable_icc=false, containers may not reach the published "
+                "ports of one another",
+                error=error.message,
+            )
+        else:
+            self._content.isolates_ports = True
+
+    def _end_unused_isolation(self) -> None:
+        if not self._content.needs_isolation:
+            self._end_isolation()
+
+    def _end_isolation(self) -> None:
+        self._content.isolates_ports = False
+        with suppress(FirewallFailed):  # a kernel without the bridge family has no such table
+            self._apply(isolation_removal_text(self._table))
+
+    def _masquerade_clients(self, clients: frozenset[MasqueradedClients]) -> None:
+        text = clients_text(self._table, self._content.clients, clients)
+        if text and self._content.is_wanted:
+            # After a flush by another program, the table is restored with the new clients.
+            self._remove(text)
+        self._content.clients = clients
 
     def _forget_table(self) -> None:
         self._content.is_wanted = False

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Sequence, Set
 from contextlib import suppress
 
 import structlog
 
 from engine.adapters.network.nftables import FirewallFailed, ForeignTable, Nftables
-from engine.core.networks.firewall import NetworkRules, Publication
+from engine.core.networks.firewall import MasqueradedClients, NetworkRules, Publication
 
 log = structlog.get_logger(__name__)
 
@@ -40,6 +40,17 @@ class NoFirewall:
         """Do nothing."""
 
     async def remove_network(self, rules: NetworkRules) -> None:
+        """Do nothing."""
+
+    @property
+    def isolates_ports(self) -> bool:
+        """Never: the bridges isolate their ports themselves."""
+        return False
+
+    async def isolate_ports(self) -> None:
+        """Do nothing."""
+
+    async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
         """Do nothing."""
 
     async def guard_tunnels(self, ports: Collection[int]) -> None:

@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from engine.core.networks.firewall import NetworkRules, Publication, table_text
+from engine.core.networks.firewall import (
+    MasqueradedClients,
+    NetworkRules,
+    Publication,
+    clients_text,
+    table_text,
+)
+from engine.core.networks.port_isolation import isolation_table, isolation_text
 from engine.core.networks.router_guard import close_router_text, closed_routers
 
 
@@ -13,11 +20,13 @@ class TableContent:
     """The content of the engine's table, and of the tables that drop routed traffic.
 
     Only the thread that changes them uses it. `is_wanted` is false before the first and after the
-    last network.
+    last network. `isolates_ports`: the table for networks with `enable_icc=false` exists.
     """
 
     def __init__(self, table: str, families: Collection[int]) -> None:
         self.is_wanted = False
+        self.isolates_ports = False
+        self.clients: frozenset[MasqueradedClients] = frozenset()
         self._families = families
         self._table = table
         self._networks: dict[str, NetworkRules] = {}
@@ -30,6 +39,11 @@ class TableContent:
         """The bridges of all networks."""
         return self._networks.keys()
 
+    @property
+    def needs_isolation(self) -> bool:
+        """Whether a network keeps its containers apart."""
+        return not all(rules.may_talk_inside for rules in self._networks.values())
+
     def text(
         self,
         networks: Iterable[NetworkRules],
@@ -37,7 +51,8 @@ class TableContent:
         tunnel_ports: Iterable[int],
     ) -> str:
         """Return the transaction that replaces the table by one with exactly this content."""
-        return table_text(self._table, networks, publications, tunnel_ports, self._families)
+        table = table_text(self._table, networks, publications, tunnel_ports, self._families)
+        return f"{table}\n{clients_text(self._table, frozenset(), self.clients)}"
 
     def replace(
         self,
@@ -88,6 +103,8 @@ class TableContent:
         here = {(each["family"], each["name"]) for each in tables}
         if self.is_wanted and ("inet", self._table) not in here:
             yield self.text(self._networks.values(), [*self._publications], self._tunnel_ports)
+        if self.isolates_ports and ("bridge", isolation_table(self._table)) not in here:
+            yield isolation_text(self._table)
         closed = closed_routers(ruleset, self._table)
         for version in self._routers.keys() - closed.keys():
             yield close_router_text(self._table, version, self._routers[version])

@@ -11,19 +11,20 @@ Shape of the table, in the order in which a packet passes it:
     output       the same for packets of the host itself
     forward      a bridge only accepts known connections and published ports, unless it is
                  unprotected; containers cannot reach the tunnels of other nodes
-    postrouting  packets of containers leave with the host's address; hairpins return the same way
+    postrouting  packets of containers leave with the host's address; hairpins return the same way,
+                 as do answers to clients from a subnet that the container routes elsewhere
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence, Set
 from ipaddress import ip_address, ip_network
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.networks.nft_batch import replacement
+from engine.core.networks.nft_batch import Batch, replacement
 
 WILDCARDS = ("0.0.0.0", "::")  # noqa: S104  (recognised here, not bound)
 FAMILIES = frozenset({4, 6})
@@ -46,6 +47,8 @@ set unprotected6 { type ifname; }
 set talkative { type ifname . ifname; }
 set local4 { type ipv4_addr . ifname; flags interval; }
 set local6 { type ipv6_addr . ifname; flags interval; }
+set clients4 { type ipv4_addr . ipv4_addr; flags interval; }
+set clients6 { type ipv6_addr . ipv6_addr; flags interval; }
 set tunnel_ports { type inet_service; }
 set masquerade4 { type ipv4_addr; flags interval; }
 set masquerade6 { type ipv6_addr; flags interval; }
@@ -95,6 +98,8 @@ chain postrouting {
     ct status dnat ip saddr . oifname @local4 masquerade
     ct status dnat ip6 saddr . oifname @local6 masquerade
     ct status dnat ip saddr 127.0.0.0/8 oifname @bridges masquerade
+    ct status dnat ip daddr . ip saddr @clients4 masquerade
+    ct status dnat ip6 daddr . ip6 saddr @clients6 masquerade
     ip saddr . oifname @local4 return
     ip6 saddr . oifname @local6 return
     ip saddr @masquerade4 masquerade
@@ -166,6 +171,25 @@ class NetworkRules(Struct, frozen=True, kw_only=True):
     routed: tuple[int, ...] = ()
     unprotected: tuple[int, ...] = ()
     isolated: tuple[int, ...] = ()
+
+
+class MasqueradedClients(Struct, frozen=True):
+    """Clients in `subnet`, which reach published ports of `container_ip` as the host."""
+
+    container_ip: str
+    subnet: str
+
+
+def clients_text(
+    table: str, before: Set[MasqueradedClients], after: Set[MasqueradedClients]
+) -> str:
+    """Return the transaction that changes the masqueraded clients, "" for none."""
+    batch = Batch(table)
+    for change, changed in ((batch.delete, before - after), (batch.add, after - before)):
+        for clients in changed:
+            family = ip_address(clients.container_ip).version
+            change(f"clients{family}", f"{clients.container_ip} . {clients.subnet}")
+    return batch.text()
 
 
 def table_text(

@@ -1,0 +1,43 @@
+"""Let answers reach outside clients whose addresses lie in a subnet of containers.
+
+Two routes could capture such an answer. A container routes the subnets of its overlay, macvlan and
+ipvlan networks to these networks, so the host masquerades clients from there. The host routes the
+subnet of `docker_gwbridge` to that bridge, so this route is narrowed to the addresses in use.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from api.addresses import version_of
+from engine.core.networks.firewall import MasqueradedClients
+from engine.networks.env import NetworksEnv
+from engine.networks.gateway import gateways, publishing
+from engine.networks.record import SandboxRecord
+
+
+def masqueraded_clients(env: NetworksEnv) -> set[MasqueradedClients]:
+    """Return the subnets whose clients must appear under the host's address, for each container."""
+    return {clients for box in env.store.all_sandboxes() for clients in _clients_of(env, box)}
+
+
+def has_other_link(env: NetworksEnv, sandbox: SandboxRecord) -> bool:
+    """Return whether a sandbox is on a network that is no bridge of the host, or a removed one."""
+    networks = (env.store.find(endpoint.network_id) for endpoint in sandbox.endpoints)
+    return any(network is None or not network.bridge for network in networks)
+
+
+def _clients_of(env: NetworksEnv, sandbox: SandboxRecord) -> Iterator[MasqueradedClients]:
+    pairs = [
+        (network, endpoint)
+        for endpoint in sandbox.endpoints
+        if (network := env.store.find(endpoint.network_id)) is not None
+    ]
+    if not sandbox.publications and not any(network.is_ingress for network, _ in pairs):
+        return
+    target = publishing(gateways(pairs)).settings
+    addresses = {4: target.IPAddress, 6: target.GlobalIPv6Address}
+    for network, _ in pairs:
+        for subnet in () if network.bridge else network.subnets:
+            if address := addresses[version_of(subnet.subnet)]:
+                yield MasqueradedClients(address, subnet.subnet)
