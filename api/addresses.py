@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
-from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
 from api.errors import Forbidden, Internal, InvalidArgument
+from api.types.networks import SubnetStatus
+
+_MOST = 2**64 - 1
+_WILDCARDS = frozenset({"", "0.0.0.0", "[::]"})  # noqa: S104  (recognised here, not bound)
+_INTERFACE = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 
 
 class AddressTaken(Forbidden):
@@ -106,6 +112,11 @@ class Subnet:
         taken = sum(self._first <= each <= self._last for each in self._taken)
         return never + len(self._taken), self._last - self._first + 1 - taken
 
+    def status(self) -> SubnetStatus:
+        """Return `usage` as the API shows it, in 64 bits."""
+        in_use, free = self.usage()
+        return SubnetStatus(IPsInUse=min(in_use, _MOST), DynamicIPsAvailable=min(free, _MOST))
+
     def may_hold(self, address: str) -> bool:
         """Return whether an endpoint can have the address. Errors: InvalidArgument (malformed)."""
         first, last = self._bounds
@@ -117,6 +128,39 @@ class Subnet:
 
     def _text(self, number: int) -> str:
         return str(self.network.network_address + (number - int(self.network.network_address)))
+
+
+def parse_ip(text: str) -> IPv4Address | IPv6Address:
+    """Parse a user's address. Unlike `ipaddress`, refuse a zone ("%eth0"). Errors: ValueError."""
+    return ip_address(_without_zone(text))
+
+
+def parse_cidr(text: str) -> IPv4Network | IPv6Network:
+    """Parse a user's subnet, whose host bits may be set; refuse a zone. Errors: ValueError."""
+    return ip_network(_without_zone(text), strict=False)
+
+
+def has_plain_zone(address: str) -> bool:
+    """Return whether an address has no zone, or one that can name an interface."""
+    _, has_zone, zone = address.partition("%")
+    return not has_zone or _INTERFACE.fullmatch(zone) is not None
+
+
+def _without_zone(text: str) -> str:
+    # `ipaddress` keeps nearly any text as a zone, and would pass it on into firewall rules.
+    if "%" in text:
+        raise ValueError(f"{text!r} has a zone")
+    return text
+
+
+def local_address(listen: str) -> str:
+    """Return the `host:port` at which this machine reaches its own gRPC server.
+
+    The advertised address is for others: behind NAT it may not lead back here.
+    """
+    host, _, port = listen.rpartition(":")
+    # gRPC binds both IP families for either wildcard.
+    return f"127.0.0.1:{port}" if host in _WILDCARDS else listen
 
 
 def first_address(subnet: str) -> str:
@@ -201,7 +245,7 @@ def _parts(pools: list[_Part], after: str) -> list[_Part]:
 
 def _parse(address: str, version: int) -> int:
     try:
-        parsed = ip_address(address)
+        parsed = parse_ip(address)
     except ValueError as error:
         raise InvalidArgument(f"invalid IPv{version} address: {address}") from error
     if parsed.version != version:

@@ -105,11 +105,11 @@ class CertificatesExpired(Unavailable):
 class JoinTimedOut(Unavailable):
     """The join takes longer than the client waits, and continues."""
 
-    def __init__(self) -> None:
+    def __init__(self, obstacle: str = "") -> None:
         super().__init__(
             "Timeout was reached before node joined. The attempt to join the swarm will continue "
             'in the background. Use the "docker info" command to see the current swarm status of '
-            "your node."
+            "your node." + (f" So far: {obstacle}" if obstacle else "")
         )
 
 

@@ -15,6 +15,7 @@ import structlog
 from msgspec import Struct
 from starlette.types import ASGIApp
 
+from api.addresses import local_address
 from api.errors import Conflict, SkepError
 from api.http.listeners import Access, listen
 from manager.adapters.backup_file import BackupFiles
@@ -424,4 +425,7 @@ class Manager:
         )
 
     def _open_channel(self, address: str) -> grpc.aio.Channel:
-        return self._standing.open_channel(address)
+        is_own = address == self._options.advertise
+        return self._standing.open_channel(
+            local_address(self._options.listen) if is_own else address
+        )

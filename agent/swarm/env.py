@@ -49,7 +49,8 @@ class SwarmEnv:
     which managers (host:port) are reached, "" if unknown. `describe` describes the node. `new_node`
     creates a node from a state. `remove_tasks` removes the containers of the node with this id, or
     of all nodes for "", and everything else of the swarm; failures are logged. `join_timeout_s` is
-    how long a client waits for a join.
+    how long a client waits for a join, `manager_timeout_s` for a new swarm or an answer of the
+    local manager, `recovery_timeout_s` until a manager has read a backup or its log.
     """
 
     membership: Membership
@@ -62,3 +63,5 @@ class SwarmEnv:
     new_node: Callable[[NodeState], Awaitable[Node]]
     remove_tasks: Callable[[str], Awaitable[None]]
     join_timeout_s: float = 20.0
+    manager_timeout_s: float = 60.0
+    recovery_timeout_s: float = 600.0

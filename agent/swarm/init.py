@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import msgspec
 
 from agent.core.addresses import Addresses, choose
@@ -10,10 +12,20 @@ from agent.swarm.beginning import Create, Resume
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import forget
 from agent.swarm.node import Node
-from api.errors import SkepError
+from api.errors import SkepError, Unavailable
 from api.swarm_errors import AlreadyInSwarm, NotManager
 from api.types.nodes import NodeDescription
 from api.types.swarm import SwarmInitRequest
+
+
+class InitTimedOut(Unavailable):
+    """The new swarm's manager or its node did not become ready."""
+
+    def __init__(self, timeout_s: float, obstacle: str) -> None:
+        super().__init__(
+            f"the swarm was not ready after {timeout_s:g} s ({obstacle}): see the daemon's log, "
+            "and check that this machine can connect to --listen-addr"
+        )
 
 
 class InitOrders(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,7 +46,7 @@ async def init(
     """Create a swarm, wait until its only manager serves, and return the node's id.
 
     Errors:  AlreadyInSwarm, BadAddress and others; the manager's refusal of the spec; the manager's
-             failure. Nothing is left then.
+             failure; InitTimedOut. Nothing is left then.
     """
     async with env.membership.lock:
         old = env.membership.node
@@ -57,11 +69,20 @@ async def init(
         env.membership.node = node
         node.start(Create(msgspec.json.encode(orders)))
         try:
-            await node.ready()
+            await _ready(node, env.recovery_timeout_s if backup else env.manager_timeout_s)
         except BaseException:
             await forget(env, node)
             raise
         return node.node_id
+
+
+async def _ready(node: Node, timeout_s: float) -> None:
+    """Wait until the node is ready. Errors: InitTimedOut, and those of `Node.ready`."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            await node.ready()
+    except TimeoutError as error:
+        raise InitTimedOut(timeout_s, node.obstacle) from error
 
 
 async def _take_over(env: SwarmEnv, old: Node, addresses: Addresses) -> str:
@@ -76,7 +97,7 @@ async def _take_over(env: SwarmEnv, old: Node, addresses: Addresses) -> str:
     env.membership.node = node
     node.start(Resume(force_new_cluster=True))
     try:
-        await node.ready()
+        await _ready(node, env.recovery_timeout_s)
     except SkepError:
         await node.stop()
         env.membership.node = await env.new_node(old.state)

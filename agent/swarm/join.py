@@ -49,7 +49,7 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
             async with asyncio.timeout(env.join_timeout_s):
                 await node.ready()
         except TimeoutError as error:
-            raise JoinTimedOut from error
+            raise JoinTimedOut(node.obstacle) from error
         except BaseException:
             await forget(env, node)
             raise

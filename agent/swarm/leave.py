@@ -63,7 +63,11 @@ async def _check(env: SwarmEnv, node: Node) -> None:
         return
     if standing.manager is not ManagerPhase.SERVING:
         raise CutOffManagerLeaves
-    reply = await fetch(env.manager, Outgoing(b"POST", b"/swarm/leave?force=0"))
+    try:
+        async with asyncio.timeout(env.manager_timeout_s):
+            reply = await fetch(env.manager, Outgoing(b"POST", b"/swarm/leave?force=0"))
+    except TimeoutError as error:
+        raise CutOffManagerLeaves from error
     if reply.status >= 400:
         raise Refused(reply.status, reply.body)
 

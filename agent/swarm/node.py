@@ -31,6 +31,7 @@ from agent.swarm.role import Role, Word
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
 from agent.tasks.worker import Worker
+from api.addresses import local_address
 from api.errors import SkepError, Unavailable
 from api.types.nodes import NodeDescription
 from process.backoff import Backoff
@@ -77,6 +78,7 @@ class Node:
         self._has_session = False
         self._refusal = ""
         self._failure = ""
+        self._session_error = ""
         self._known_by_s = 0.0
 
     def start(self, beginning: Beginning) -> None:
@@ -111,7 +113,9 @@ class Node:
 
     @property
     def trouble(self) -> str:
-        """Why the node accepts no new tasks, despite a session; "" if it does."""
+        """Why the node has had no session yet, or accepts no tasks despite one; or nothing."""
+        if self._session_error and not self._has_session:
+            return f"no session with a manager: {self._session_error}"
         return self._env.worker.trouble
 
     @property
@@ -146,6 +150,18 @@ class Node:
         await self._changed.until(self._is_settled)
         if self._task is not None and self._task.done():
             await self._task
+
+    @property
+    def obstacle(self) -> str:
+        """What `ready` still waits for."""
+        standing = self.standing
+        if standing.role is None:
+            fallback = "the node has no certificate yet"
+        elif standing.is_manager and standing.manager is not ManagerPhase.SERVING:
+            fallback = "the local manager does not serve yet"
+        else:
+            fallback = self.trouble or "no manager has answered yet"
+        return standing.error or fallback
 
     async def changed(self, condition: Callable[[Standing], bool]) -> None:
         """Wait until the node's place in the swarm meets the condition."""
@@ -191,7 +207,7 @@ class Node:
                 group.create_task(self._keep_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")
                 group.create_task(
-                    self._env.certificates.keep(self._managers), name="swarm.certificate"
+                    self._env.certificates.keep(self._routes), name="swarm.certificate"
                 )
         except BaseExceptionGroup as errors:
             if (first := first_error(errors, SkepError)) is None:
@@ -262,6 +278,7 @@ class Node:
                 on_loss=self._on_loss,
                 parts=combine_parts(self._env.worker.part_of, self._env.overlays.part_of),
                 beat=self._env.overlays.connections.beat,
+                route=self._route,
             ),
             peers,
         )
@@ -301,6 +318,7 @@ class Node:
         self._changed.give()
 
     def _on_loss(self, error: SkepError) -> None:
+        self._session_error = error.message
         self._refusal = error.message if isinstance(error, RemovedFromSwarm) else ""
         self._changed.give()
 
@@ -318,6 +336,20 @@ class Node:
             return [each.address for each in self.state.managers]
         known = sorted(self._session.peers.known, key=lambda each: -each.standing)
         return [each.address for each in known]
+
+    def _route(self, address: str) -> str:
+        """Return the address to dial for a manager: a local one for this node's own."""
+        # A worker may advertise the same address as a manager behind the same NAT.
+        if address != self.state.advertise or not self.standing.is_manager:
+            return address
+        # An address that the machine had at `init` or `join` may be gone since.
+        is_direct = split(address, 0) == (self.state.local, split(self.state.listen, 0)[1])
+        if is_direct and not self._session_error:
+            return address
+        return local_address(self.state.listen)
+
+    def _routes(self) -> list[str]:
+        return [self._route(address) for address in self._managers()]
 
     def _others(self) -> list[str]:
         others = [each for each in self._managers() if each != self.state.advertise]

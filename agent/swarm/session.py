@@ -53,7 +53,8 @@ class SessionEnv:
     `register` returns the registration, given the session to continue. `credentials_changed` waits
     until the given credentials are outdated. `on_news` receives the managers' information,
     `on_loss` the reason of a lost session. `parts` run for as long as the session. `beat` sends a
-    heartbeat, with a timeout, and returns the seconds until the next.
+    heartbeat, with a timeout, and returns the seconds until the next. `route` returns the address
+    to dial for a manager's advertised address.
     """
 
     dispatchers: Dispatchers
@@ -66,6 +67,7 @@ class SessionEnv:
     on_loss: Callable[[SkepError], None]
     parts: Callable[[Dispatcher, str], Sequence[Coroutine[Any, Any, None]]] = _nothing_more
     beat: Callable[[Dispatcher, str, float], Awaitable[float]] = _beat_alone
+    route: Callable[[str], str] = str
 
 
 class RemovedFromSwarm(Forbidden):
@@ -140,7 +142,7 @@ class ManagerSession:
         SkepError if it failed.
         """
         credentials = self._env.credentials()
-        dispatcher = self._env.dispatchers.connect(address, credentials)
+        dispatcher = self._env.dispatchers.connect(self._env.route(address), credentials)
         try:
             return await self._hold(dispatcher, address, credentials)
         finally:

@@ -11,6 +11,7 @@ from agent.core.standing import ManagerPhase, refusal
 from agent.ports.manager_api import Outgoing, fetch
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import Refused
+from api.errors import Unavailable
 from api.swarm_errors import NotManager, SwarmNotLocked
 from api.types.swarm import SwarmUnlockRequest
 
@@ -32,7 +33,14 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
             raise refusal(node.standing) or SwarmNotLocked()
         body = msgspec.json.encode(request)
         headers = [(b"content-type", b"application/json")]
-        reply = await fetch(env.manager, Outgoing(b"POST", b"/swarm/unlock", headers, body))
+        try:
+            async with asyncio.timeout(env.recovery_timeout_s):
+                reply = await fetch(env.manager, Outgoing(b"POST", b"/swarm/unlock", headers, body))
+        except TimeoutError as error:
+            raise Unavailable(
+                f"the local manager did not answer within {env.recovery_timeout_s:g} s: restart "
+                "the daemon, and unlock the swarm again"
+            ) from error
         if reply.status >= 400:
             raise Refused(reply.status, reply.body)
         await node.unlocked(request.UnlockKey)

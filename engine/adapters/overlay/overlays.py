@@ -6,6 +6,8 @@ import asyncio
 import errno
 import os
 from collections.abc import Callable, Sequence
+from dataclasses import replace
+from ipaddress import ip_address, ip_interface
 from pathlib import Path
 from typing import TypeVar
 
@@ -86,6 +88,7 @@ class KernelOverlays:
         is_new = not is_pinned(path)
         try:
             with explained(f"make the namespace of the overlay network {order.key}"):
+                order = replace(order, local=self._source(order.local))
                 if is_new:
                     path.unlink(missing_ok=True)
                     unshare_network(path)
@@ -101,6 +104,12 @@ class KernelOverlays:
                 self._close(order.key)
             raise
 
+    def _source(self, address: str) -> str:
+        """Return the tunnels' source: the wildcard for an address that NAT gives this node."""
+        wanted = ip_address(address)
+        own = (ip_interface(each).ip for _, each in netlink.addresses(self._host))
+        return address if wanted.is_loopback or wanted in own else str(type(wanted)(0))
+
     def _furnish(self, path: Path, inside: NetlinkSocket, order: SpaceOrder) -> None:
         # Bridge and tunnels need no addresses: they only forward, and answer ARP for others.
         write_sysctl("net/ipv6/conf/default/addr_gen_mode", _NO_ADDRESSES)
@@ -112,8 +121,9 @@ class KernelOverlays:
         bridge = _ensure_bridge(inside, order)
         wanted = {each.vni for each in order.tunnels}
         fitting = set()
+        local = "" if ip_address(order.local).is_unspecified else order.local
         for present in netlink_overlay.tunnels(inside):
-            is_right = (present.local, present.port) == (order.local, order.port)
+            is_right = (present.local, present.port) == (local, order.port)
             if present.vni in wanted and is_right:
                 fitting.add(present.vni)
             else:

@@ -23,6 +23,7 @@ from tests.fakes.overlay_plane import idle_overlays
 from tests.fakes.workers import idle_worker, silence
 
 SELF = "10.0.0.9:2377"
+LOCAL = "127.0.0.1:2377"
 REMOTE = "10.0.0.1:2377"
 JOIN = SwarmJoinRequest(RemoteAddrs=["10.0.0.1"], JoinToken="SWMTKN")
 
@@ -76,7 +77,7 @@ class Bed:
                 file=self.file,
                 certificates=self.certificates,
                 launcher=self.launcher,
-                dispatchers=FakeDispatchers({SELF: self.leader, REMOTE: self.leader}),
+                dispatchers=FakeDispatchers(dict.fromkeys((SELF, LOCAL, REMOTE), self.leader)),
                 clock=FakeClock(),
                 chance=lambda: 0.0,
                 describe=self._describe,

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import msgspec
 import pytest
 
 from agent.core.addresses import NoSystemAddress
 from agent.core.standing import ManagerPhase, Standing
 from agent.ports.manager_process import ManagerFailed, Ready
-from agent.swarm.init import init
+from agent.swarm.init import InitTimedOut, init
 from api.swarm_errors import AlreadyInSwarm
 from api.types.swarm import SwarmInitRequest
 from tests.unit.agent.swarm.bed import Bed
@@ -70,3 +72,20 @@ async def test_a_forced_init_that_fails_leaves_the_manager_as_it_was(bed: Bed) -
     assert bed.membership.node is not None
     await bed.membership.node.ready()
     assert not bed.launcher.launched[-1][0].force_new_cluster
+
+
+@pytest.mark.parametrize("advertise", ["198.51.100.7", "10.0.0.9:3377"])
+async def test_init_does_not_dial_the_advertised_address(bed: Bed, advertise: str) -> None:
+    await init(bed.env, SwarmInitRequest(AdvertiseAddr=advertise))
+
+    assert bed.leader.registrations[0].manager_address.startswith(advertise)
+
+
+async def test_init_without_session_ends_with_reason_and_leaves_nothing(bed: Bed) -> None:
+    env = replace(bed.env, new_node=bed.new_node_without_session, manager_timeout_s=0.05)
+
+    with pytest.raises(InitTimedOut, match=r"not ready after 0.05 s \(\w"):
+        await init(env, SwarmInitRequest())
+
+    assert bed.standing == Standing()
+    assert not bed.membership.lock.locked()
