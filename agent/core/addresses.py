@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
+from api.addresses import has_plain_zone
 from api.errors import InvalidArgument
 
 DEFAULT_PORT = 2377
@@ -247,7 +248,7 @@ def _of_interface(machine: Machine, name: str) -> Address | None:
 
 def _parsed(host: str) -> Address | None:
     try:
-        return ip_address(host)
+        return ip_address(host) if has_plain_zone(host) else None
     except ValueError:
         return None
 

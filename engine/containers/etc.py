@@ -54,7 +54,7 @@ async def note_addresses(
 
     A resolv.conf that was edited inside the container is kept.
     """
-    old, new = _addresses(before.endpoints), _addresses(after.endpoints)
+    old, new = _addresses(env, before.endpoints), _addresses(env, after.endpoints)
     config = after.config
 
     def hosts(text: str) -> str:
@@ -70,13 +70,20 @@ async def note_addresses(
     await env.host.files.edit(after.id, RESOLV_CONF, resolver)
 
 
-def _addresses(endpoints: Mapping[str, EndpointSettings]) -> list[str]:
-    return [
-        address
-        for endpoint in endpoints.values()
-        for address in (endpoint.IPAddress, endpoint.GlobalIPv6Address)
-        if address
-    ]
+def _addresses(env: ContainersEnv, endpoints: Mapping[str, EndpointSettings]) -> list[str]:
+    """Return the addresses of the container's own name.
+
+    The ingress network carries only published ports: its IPv4 address counts if there is no other.
+    """
+    own: list[str] = []
+    ingress: list[str] = []
+    for endpoint in endpoints.values():
+        network = env.networks.store.find(endpoint.NetworkID)
+        if network is not None and network.is_ingress:
+            ingress.append(endpoint.IPAddress)
+        else:
+            own += endpoint.IPAddress, endpoint.GlobalIPv6Address
+    return [*filter(None, own)] or [*filter(None, ingress)]
 
 
 def etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
@@ -96,7 +103,7 @@ def _hosts(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None)
         own = hosts_file("", "", [], extra, "127.0.0.1")
         added = own.splitlines()[len(hosts_file("", "", []).splitlines()) :]
         return "\n".join([env.host.files.host_hosts().rstrip("\n"), *added]) + "\n"
-    addresses = _addresses(sandbox.endpoints)
+    addresses = _addresses(env, sandbox.endpoints)
     own = next((each.Gateway for each in sandbox.endpoints.values() if each.Gateway), "")
     gateway = host_gateway(env, own)
     config = record.config

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from api.types.containers import HostConfig
 from engine.containers.env import ContainersEnv
 from engine.core.containers.create_checks import check_remapped
-from engine.core.containers.etc_files import extra_host
+from engine.core.containers.etc_files import check_etc_entries
 from engine.core.networks.bindings import wanted_ports
 from engine.core.runtime import capabilities
 from engine.core.runtime.oci_limits import check_limits
@@ -42,8 +42,7 @@ def check_host(env: ContainersEnv, host: HostConfig) -> tuple[HostConfig, list[s
     )
     cgroup_of(env, host, "x")
     wanted_ports(host.PortBindings or {}, frozenset(), publish_all=False)
-    for entry in host.ExtraHosts or []:
-        extra_host(entry)
+    check_etc_entries(host.ExtraHosts or [], host.Dns or [])
     if host.NetworkMode == "host" and host.PortBindings:
         warnings.append("Published ports are discarded when using host network mode")
     return host, warnings

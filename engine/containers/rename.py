@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import structlog
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
+from api.errors import InvalidArgument, SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.notify import notify
+from engine.containers.record import ContainerRecord
 from engine.core.containers.links import with_renamed
 from engine.core.containers.names import check_name
 from engine.networks.rename import rename as rename_on_networks
+
+log = structlog.get_logger(__name__)
 
 
 async def rename(env: ContainersEnv, ref: str, name: str) -> None:
@@ -32,8 +36,29 @@ async def rename(env: ContainersEnv, ref: str, name: str) -> None:
             env.store.release_name(name, record.id)
             raise
         env.store.release_name(old, record.id)
+        await _rename_in_cluster(env, env.store.get(record.id))
     await _keep_links(env, old, name)
     notify(env, env.store.get(record.id), "rename", oldName=f"/{old}")
+
+
+async def _rename_in_cluster(env: ContainersEnv, record: ContainerRecord) -> None:
+    """Send a running container's names to the managers, if it is on a network of the cluster."""
+    if not record.state.has_process:
+        return
+    asked = {
+        ref: settings
+        for ref, settings in record.asked_endpoints.items()
+        if (network := env.networks.store.find(ref)) is not None and network.overlay is not None
+    }
+    names = record.name, record.config.Hostname
+    try:
+        # A repeated reservation keeps its addresses.
+        async with env.networks.drivers.reserve(record.id, names, asked):
+            pass
+    except SkepError as error:
+        log.warning(
+            "container.old_name_on_other_nodes", container_id=record.id, reason=error.message
+        )
 
 
 async def _keep_links(env: ContainersEnv, old: str, new: str) -> None:

@@ -39,5 +39,6 @@ def _clients_of(env: NetworksEnv, sandbox: SandboxRecord) -> Iterator[Masquerade
     addresses = {4: target.IPAddress, 6: target.GlobalIPv6Address}
     for network, _ in pairs:
         for subnet in () if network.bridge else network.subnets:
-            if address := addresses[version_of(subnet.subnet)]:
+            # Earlier releases stored subnets with a zone, which nftables cannot parse.
+            if "%" not in subnet.subnet and (address := addresses[version_of(subnet.subnet)]):
                 yield MasqueradedClients(address, subnet.subnet)

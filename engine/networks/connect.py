@@ -26,6 +26,13 @@ class EndpointExists(Forbidden):
         super().__init__(f"endpoint with name {container} already exists in network {network}")
 
 
+class AlreadyAttached(Conflict):
+    """The container is already on the overlay network."""
+
+    def __init__(self, container: str, network: str) -> None:
+        super().__init__(f"/{container} is already attached to network {network}")
+
+
 class NoSandbox(Conflict):
     """The container has no network namespace of its own now."""
 
@@ -39,15 +46,15 @@ async def connect(
     """Connect a running container to a network; return its new sandbox.
 
     After a failure, nothing has changed. DNS works at once in both directions.
-    Errors:  NoSuchNetwork, NoSandbox, EndpointExists, those of `make_endpoint`, PublishingFailed,
-             Internal.
+    Errors:  NoSuchNetwork, NoSandbox, EndpointExists, AlreadyAttached, those of `make_endpoint`,
+             PublishingFailed, Internal.
     """
     present = sandbox_or_refuse(env, container_id)
-    name = present.container_name
+    names = present.container_name, present.hostname
     # Check this before requesting an address, which would replace that of the existing endpoint.
     _refuse_second(present, env.store.find(ref))
     async with (
-        env.drivers.reserve(container_id, name, {ref: asked}) as placed,
+        env.drivers.reserve(container_id, names, {ref: asked}) as placed,
         env.store.lock(container_id),
         AsyncExitStack() as undo,
     ):
@@ -95,12 +102,14 @@ async def know_network(env: NetworksEnv, container_id: str, name: str, ref: str)
     try:
         env.store.get(ref)
     except (NoSuchNetwork, AmbiguousPrefix):
-        async with env.drivers.reserve(container_id, name, {ref: EndpointSettings()}):
+        async with env.drivers.reserve(container_id, [name], {ref: EndpointSettings()}):
             pass
 
 
 def _refuse_second(record: SandboxRecord, network: NetworkRecord | None) -> None:
     if network is not None and any(each.network_id == network.id for each in record.endpoints):
+        if network.overlay is not None:
+            raise AlreadyAttached(record.container_name, network.name)
         raise EndpointExists(record.container_name, network.name)
 
 

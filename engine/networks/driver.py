@@ -53,14 +53,14 @@ class NetworkDriver(Protocol):
         del network
 
     def reserve(
-        self, container_id: str, name: str, asked: Mapping[str, EndpointSettings]
+        self, container_id: str, names: Sequence[str], asked: Mapping[str, EndpointSettings]
     ) -> AbstractAsyncContextManager[Mapping[str, EndpointSettings]]:
         """Reserve addresses that the engine does not assign itself; yield the endpoint settings.
 
-        `asked` is by network, which may be unknown so far. At the end of the block, addresses that
-        the container's sandbox does not use are released.
+        `names` are the container's name and host name. `asked` is by network, which may be unknown
+        so far. At the end of the block, addresses that the sandbox does not use are released.
         """
-        del container_id, name
+        del container_id, names
         return nullcontext(asked)
 
     def check(self, network: NetworkRecord, asked: EndpointSettings) -> None:

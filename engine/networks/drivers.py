@@ -37,7 +37,7 @@ class Drivers:
 
     @asynccontextmanager
     async def reserve(
-        self, container_id: str, name: str, asked: Mapping[str, EndpointSettings]
+        self, container_id: str, names: Sequence[str], asked: Mapping[str, EndpointSettings]
     ) -> AsyncIterator[Mapping[str, EndpointSettings]]:
         """Yield the endpoint settings, whose networks the engine knows by then.
 
@@ -46,7 +46,7 @@ class Drivers:
         """
         async with AsyncExitStack() as stack:
             for driver in self.all():
-                asked = await stack.enter_async_context(driver.reserve(container_id, name, asked))
+                asked = await stack.enter_async_context(driver.reserve(container_id, names, asked))
             yield asked
 
     async def follow(self, sandbox: SandboxRecord) -> None:

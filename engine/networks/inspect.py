@@ -5,7 +5,6 @@ from __future__ import annotations
 import msgspec
 from msgspec import UNSET
 
-from api.addresses import Subnet
 from api.types.networks import (
     IPAM,
     ConfigReference,
@@ -14,14 +13,12 @@ from api.types.networks import (
     IPAMStatus,
     Network,
     NetworkStatus,
-    SubnetStatus,
 )
 from engine.networks.env import NetworksEnv
 from engine.networks.record import NetworkRecord, SandboxRecord, SubnetRecord
 from process.times import to_api_time
 
 _SECOND_NS = 1_000_000_000
-_MOST = 2**64 - 1
 
 
 async def inspect(env: NetworksEnv, ref: str) -> Network:
@@ -30,7 +27,7 @@ async def inspect(env: NetworksEnv, ref: str) -> Network:
     containers = {
         box.container_id: _resource(box, record.id) for box in env.store.sandboxes_on(record.id)
     }
-    subnets = {str(each.network): _status(each) for each in env.store.subnets(record.id)}
+    subnets = {str(each.network): each.status() for each in env.store.subnets(record.id)}
     return msgspec.structs.replace(
         summary(record), Containers=containers, Status=NetworkStatus(IPAMStatus(subnets))
     )
@@ -59,11 +56,6 @@ def summary(record: NetworkRecord) -> Network:
         Options=record.options,
         Labels=record.labels,
     )
-
-
-def _status(subnet: Subnet) -> SubnetStatus:
-    in_use, free = subnet.usage()
-    return SubnetStatus(IPsInUse=min(in_use, _MOST), DynamicIPsAvailable=min(free, _MOST))
 
 
 def _pool(subnet: SubnetRecord) -> IPAMConfig:

@@ -43,8 +43,8 @@ async def open_sandbox(env: NetworksEnv, request: SandboxRequest) -> Sandbox:
     Errors:  NoSuchNetwork, InvalidArgument, PublishingFailed, Internal.
     """
     wanted = wanted_ports(request.port_bindings, request.exposed, publish_all=request.publish_all)
-    container_id, name = request.container_id, request.container_name
-    async with env.drivers.reserve(container_id, name, request.endpoints) as asked:
+    names = request.container_name, request.hostname
+    async with env.drivers.reserve(request.container_id, names, request.endpoints) as asked:
         return await _open(env, replace(request, endpoints=asked), wanted)
 
 

@@ -7,7 +7,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from msgspec.structs import replace
 
-from api.addresses import first_address, free_subnet, overlaps
+from api.addresses import first_address, free_subnet, overlaps, parse_cidr, parse_ip
 from api.errors import Forbidden, InvalidArgument
 from api.ids import new_id
 from api.types.networks import IPAM, IPAMConfig, NetworkCreateRequest
@@ -137,7 +137,7 @@ def _first_free(network: IPv4Network | IPv6Network, taken: set[str]) -> str:
 
 def _block(what: str, text: str) -> IPv4Network | IPv6Network:
     try:
-        network = ip_network(text, strict=False)
+        network = parse_cidr(text)
     except ValueError as error:
         raise BadPool(what, text, "invalid CIDR block notation") from error
     if "/" not in text:
@@ -149,7 +149,7 @@ def _block(what: str, text: str) -> IPv4Network | IPv6Network:
 
 def _address(what: str, text: str, network: IPv4Network | IPv6Network) -> str:
     try:
-        address = ip_address(text)
+        address = parse_ip(text)
     except ValueError as error:
         raise BadPool(what, text, "invalid address") from error
     if address.version != network.version:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from ipaddress import ip_address
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from api.addresses import parse_ip
 from api.errors import AmbiguousPrefix, InvalidArgument, NoSuchNetwork, Unavailable, Unsupported
 from api.ids import short_id
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
@@ -38,7 +38,7 @@ class MacFollowsAddress(Unsupported):
 
 @asynccontextmanager
 async def reserve_addresses(
-    env: OverlayEnv, container_id: str, name: str, asked: Mapping[str, EndpointSettings]
+    env: OverlayEnv, container_id: str, names: Sequence[str], asked: Mapping[str, EndpointSettings]
 ) -> AsyncIterator[Mapping[str, EndpointSettings]]:
     """Reserve addresses on overlay networks for a container; yield its endpoint settings.
 
@@ -54,7 +54,7 @@ async def reserve_addresses(
     try:
         found: dict[str, EndpointSettings] = {}
         for ref, settings in asked.items():
-            granted = await _attach(env, container_id, name, ref, settings)
+            granted = await _attach(env, container_id, names, ref, settings)
             if granted is None:
                 found[ref] = settings
                 continue
@@ -91,16 +91,17 @@ def _places_of(env: OverlayEnv, container_id: str) -> set[tuple[str, str]]:
 
 
 async def _attach(
-    env: OverlayEnv, container_id: str, name: str, ref: str, settings: EndpointSettings
+    env: OverlayEnv, container_id: str, names: Sequence[str], ref: str, settings: EndpointSettings
 ) -> Granted | None:
     if not _may_be_overlay(env, ref):
         return None
     network = _find_network(env, ref)
-    names = [name, *(settings.Aliases or []), short_id(container_id)]
+    every = [*names[:1], *(settings.Aliases or []), short_id(container_id), *names[1:]]
+    known_as = [name for name in dict.fromkeys(every) if name]
     addresses = _asked_addresses(settings)
     # The cluster may have replaced a network by one of the same name, unknown to this node so far.
     for wanted in dict.fromkeys([network.id if network is not None else ref, ref]):
-        granted = await env.state.attachments.attach(container_id, wanted, names, addresses)
+        granted = await env.state.attachments.attach(container_id, wanted, known_as, addresses)
         if granted is not None:
             return granted
     return None
@@ -114,7 +115,7 @@ def _asked_addresses(settings: EndpointSettings) -> list[str]:
         if not wish:
             continue
         try:
-            address = ip_address(wish)
+            address = parse_ip(wish)
         except ValueError as error:
             raise InvalidArgument(f"invalid IPv{version} address: {wish}") from error
         if address.version != version:

@@ -48,10 +48,10 @@ class OverlayDriver(NetworkDriver):
         self._env = env
 
     def reserve(
-        self, container_id: str, name: str, asked: Mapping[str, EndpointSettings]
+        self, container_id: str, names: Sequence[str], asked: Mapping[str, EndpointSettings]
     ) -> AbstractAsyncContextManager[Mapping[str, EndpointSettings]]:
         """Reserve addresses with the managers; tasks already have theirs."""
-        return reserve_addresses(self._env, container_id, name, asked)
+        return reserve_addresses(self._env, container_id, names, asked)
 
     def address(self, network: NetworkRecord, asked: EndpointSettings) -> EndpointSettings:
         """Return the endpoint's settings with its reserved addresses and the MAC derived from them.

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from api.addresses import AddressOutside, Subnet, version_of
 from api.cluster_errors import FailedPrecondition
 from api.errors import Forbidden, Unavailable
@@ -66,6 +68,7 @@ async def attach(
         if present is not None:
             spec = present.spec.NetworkAttachmentSpec
             if spec is not None and spec.Addresses == [*wish.addresses]:
+                _rename(tx, present, [*wish.names])
                 return present.id
             tx.tasks.remove(present.id)
         tx.tasks.create(_task(task_id, tx.now_ns, node_id, container_id, network.id, wish))
@@ -113,6 +116,17 @@ def _check_addresses(network: Network, addresses: Sequence[str]) -> None:
         own = [each for each in subnets if version_of(address) == each.version]
         if not any(each.may_hold(address) for each in own):
             raise AddressOutside(address, ", ".join(str(each.network) for each in subnets))
+
+
+def _rename(tx: Transaction, task: Task, names: list[str]) -> None:
+    """Give an attachment other DNS names; it keeps its addresses."""
+    if all(each.Aliases == names for each in task.spec.Networks):
+        return
+    spec = replace(
+        task.spec, Networks=[replace(each, Aliases=names) for each in task.spec.Networks]
+    )
+    networks = [replace(each, aliases=names) for each in task.networks]
+    tx.tasks.update(replace(task, spec=spec, networks=networks))
 
 
 def _remove(tx: Transaction, task_id: str) -> None:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Request
+from msgspec import UNSET
+from msgspec.structs import replace
 
 from api.http.bodies import Answer, Empty, body
 from api.http.query import Query
 from api.types.networks import NetworkCreateRequest
+from api.versions import version_of
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.inspect import inspect_network
 from manager.cluster.networks.list import list_networks
@@ -16,6 +19,8 @@ from manager.cluster.networks.remove import remove_network
 from manager.routes.envs import Cluster
 
 router = APIRouter()
+
+_WITH_STATUS = 1, 52
 
 
 @router.get("/networks")
@@ -33,9 +38,11 @@ async def post_network(
 
 
 @router.get("/networks/{ref}")
-async def get_network(ref: str, env: Cluster, query: Query) -> Answer:
-    """Show one network of the cluster."""
-    return Answer(await inspect_network(env, ref, is_verbose=query.boolean("verbose")))
+async def get_network(ref: str, env: Cluster, query: Query, request: Request) -> Answer:
+    """Show one network of the cluster; its status only from API 1.52 on."""
+    shown = await inspect_network(env, ref, is_verbose=query.boolean("verbose"))
+    has_status = version_of(request) >= _WITH_STATUS
+    return Answer(shown if has_status else replace(shown, Status=UNSET))
 
 
 @router.delete("/networks/{ref}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,10 +14,12 @@ from api.addresses import first_address
 from tests.cluster.docker_command import needs_docker_command
 from tests.cluster.host import Host
 from tests.cluster.hosts import Cluster
+from tests.cluster.lan import run
 from tests.cluster.precedence import let_containers_go_first
-from tests.cluster.services import serve, tasks, until_empty, until_running
+from tests.cluster.services import load_busybox, serve, tasks, until_empty, until_running
 from tests.cluster.sound import until_sound
 from tests.cluster.steady_client import asking
+from tests.cluster.swarm import token
 from tests.cluster.test_tasks import container_of, host_of
 from tests.root.cable import needs_no_esp
 from tests.root.name_client import addresses_inside
@@ -91,6 +93,11 @@ def ask_once(place: Path, address: str, port: int, path: str = "/") -> str:
     return in_namespace(place, ask)
 
 
+def until_known(place: Path, name: str) -> None:
+    """Wait until a name has exactly one address."""
+    wait_until(lambda: len(addresses(place, name)) == 1, f"{name} to be found")
+
+
 def short_ids(tasks: list[dict[str, Any]]) -> set[str]:
     """Return the host names of tasks' containers, with which they answer."""
     return {each["Status"]["ContainerStatus"]["ContainerID"][:12] for each in tasks}
@@ -100,10 +107,18 @@ def test_tasks_of_three_nodes_find_one_another_by_name(swarm: Cluster) -> None:
     manager = swarm[0]
     network(manager, "shop_net")
     serve(manager, "api", "--replicas", "3", "--network", "shop_net", *ANSWER)
-    serve(manager, "client", "--mode", "global", "--network", "shop_net", *SLEEP)
+    named = ("--hostname", "on-{{.Node.Hostname}}", "-p", "8081:80")
+    serve(manager, "client", "--mode", "global", "--network", "shop_net", *named, *SLEEP)
     served = short_ids(until_running(manager, "api", 3))
+    names = [*served, *(f"on-host{host.number}" for host in swarm)]
 
     for task in until_running(manager, "client", 3):
+        shown = container_of(swarm, task)
+        hosts = [line.split() for line in Path(shown["HostsPath"]).read_text().splitlines()]
+        own_lines = [line[0] for line in hosts if shown["Config"]["Hostname"] in line]
+        assert own_lines == [shown["NetworkSettings"]["Networks"]["shop_net"]["IPAddress"]]
+        for name in names:
+            until_known(sandbox(swarm, task), name)
         place = sandbox(swarm, task)
         wait_until(lambda at=place: len(addresses(at, "tasks.api")) == 3, "all to be found")  # type: ignore[misc] # bound
         (virtual,) = addresses(place, "api")
@@ -277,7 +292,7 @@ def test_containers_that_are_no_tasks_are_on_attachable_networks(swarm: Cluster)
     # With the address that it asks for, before and after a restart.
     wish = first_address(str(opened["IPAM"]["Config"][0]["Subnet"])).rpartition(".")[0] + ".77"
     asking_for = ("--network", "open_net", "--ip")
-    run_on(other, "two", *asking_for, wish, *SLEEP)
+    run_on(other, "two", "--hostname", "second", *asking_for, wish, *SLEEP)
     other.docker("restart", "-t", "0", "two")
     two = Path(str(container(other, "two")["NetworkSettings"]["SandboxKey"]))
     assert container(other, "two")["NetworkSettings"]["Networks"]["open_net"]["IPAddress"] == wish
@@ -288,6 +303,12 @@ def test_containers_that_are_no_tasks_are_on_attachable_networks(swarm: Cluster)
         assert words in worker.docker("run", *asking_for, address, *SLEEP, check=False).stderr
     wait_until(lambda: addresses(two, "one") == [moved], "the other node's container to be found")
     assert asked(two, addresses(two, "one")[0]) == container(worker, "one")["Id"][:12]
+    until_known(one, "second")
+    worker.docker("rename", "one", "first")
+    wait_until(lambda: addresses(two, "first") == [moved], "the new name to be found")
+    assert addresses(two, "one") == []
+    again = worker.docker("network", "connect", "open_net", "first", check=False)
+    assert "/first is already attached to network open_net" in again.stderr
     for host in (worker, other):
         # The refused one was created, as with Docker, and not started.
         tasks = host.docker("ps", "-aq", "-f", "label=com.docker.swarm.task").stdout.split()
@@ -398,3 +419,34 @@ def test_traffic_goes_on_while_an_agent_is_away_and_is_right_when_it_is_back(
     assert while_away == before
     wait_until(is_right, "the tables to be right", 40)
     until_sound(swarm)
+
+
+def test_manager_behind_nat_serves_and_carries_overlay_traffic(
+    lan_of: Callable[[int], Cluster],
+) -> None:
+    """Its public address is on no interface, and does not lead back to it."""
+    public = "198.51.100.7"
+    manager, worker = hosts = lan_of(2)
+    # The translation happens at the worker's interface, where a router would be.
+    for command in (
+        "add table ip public",
+        "add chain ip public arriving { type filter hook prerouting priority -450; }",
+        "add chain ip public leaving { type filter hook postrouting priority 450; }",
+        f"add rule ip public arriving ip saddr {manager.address} ip saddr set {public}",
+        f"add rule ip public leaving ip daddr {public} ip daddr set {manager.address}",
+    ):
+        run("nsenter", f"--net={host_space(worker)}", "nft", command)
+    route = ("ip", "route", "add", public, "via", manager.address)
+    run("nsenter", f"--net={host_space(worker)}", *route)
+    load_busybox(hosts)
+
+    manager.docker("swarm", "init", "--advertise-addr", public)
+    worker.docker("swarm", "join", "--token", token(manager, "worker"), public)
+    network(manager, "nat_net", "--attachable")
+    run_on(manager, "server", "--network", "nat_net", "--hostname", "server", *ANSWER)
+    client = run_on(worker, "client", "--network", "nat_net", *SLEEP)
+
+    until_known(client, "server")
+    wait_until(
+        lambda: answered(client, addresses(client, "server")[0], 80) == "server", "an answer"
+    )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from ipaddress import IPv6Address, ip_address
 
+from api.addresses import has_plain_zone
 from api.errors import InvalidArgument
 
 _STUB = "127.0.0.53"
@@ -41,16 +42,22 @@ def hosts_file(
         if not address:
             raise InvalidArgument("unable to derive the IP value for host-gateway")
         lines.append(f"{address}\t{name}")
-    names = f"{hostname}.{domainname} {hostname}" if domainname else hostname
+    names = _own_names(hostname, domainname)
     lines += [f"{address}\t{names}" for address in addresses if address]
     return "\n".join(lines) + "\n"
 
 
 def with_addresses(text: str, hostname: str, domainname: str, addresses: Iterable[str]) -> str:
     """Return a hosts file with the container's names under more addresses."""
-    names = f"{hostname}.{domainname} {hostname}" if domainname else hostname
+    names = _own_names(hostname, domainname)
     start = text if not text or text.endswith("\n") else f"{text}\n"
     return start + "".join(f"{address}\t{names}\n" for address in addresses if address)
+
+
+def _own_names(hostname: str, domainname: str) -> str:
+    """Return the full name, the host name, and its first label, each once."""
+    full = f"{hostname}.{domainname}" if domainname else hostname
+    return " ".join(dict.fromkeys([full, hostname, hostname.partition(".")[0]]))
 
 
 def without_addresses(text: str, addresses: Iterable[str]) -> str:
@@ -73,6 +80,20 @@ def extra_host(entry: str) -> tuple[str, str]:
         return name, str(ip_address(address.removeprefix("[").removesuffix("]")))
     except ValueError as error:
         raise InvalidArgument(f'invalid IP address in add-host: "{address}"') from error
+
+
+def check_etc_entries(extra_hosts: Sequence[str], dns: Sequence[str]) -> None:
+    """Refuse entries that are invalid, or would add words or lines to their file.
+
+    Errors:  InvalidArgument.
+    """
+    for entry in extra_hosts:
+        _, address = extra_host(entry)
+        if not has_plain_zone(address):
+            raise InvalidArgument(f"invalid IP address in add-host: {address!r}")
+    for server in dns:
+        if not server.isprintable() or " " in server or not has_plain_zone(server):
+            raise InvalidArgument(f"invalid IP address of a DNS server: {server!r}")
 
 
 def names_stub_alone(host_text: str) -> bool:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from ipaddress import ip_address
 
 from msgspec import Struct
 
+from api.addresses import parse_ip
 from api.errors import Internal, InvalidArgument
 from api.types.networks import PortBinding
 from engine.core.networks.firewall import FORWARDED, WILDCARDS
@@ -157,7 +157,7 @@ def _host_ip(text: str) -> str:
     if not text:
         return ""
     try:
-        return str(ip_address(text.strip("[]")))
+        return str(parse_ip(text.strip("[]")))
     except ValueError as error:
         raise InvalidArgument(f"invalid IP address: {text}") from error
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Mapping
-from ipaddress import ip_address
 from itertools import count
 
 from msgspec import Struct
 
+from api.addresses import parse_ip
 from api.errors import InvalidArgument, NotFound, Unsupported
 from engine.core.networks.sandbox import DUMMY_PREFIX
 
@@ -221,6 +221,6 @@ def _mtu(text: str, default: int) -> int:
 
 def _host_ip(text: str) -> str:
     try:
-        return str(ip_address(text)) if text else ""
+        return str(parse_ip(text)) if text else ""
     except ValueError as error:
         raise InvalidArgument(f"invalid host address {text}") from error

@@ -6,13 +6,13 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from api.cluster_errors import NameConflict, Unimplemented
-from api.errors import Conflict
+from api.errors import Conflict, InvalidArgument
 from api.ids import new_object_id
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.networks import IPAMConfig, NetworkCreateRequest, NetworkCreateResponse
 from api.types.objects import Driver
 from manager.cluster.env import ClusterEnv
-from manager.core.allocator.networks import given, noted
+from manager.core.allocator.networks import given, has_ipv4, noted
 from manager.core.objects.network import Network
 from manager.core.store.transaction import Transaction
 from manager.core.validate.networks import check_network_spec
@@ -34,11 +34,19 @@ class IngressExists(NameConflict):
         super().__init__(f"ingress network ({network_id}) is already present")
 
 
+class Ipv4Required(InvalidArgument):
+    """The network would get an IPv4 subnet although the request disables IPv4."""
+
+    def __init__(self) -> None:
+        super().__init__("IPv4 cannot be disabled in a Swarm scoped network")
+
+
 async def create_network(env: ClusterEnv, wanted: NetworkCreateRequest) -> NetworkCreateResponse:
     """Create a network, with its subnets and VXLAN ids.
 
-    Errors:  InvalidSpec, InternalLabel, NetworkNameTaken, IngressExists; SubnetOverlaps,
-             PoolsExhausted, VnisExhausted, VniTaken; Unimplemented for drivers other than overlay.
+    Errors:  InvalidSpec, InternalLabel, Ipv4Required, NetworkNameTaken, IngressExists;
+             SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken; Unimplemented for drivers
+             other than overlay.
     """
     if wanted.ConfigFrom is not None and wanted.ConfigFrom.Network:
         raise Unimplemented(
@@ -47,6 +55,8 @@ async def create_network(env: ClusterEnv, wanted: NetworkCreateRequest) -> Netwo
         )
     spec = spec_of(wanted)
     check_network_spec(spec)
+    if wanted.EnableIPv4 is False and has_ipv4(spec):
+        raise Ipv4Required
     network = Network(id=new_object_id(), spec=spec)
     await env.store.update(lambda tx: add_network(tx, network))
     return NetworkCreateResponse(Id=network.id)

@@ -2,16 +2,31 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from ipaddress import ip_network
+from itertools import chain
+
 from msgspec.structs import replace
 
+from api.addresses import Subnet, version_of
+from api.errors import SkepError
 from api.types.cluster_networks import Endpoint
-from api.types.networks import Network, NetworkTaskInfo, PeerInfo, ServiceInfo
+from api.types.networks import (
+    IPAMStatus,
+    Network,
+    NetworkStatus,
+    NetworkTaskInfo,
+    PeerInfo,
+    ServiceInfo,
+)
 from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.networks.render import to_api
 from manager.cluster.refs import resolve
 from manager.core.allocator.vips import bare_by_network
-from manager.core.dispatcher.network_members import names_of
+from manager.core.dispatcher.member_names import names_of
+from manager.core.objects.network import Network as StoredNetwork
+from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.store.query import View
@@ -26,7 +41,7 @@ async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Net
     view = env.store.view()
     network = resolve(NETWORKS, view.networks, ref)
     tasks = [each for each in view.tasks.by(network=network.id) if _is_there(each)]
-    shown = replace(to_api(network), Peers=_peers(view, tasks))
+    shown = replace(to_api(network), Peers=_peers(view, tasks), Status=_status(view, network))
     if not is_verbose:
         return shown
     by_service: dict[str, list[Task]] = {}
@@ -42,6 +57,33 @@ async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Net
 
 def _is_there(task: Task) -> bool:
     return bool(task.node_id) and task.status.State <= TaskState.RUNNING
+
+
+def _status(view: View, network: StoredNetwork) -> NetworkStatus:
+    """Count the addresses of tasks, services and nodes in each subnet."""
+    tasks = (
+        task for task in view.tasks.by(network=network.id) if task.status.State <= TaskState.RUNNING
+    )
+    places = (place for owner in chain[Task | Node](tasks, view.nodes) for place in owner.networks)
+    used = [
+        address for place in places if place.network_id == network.id for address in place.addresses
+    ]
+    used += (
+        vip.Addr
+        for service in view.services
+        for vip in service.endpoint.VirtualIPs
+        if vip.NetworkID == network.id and not service.is_removed
+    )
+    subnets = {}
+    for config in network.ipam.Configs if network.ipam is not None else []:
+        ip_range = config.Range and str(ip_network(config.Range, strict=False))
+        subnet = Subnet(config.Subnet, ip_range)
+        for address in (config.Gateway, *used):
+            if version_of(address) == subnet.version:
+                with suppress(SkepError):  # it belongs to another subnet
+                    subnet.claim(address.partition("/")[0])
+        subnets[config.Subnet] = subnet.status()
+    return NetworkStatus(IPAMStatus(subnets))
 
 
 def _peers(view: View, tasks: list[Task]) -> list[PeerInfo]:

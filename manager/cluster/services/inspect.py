@@ -10,5 +10,7 @@ from manager.cluster.services.render import to_api
 
 async def inspect_service(env: ClusterEnv, ref: str, *, insert_defaults: bool) -> Service:
     """Return the service with this id, name or id prefix. Errors: NoSuchService, AmbiguousRef."""
-    service = resolve_service(env.store.view().services, ref)
-    return to_api(service, insert_defaults=insert_defaults)
+    view = env.store.view()
+    return to_api(
+        resolve_service(view.services, ref), view.networks, insert_defaults=insert_defaults
+    )

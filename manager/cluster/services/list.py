@@ -22,6 +22,7 @@ async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool)
     return [
         to_api(
             service,
+            view.networks,
             status=status_of(service, view.tasks.by(service=service.id), view.nodes)
             if with_status
             else None,

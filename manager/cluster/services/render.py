@@ -10,6 +10,8 @@ from api.types.cluster_networks import EndpointSpec
 from api.types.objects import ObjectVersion
 from api.types.services import JobStatus, Service, ServiceStatus
 from api.types.tasks import TaskState
+from manager.core.allocator.networks import is_shown
+from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service as StoredService
 from manager.core.objects.task import Task
@@ -20,10 +22,16 @@ from process.times import to_api_time
 
 
 def to_api(
-    service: StoredService, *, insert_defaults: bool = False, status: ServiceStatus | None = None
+    service: StoredService,
+    networks: Rows[Network],
+    *,
+    insert_defaults: bool = False,
+    status: ServiceStatus | None = None,
 ) -> Service:
     """Return a service, on request with defaults for missing values."""
     spec, endpoint = service.spec, service.endpoint
+    shown = [vip for vip in endpoint.VirtualIPs if is_shown(networks.get(vip.NetworkID), vip.Addr)]
+    endpoint = replace(endpoint, VirtualIPs=shown)
     if insert_defaults:
         spec = with_defaults(spec)
         endpoint = replace(endpoint, Spec=spec.EndpointSpec or EndpointSpec())

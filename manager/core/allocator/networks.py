@@ -7,9 +7,9 @@ from ipaddress import ip_network
 
 from msgspec.structs import replace
 
-from api.addresses import first_address, free_subnet, overlaps
+from api.addresses import first_address, free_subnet, overlaps, version_of
 from api.cluster_errors import FailedPrecondition
-from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions
+from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.objects import Driver
 from manager.core.allocator.vnis import OPTION, give_vnis, parse_vnis, state_with, vnis_of
 from manager.core.objects.cluster import Cluster
@@ -85,6 +85,28 @@ def subnets_of(networks: Iterable[Network]) -> list[str]:
     ]
 
 
+def has_ipv4(spec: NetworkSpec) -> bool:
+    """Return whether a network gets IPv4: all do, unless they request IPv6 subnets alone."""
+    versions = _requested_versions(spec)
+    return versions != {6} or not spec.IPv6Enabled or spec.Ingress
+
+
+def is_shown(network: Network | None, address: str) -> bool:
+    """Return whether the API shows a task's or service's address on a network.
+
+    It hides the IPv6 addresses on the ingress network, unless a user chose their subnet: service
+    discovery would find each task twice.
+    """
+    if version_of(address) == 4 or network is None or not network.spec.Ingress:
+        return True
+    return 6 in _requested_versions(network.spec)
+
+
+def _requested_versions(spec: NetworkSpec) -> set[int]:
+    configs = spec.IPAMOptions.Configs if spec.IPAMOptions is not None else []
+    return {version_of(config.Subnet) for config in configs}
+
+
 def _configs(
     network: Network, others: Sequence[Network], cluster: Cluster
 ) -> list[ClusterIPAMConfig]:
@@ -98,8 +120,7 @@ def _configs(
         used.append(subnet)
         configs.append(_with_gateway(replace(config, Subnet=subnet)))
     versions = {ip_network(each.Subnet).version for each in configs}
-    may_lack_ipv4 = network.spec.IPv6Enabled and versions and not network.spec.Ingress
-    if 4 not in versions and not may_lack_ipv4:
+    if 4 not in versions and has_ipv4(network.spec):
         after = "" if network.spec.Ingress else cluster.last_given.subnet4
         configs.insert(0, _chosen(_pools4(network, cluster, used), used, after))
     if _has_ipv6(network) and 6 not in versions:

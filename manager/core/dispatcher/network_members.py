@@ -13,6 +13,7 @@ from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.overlay import Member, OverlayService
 from api.types.tasks import UNHEALTHY, TaskState
 from manager.core.allocator.vips import attachments_of, bare_by_network
+from manager.core.dispatcher.member_names import dns_names, names_of
 from manager.core.ingress_labels import health_port, is_local_only
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
@@ -50,9 +51,13 @@ def member_of(view: View, network_id: str, member_id: str) -> Member | None:
     task = view.tasks.get(member_id)
     if task is not None:
         node = view.nodes.get(task.node_id)
-        is_there = node is not None and is_member(task)
-        names = names_of(task, network_id)
-        return _member(task.id, names, task.networks, network_id, node) if is_there else None
+        if node is None or not is_member(task):
+            return None
+        network = view.networks.get(network_id)
+        # Nobody looks up names on the ingress network, whose members every node learns.
+        is_ingress = network is not None and network.spec.Ingress
+        names = names_of(task, network_id) if is_ingress else dns_names(task, network_id, node)
+        return _member(task.id, names, task.networks, network_id, node)
     node = view.nodes.get(member_id)
     if node is None:
         return None
@@ -121,15 +126,6 @@ def _member(
         node_id=node.id,
         node_address=node.data_path_address,
     )
-
-
-def names_of(task: Task, network_id: str) -> tuple[str, ...]:
-    """Return a task's names; a container without a service has those of its attachment."""
-    if not task.service_id:
-        return tuple(
-            name for each in task.networks if each.network_id == network_id for name in each.aliases
-        )
-    return (task.name,)
 
 
 def _aliases(service: Service, network_id: str) -> Iterable[str]:

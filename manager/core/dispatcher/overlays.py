@@ -12,6 +12,7 @@ from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService,
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.allocator.vips import networks_of
 from manager.core.cluster_network import network_to_api
+from manager.core.dispatcher.member_names import container_id_of, has_hostname
 from manager.core.dispatcher.network_members import (
     endpoint_of,
     is_member,
@@ -244,7 +245,8 @@ def all_of(network: Network, view: View) -> Touched:
 def _of_interest(task: Task | None) -> tuple[object, ...]:
     if task is None or not is_member(task):
         return ()
-    return task.node_id, is_target(task), [each.addresses for each in task.networks]
+    places = [(each.addresses, each.aliases) for each in task.networks]
+    return task.node_id, is_target(task), places, container_id_of(task), has_hostname(task)
 
 
 def _changed_services(

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_address
 
+from api.addresses import parse_cidr, parse_ip
 from api.cluster_errors import InvalidSpec, Unimplemented, rpc_text
 from api.errors import Forbidden
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
@@ -114,7 +115,7 @@ def _check_pool(config: ClusterIPAMConfig) -> None:
 
 def _check_gateway(subnet: Subnet, config: ClusterIPAMConfig) -> None:
     try:
-        gateway = ip_address(config.Gateway)
+        gateway = parse_ip(config.Gateway)
     except ValueError as error:
         raise InvalidSpec(f"ipam configuration: invalid gateway {config.Gateway}") from error
     if gateway not in subnet:
@@ -140,6 +141,6 @@ def _check_usable(config: ClusterIPAMConfig) -> None:
 def _subnet(text: str) -> Subnet | None:
     """Parse a subnet in CIDR form; None for other texts."""
     try:
-        return ip_network(text, strict=False) if "/" in text else None
+        return parse_cidr(text) if "/" in text else None
     except ValueError:
         return None

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from ipaddress import IPv4Network, IPv6Network, ip_network
+from ipaddress import IPv4Network, IPv6Network
 
+from api.addresses import parse_cidr
 from api.cluster_errors import InvalidSpec
 from api.errors import InvalidArgument
 from api.types.swarm import CAConfig, SwarmSpec
@@ -72,7 +73,7 @@ def _pool(text: str) -> IPv4Network | IPv6Network:
     try:
         if "/" not in text:
             raise InvalidArgument(f"invalid base pool {text}: invalid CIDR address: {text}")
-        return ip_network(text, strict=False)
+        return parse_cidr(text)
     except ValueError as error:
         raise InvalidArgument(f"invalid base pool {text}: invalid CIDR address: {text}") from error
 

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
+from api.errors import InvalidArgument
 from api.types.containers import ContainerCreateRequest, HostConfig
+from api.types.networks import PortBinding
 from engine.containers.create import create
 from engine.containers.start import start
 from tests.fakes.node import Daemon, Machine
@@ -33,3 +37,38 @@ async def test_the_hosts_network_keeps_the_hosts_stub() -> None:
     machine.texts["/run/systemd/resolve/resolv.conf"] = "nameserver 10.0.0.1\n"
 
     assert "nameserver 127.0.0.53\n" == await _resolvers(machine, "host")
+
+
+@pytest.mark.parametrize(
+    ("hostname", "domain", "names"),
+    [
+        ("mail", "", "mail"),
+        ("mail", "example.test", "mail.example.test mail"),
+        ("mail.example.test", "", "mail.example.test mail"),
+        ("mail.eu", "example.test", "mail.eu.example.test mail.eu mail"),
+    ],
+)
+async def test_hosts_file_has_full_and_short_name(
+    daemon: Daemon, hostname: str, domain: str, names: str
+) -> None:
+    request = ContainerCreateRequest(Image="busybox", Hostname=hostname, Domainname=domain)
+
+    await start(daemon.env, (await create(daemon.env, request)).Id)
+
+    assert daemon.machine.texts["hosts"].splitlines()[-1].partition("\t")[2] == names
+
+
+@pytest.mark.parametrize(
+    "host_config",
+    [
+        HostConfig(ExtraHosts=["a=fe80::1%x\n10.0.0.1 bank"]),
+        HostConfig(Dns=["10.0.0.1\nsearch elsewhere"]),
+        HostConfig(Dns=["fe80::1%x y"]),
+        HostConfig(PortBindings={"80/tcp": [PortBinding("fd00::1%x }", "80")]}),
+    ],
+)
+async def test_address_with_foreign_text_is_refused(
+    daemon: Daemon, host_config: HostConfig
+) -> None:
+    with pytest.raises(InvalidArgument, match="invalid IP address"):
+        await create(daemon.env, ContainerCreateRequest(Image="busybox", HostConfig=host_config))

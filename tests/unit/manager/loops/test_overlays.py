@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
+from ipaddress import ip_network
 from secrets import token_bytes
 
 import pytest
@@ -20,12 +21,17 @@ from api.types.cluster_networks import (
     NetworkSpec,
     PortConfig,
 )
+from api.types.container_spec import ContainerSpec
+from api.types.networks import SubnetStatus
 from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService
 from api.types.services import ServiceSpec
 from api.types.tasks import UNHEALTHY, TaskState, TaskStatus
 from manager.cluster.attachments import NotAttachable, Wish, attach, keep
 from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.networks.inspect import inspect_network
+from manager.cluster.services.inspect import inspect_service
+from manager.cluster.tasks.render import to_api as task_to_api
 from manager.core.dispatcher.arrival import inherited
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.network import Network
@@ -156,6 +162,72 @@ async def test_every_node_of_a_network_hears_of_all_its_tasks() -> None:
         given = {address for each in members.values() for address in each.addresses}
         assert len(given | set(services[service_id].addresses)) == 3
         assert {each.node_id for each in members.values()} == {"w1", "w2"}
+
+
+def with_hostname(hostname: str) -> ServiceSpec:
+    """Return a service of one task with this host name."""
+    wanted = on_net(1)
+    container = ContainerSpec(Image="a", Hostname=hostname)
+    return replace(wanted, TaskTemplate=replace(wanted.TaskTemplate, ContainerSpec=container))
+
+
+def owners(it: Bed, name: str) -> set[str]:
+    """Return the members that any node knows by a name."""
+    networks = [ear.networks["net"][0] for ear in it.ears.values() if "net" in ear.networks]
+    return {id_ for members in networks for id_, member in members.items() if name in member.names}
+
+
+async def test_hostname_of_a_replaced_task_passes_to_its_successor() -> None:
+    """Even while the old task has not ended, as on a node that is down."""
+    async with bed() as it:
+        wanted = with_hostname("db-{{.Task.Slot}}")
+        service_id = await it.cluster.create(wanted)
+        await it.cluster.settle(lambda: len(it.cluster.running(service_id)) == 1)
+        (old,) = it.cluster.running(service_id)
+        await it.cluster.settle(lambda: owners(it, "db-1") == {old.id})
+        it.cluster.agents[old.node_id].holds_stops = True
+
+        await it.cluster.cluster.change_node(
+            old.node_id, lambda node: replace(node, status=replace(node.status, State="down"))
+        )
+
+        await it.cluster.settle(lambda: len(owners(it, "db-1") - {old.id}) == 1)
+        await it.cluster.settle(lambda: old.id not in owners(it, "db-1"))
+
+
+@pytest.mark.parametrize("hostname", ["web", "Alias"])
+async def test_hostname_does_not_bypass_the_virtual_address(hostname: str) -> None:
+    async with bed() as it:
+        service_id = await it.cluster.create(with_hostname(hostname))
+        await it.cluster.settle(lambda: any(e.targets("net", service_id) for e in it.ears.values()))
+
+        assert owners(it, hostname) == set()
+
+
+async def test_api_shows_one_address_on_ingress_and_counts_all() -> None:
+    """Nodes still get the IPv6 addresses, for ports that are published on IPv6."""
+    async with bed() as it:
+        network, env = ingress_network(), it.cluster.cluster.env
+        await it.cluster.store.update(lambda tx: add_network(tx, network))
+        endpoint = EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80)])
+        service_id = await it.cluster.create(replace(spec(replicas(1)), EndpointSpec=endpoint))
+        await it.cluster.settle(lambda: bool(it.ears["w1"].targets(network.id, service_id)))
+        (task,) = it.cluster.running(service_id)
+        members = it.ears["w1"].networks[network.id][0]
+
+        service = await inspect_service(env, service_id, insert_defaults=False)
+        (attachment,) = task_to_api(task, it.cluster.store.view()).NetworksAttachments
+        status = (await inspect_network(env, "ingress", is_verbose=False)).Status
+
+        assert [":" in vip.Addr for vip in service.Endpoint.VirtualIPs] == [False]
+        assert [":" in address for address in attachment.Addresses] == [False]
+        assert [":" in address for address in members[task.id].addresses] == [False, True]
+        # The network's and the broadcast address, the gateway and the virtual address.
+        used = 4 + len(members)
+        subnet = ip_network(attachment.Addresses[0], strict=False)
+        assert status.IPAM.Subnets[str(subnet)] == SubnetStatus(
+            IPsInUse=used, DynamicIPsAvailable=subnet.num_addresses - used
+        )
 
 
 async def test_a_task_is_no_target_before_it_runs_and_none_when_it_is_to_end() -> None:

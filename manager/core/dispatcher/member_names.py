@@ -1,0 +1,92 @@
+"""DNS names of a network's members, as the other nodes learn them.
+
+They are the names that a container has on its own node: its name, aliases, short id and host name.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+from api.container_templates import TemplateContext
+from api.errors import SkepError
+from api.ids import short_id
+from api.templates import expand
+from api.types.tasks import TaskState
+from manager.core.objects.node import Node
+from manager.core.objects.task import Task
+
+# The kernel's limit; no container starts with a longer host name.
+_LONGEST_HOSTNAME = 64
+
+
+def names_of(task: Task, network_id: str) -> tuple[str, ...]:
+    """Return a task's name; a container without a service has the names of its attachment."""
+    return (task.name,) if task.service_id else _aliases(task, network_id)
+
+
+def dns_names(task: Task, network_id: str, node: Node) -> tuple[str, ...]:
+    """Return all names of a member, the one for reverse look-ups first."""
+    names = [*names_of(task, network_id), short_id(container_id_of(task))]
+    if has_hostname(task):
+        hostname = _hostname(task, node)
+        # The service's names must lead to its balanced, healthy tasks alone.
+        taken = {name.lower() for name in (task.service_name, *_aliases(task, network_id))}
+        if hostname.lower() not in taken:
+            names.append(hostname)
+    return tuple(dict.fromkeys(name for name in names if name))
+
+
+def container_id_of(task: Task) -> str:
+    """Return the id of a task's container, "" until its node reports one."""
+    status = task.status.ContainerStatus
+    return status.ContainerID if status is not None else ""
+
+
+def has_hostname(task: Task) -> bool:
+    """Return whether the service's host name leads to this task.
+
+    A replaced task passes the name to its successor, even if its node is down and never ends it.
+    """
+    spec = task.spec.ContainerSpec
+    is_current = task.desired_state in {TaskState.RUNNING, TaskState.COMPLETE}
+    return is_current and spec is not None and bool(spec.Hostname)
+
+
+def _aliases(task: Task, network_id: str) -> tuple[str, ...]:
+    return tuple(
+        name for each in task.networks if each.network_id == network_id for name in each.aliases
+    )
+
+
+def _hostname(task: Task, node: Node) -> str:
+    """Return the host name as the task's agent expands it; "" if the agent rejects it."""
+    template = task.spec.ContainerSpec.Hostname if task.spec.ContainerSpec else ""
+    if "{{" not in template:
+        return template if len(template) <= _LONGEST_HOSTNAME else ""
+    platform = node.description.Platform
+    return _expand(
+        template,
+        (task.service_id, task.service_name, tuple(task.service_labels.items())),
+        (node.id, node.description.Hostname, platform.OS, platform.Architecture),
+        (task.id, task.name, str(task.shown_slot or node.id)),
+    )
+
+
+# Every member is described once for each node on its network.
+@lru_cache(maxsize=8192)
+def _expand(
+    template: str,
+    service: tuple[str, str, tuple[tuple[str, str], ...]],
+    node: tuple[str, str, str, str],
+    task: tuple[str, str, str],
+) -> str:
+    context = TemplateContext(
+        service_id=service[0], service_name=service[1], service_labels=dict(service[2]),
+        node_id=node[0], node_hostname=node[1], node_os=node[2], node_architecture=node[3],
+        task_id=task[0], task_name=task[1], task_slot=task[2],
+    )  # fmt: skip
+    try:
+        hostname = expand(template, context.fields())
+    except SkepError:
+        return ""
+    return hostname if len(hostname) <= _LONGEST_HOSTNAME else ""
