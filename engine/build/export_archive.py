@@ -16,10 +16,11 @@ from engine.build.env import BuildEnv
 from engine.build.export_image import Say, write_config
 from engine.build.export_index import index_of
 from engine.build.layers import image_layers
-from engine.build.packing import packed, packing_of
+from engine.build.packing import GZIP, packed, packing_of
 from engine.build.requests import Built, BuiltImage, Export
 from engine.core.images.manifest import Descriptor
 from engine.images.env import ImagesEnv
+from engine.images.layer_forms import layers_to_decompress
 from engine.images.manifests import manifest_of
 from engine.images.record import ImageRecord
 from engine.images.release import release
@@ -41,8 +42,8 @@ async def export_archive(
 ) -> dict[str, str]:
     """Return the exporter's response, once the client has the archive.
 
-    Attributes: `compression` gzip or uncompressed, as layers are without it; with `tar=false` the
-    client has a folder for its members instead.
+    Attributes: `compression` gzip or uncompressed; the default is gzip unless all layers are
+    uncompressed. With `tar=false` the client has a folder for its members instead.
     Errors:  Unsupported, InvalidArgument, Conflict, NoSpaceLeft, and the client's own.
     """
     packing = packing_of(asked.attributes)
@@ -83,9 +84,12 @@ async def _image(
     layers = [blob for _, blob in await image_layers(env, built.tree, held)]
     config = await write_config(env, built, layers, held)
     made.append(config)
+    if not packing and layers_to_decompress(env.containers.images, layers):
+        packing = GZIP  # readers of archives take all layers to have one form
     forms = [await packed(env, each.digest, packing, held) for each in layers]
     made += [digest for each in forms for digest in each]
-    return ImageRecord(id=config, layer_digests=[each[-1] for each in forms])
+    diff_ids = [layer.diff_id for layer in layers]
+    return ImageRecord(id=config, layer_digests=[each[-1] for each in forms], diff_ids=diff_ids)
 
 
 def described(image_id: str, descriptor: Descriptor, names: Sequence[Reference]) -> dict[str, str]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import msgspec
 from msgspec import UNSET
 
@@ -12,9 +14,15 @@ from api.types.images import (
     ManifestSize,
     UnpackedSize,
 )
-from engine.core.images.digest import digest_of
-from engine.core.images.index_document import attested
-from engine.core.images.manifest import OCI_CONFIG, OCI_LAYER, OCI_MANIFEST, Descriptor, Manifest
+from engine.core.images.index_document import attested, describe
+from engine.core.images.manifest import (
+    OCI_CONFIG,
+    OCI_LAYER,
+    OCI_MANIFEST,
+    Descriptor,
+    Manifest,
+    read_manifest,
+)
 from engine.core.images.push_plan import compression, encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexRecord
@@ -24,22 +32,37 @@ _HEAD_BYTES = 4
 
 def manifest_of(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes]:
     """Return the manifest that lists the blobs as they are stored here, with its descriptor."""
-    if image.manifest_digest and env.blobs.has(image.manifest_digest):
-        document = env.blobs.read(image.manifest_digest)
-        media_type = msgspec.json.decode(document).get("mediaType") or OCI_MANIFEST
-        digest = image.manifest_digest
-    else:
-        document = encode_manifest(
-            Manifest(
-                schemaVersion=2,
-                mediaType=OCI_MANIFEST,
-                config=_descriptor(env, OCI_CONFIG, image.id),
-                layers=[_layer(env, digest) for digest in image.layer_digests],
-            )
+    return stored_manifest(env, image) or new_manifest(env, image, {})
+
+
+def stored_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes] | None:
+    """Return the manifest that the image arrived with, if it still lists the stored layers."""
+    if not image.manifest_digest or not env.blobs.has(image.manifest_digest):
+        return None
+    document = env.blobs.read(image.manifest_digest)
+    manifest = read_manifest(document)
+    # A load of an image that was pulled before replaces the layers' blobs.
+    listed = manifest.layers if isinstance(manifest, Manifest) else []
+    if [layer.digest for layer in listed] != image.layer_digests:
+        return None
+    media_type = msgspec.json.decode(document).get("mediaType") or OCI_MANIFEST
+    descriptor = Descriptor(mediaType=media_type, digest=image.manifest_digest, size=len(document))
+    return descriptor, document
+
+
+def new_manifest(
+    env: ImagesEnv, image: ImageRecord, replaced: Mapping[str, Descriptor]
+) -> tuple[Descriptor, bytes]:
+    """Return an OCI manifest for an image; `replaced` has substitutes for layers, by digest."""
+    document = encode_manifest(
+        Manifest(
+            schemaVersion=2,
+            mediaType=OCI_MANIFEST,
+            config=_descriptor(env, OCI_CONFIG, image.id),
+            layers=[replaced.get(digest) or _layer(env, digest) for digest in image.layer_digests],
         )
-        media_type = OCI_MANIFEST
-        digest = digest_of(document)
-    return Descriptor(mediaType=media_type, digest=digest, size=len(document)), document
+    )
+    return describe(document, OCI_MANIFEST), document
 
 
 def _layer(env: ImagesEnv, digest: str) -> Descriptor:

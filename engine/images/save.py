@@ -15,13 +15,15 @@ from msgspec.structs import replace
 
 from api.errors import NoSuchImage
 from api.references import Reference, parse_normalized
-from engine.core.images.digest import algorithm_of, blob_member, hex_of, is_canonical
+from engine.core.images.digest import blob_member, hex_of, is_canonical
 from engine.core.images.index_document import attested, describe, without_others
-from engine.core.images.manifest import OCI_INDEX, Descriptor, Platform
+from engine.core.images.manifest import OCI_INDEX, OCI_LAYER, Descriptor, Platform
 from engine.images.choose import choose_image, entries_for, is_id
 from engine.images.env import ImagesEnv
-from engine.images.manifests import manifest_of
+from engine.images.layer_forms import layers_to_decompress
+from engine.images.manifests import new_manifest, stored_manifest
 from engine.images.record import ImageRecord, IndexRecord
+from engine.images.register import LayerBlob
 from engine.images.tell import tell
 
 _BLOCK = 512
@@ -49,6 +51,21 @@ class Choice:
         """All blobs that the archive needs, but for the image's manifest, which may be made."""
         own = {*self.image.blobs} - {self.image.manifest_digest}
         return own | {*(self.index.blobs if self.index else ())}
+
+
+@dataclass(frozen=True, slots=True)
+class _Listing:
+    """An image as the archive lists it.
+
+    index.json names `document`, and manifest.json names `layers`. `stored` are the blobs that are
+    copied unchanged.
+    """
+
+    choice: Choice
+    descriptor: Descriptor
+    document: bytes
+    layers: Sequence[str]
+    stored: set[str]
 
 
 def save(
@@ -141,37 +158,65 @@ async def _write(env: ImagesEnv, choices: Sequence[Choice]) -> AsyncIterator[byt
 
 async def write_archive(env: ImagesEnv, choices: Sequence[Choice]) -> AsyncIterator[bytes]:
     """Yield an archive of images, whose blobs are here; the images need not be in the store."""
-    blobs = {blob_member(digest): digest for choice in choices for digest in choice.blobs}
-    with env.store.holding(blobs.values()):
-        files: dict[str, bytes] = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
-        descriptors: list[dict[str, Any]] = []
-        manifests: list[str] = []
-        for choice in choices:
-            found, document = manifest_of(env, choice.image)
-            if choice.index:
-                found, document = choice.index.descriptor, choice.index.document
-            files[blob_member(found.digest)] = document
-            manifests.append(found.digest)
-            descriptors += _named(msgspec.to_builtins(found), choice.names)
-        index = {"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": descriptors}
-        files["index.json"] = _json(index)
-        files["manifest.json"] = _json([_docker_item(choice) for choice in choices])
-        repositories = _repositories(choices)
-        if repositories:
-            files["repositories"] = _json(repositories)
+    with env.store.holding([digest for choice in choices for digest in choice.blobs]):
+        plain_forms: dict[str, Descriptor] = {}
+        listings = [await _list_image(env, choice, plain_forms) for choice in choices]
+        files = _documents(listings)
+        stored = {blob_member(digest): digest for listing in listings for digest in listing.stored}
+        plain = {blob_member(form.digest): digest for digest, form in plain_forms.items()}
+        names = sorted({*files, *stored, *plain})
         yield _directory("blobs/")
-        for algorithm in sorted({algorithm_of(each) for each in [*blobs.values(), *manifests]}):
-            yield _directory(f"blobs/{algorithm}/")
-        for name in sorted({*files, *blobs}):
+        for folder in sorted({name.rpartition("/")[0] for name in names} - {""}):
+            yield _directory(f"{folder}/")
+        for name in names:
             if name in files:
                 yield _member(name, files[name])
                 continue
-            size = env.blobs.size(blobs[name])
+            if name in stored:
+                size, chunks = env.blobs.size(stored[name]), env.blobs.chunks(stored[name])
+            else:
+                size, chunks = plain_forms[plain[name]].size, env.blobs.plain_chunks(plain[name])
             yield _header(name, size)
-            async for chunk in env.blobs.chunks(blobs[name]):
+            async for chunk in chunks:
                 yield chunk
             yield bytes(-size % _BLOCK)
         yield bytes(2 * _BLOCK)
+
+
+async def _list_image(
+    env: ImagesEnv, choice: Choice, plain_forms: dict[str, Descriptor]
+) -> _Listing:
+    """Plan an image's members; add the layers to decompress to `plain_forms`, by stored digest."""
+    image = choice.image
+    compressed = layers_to_decompress(env, map(LayerBlob, image.layer_digests, image.diff_ids))
+    for digest in compressed.keys() - plain_forms.keys():
+        # A tar header needs the size first. Decompressing twice needs no space on the disk.
+        size = sum([len(chunk) async for chunk in env.blobs.plain_chunks(digest)])
+        plain_forms[digest] = Descriptor(mediaType=OCI_LAYER, digest=compressed[digest], size=size)
+    layers = [compressed.get(digest, digest) for digest in image.layer_digests]
+    index = choice.index
+    original = (index.descriptor, index.document) if index else stored_manifest(env, image)
+    if original:
+        # Signatures and attestations name its digest, so its layers are in the archive as well.
+        return _Listing(choice, *original, layers, choice.blobs)
+    made = new_manifest(env, image, {digest: plain_forms[digest] for digest in compressed})
+    return _Listing(choice, *made, layers, choice.blobs - compressed.keys())
+
+
+def _documents(listings: Sequence[_Listing]) -> dict[str, bytes]:
+    """Return the members that describe the images, by name."""
+    files = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
+    descriptors: list[dict[str, Any]] = []
+    for listing in listings:
+        files[blob_member(listing.descriptor.digest)] = listing.document
+        descriptors += _named(msgspec.to_builtins(listing.descriptor), listing.choice.names)
+    index = {"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": descriptors}
+    files["index.json"] = _json(index)
+    files["manifest.json"] = _json([_docker_item(listing) for listing in listings])
+    repositories = _repositories(listings)
+    if repositories:
+        files["repositories"] = _json(repositories)
+    return files
 
 
 def _named(descriptor: dict[str, Any], names: Sequence[Reference]) -> list[dict[str, Any]]:
@@ -188,21 +233,20 @@ def _named(descriptor: dict[str, Any], names: Sequence[Reference]) -> list[dict[
     ] or [descriptor]
 
 
-def _docker_item(choice: Choice) -> dict[str, Any]:
+def _docker_item(listing: _Listing) -> dict[str, Any]:
     return {
-        "Config": blob_member(choice.image.id),
-        "RepoTags": [name.familiar for name in choice.names] or None,
-        "Layers": [blob_member(digest) for digest in choice.image.layer_digests],
+        "Config": blob_member(listing.choice.image.id),
+        "RepoTags": [name.familiar for name in listing.choice.names] or None,
+        "Layers": [blob_member(digest) for digest in listing.layers],
     }
 
 
-def _repositories(choices: Sequence[Choice]) -> dict[str, dict[str, str]]:
+def _repositories(listings: Sequence[_Listing]) -> dict[str, dict[str, str]]:
     found: dict[str, dict[str, str]] = {}
-    for choice in choices:
-        for name in choice.names:
-            if choice.image.layer_digests:
-                top = hex_of(choice.image.layer_digests[-1])
-                found.setdefault(name.familiar_name, {})[name.tag] = top
+    for listing in listings:
+        for name in listing.choice.names:
+            if listing.layers:
+                found.setdefault(name.familiar_name, {})[name.tag] = hex_of(listing.layers[-1])
     return found
 
 

@@ -69,6 +69,9 @@ class BlobStore(Protocol):
     def chunks(self, digest: str) -> AsyncIterator[bytes]:
         """Yield a blob's content in large pieces. Errors: NotFound."""
 
+    def plain_chunks(self, digest: str) -> AsyncIterator[bytes]:
+        """Yield a blob's uncompressed content in large pieces. Errors: NotFound, Internal."""
+
     def compressed(self, digest: str, progress: Callable[[int], None]) -> Compressed:
         """Compress a blob with gzip; `progress` gets the number of uncompressed bytes read."""
 

@@ -87,6 +87,20 @@ class FileBlobStore:
             while piece := await asyncio.to_thread(file.read, _CHUNK):
                 yield piece
 
+    async def plain_chunks(self, digest: str) -> AsyncIterator[bytes]:
+        """Yield a blob's uncompressed content in pieces of at most 1 MiB."""
+        try:
+            file = await asyncio.to_thread(self.path(digest).open, "rb", 0)
+        except FileNotFoundError as error:
+            raise NotFound(f"blob {digest} not found") from error
+        with file:
+            pieces = filter(None, decompressed(file.read))
+            try:
+                while piece := await finish_in_thread(lambda: next(pieces, b"")):
+                    yield piece
+            except TarError as error:
+                raise Internal(f"blob {digest} is damaged: {error}") from error
+
     def compressed(self, digest: str, progress: Callable[[int], None]) -> GzipStream:
         """Return a blob as gzip makes it."""
         return GzipStream(self.path(digest), progress)

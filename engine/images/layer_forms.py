@@ -1,0 +1,28 @@
+"""Choose one form for all layers of an image in an archive.
+
+Readers of manifest.json such as crane and syft look at the first layer, and take all layers for
+plain tar or all for gzip. The store keeps each layer as it arrived, so an image may have both, or
+zstd.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from engine.core.images.digest import is_canonical
+from engine.images.env import ImagesEnv
+from engine.images.register import LayerBlob
+from engine.images.upload import layer_kind
+
+
+def layers_to_decompress(env: ImagesEnv, layers: Iterable[LayerBlob]) -> dict[str, str]:
+    """Return the diff ids of an image's compressed layers by digest; none if all are gzip."""
+    kinds = {layer: layer_kind(env, layer.digest) for layer in layers}
+    if set(kinds.values()) == {"gzip"}:
+        return {}
+    return {
+        layer.digest: layer.diff_id
+        for layer, kind in kinds.items()
+        # A loaded layer may be bzip2 or xz; only its digest shows that it is not the plain tar.
+        if kind or (is_canonical(layer.digest) and layer.digest != layer.diff_id)
+    }
