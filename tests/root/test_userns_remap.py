@@ -362,7 +362,7 @@ def _walk(top: Path) -> Iterator[Path]:
 def _own_trees(root: Path) -> list[Path]:
     """Return what containers may change: their trees, volumes and three files of /etc."""
     volumes = [each / "_data" for each in (root / "volumes").iterdir()]
-    roots = [each / part for each in (root / "roots").iterdir() for part in ("upper", "merged")]
+    roots = [each / part for each in (root / "roots").iterdir() for part in ("diff", "merged")]
     files = ("hosts", "hostname", "resolv.conf")
     etc = [each / name for each in (root / "containers").iterdir() for name in files]
     return [*volumes, *roots, *etc]

@@ -4,7 +4,8 @@
                                       `unlisted` is explained in unlisted.py
 <data root>/layers/l/<short name>     symbolic link to the tree, so that many fit in one mount
 <data root>/roots/<container>/        upper, work, merged, and `layers`: short names, top first;
-                                      `views`: those of further layers that it mounts
+                                      `views`: those of further layers that it mounts;
+                                      `diff` and `mount-id` are explained in docker_layout.py
 <data root>/{layers,roots}/new-*      layers and roots being made; a rename completes them
 <data root>/trash/                    files being deleted
 
@@ -29,6 +30,7 @@ from typing import TypeVar, TypeVarTuple
 import structlog
 
 from api.errors import Internal, InvalidArgument, NotFound, SkepError
+from engine.adapters.images import docker_layout
 from engine.adapters.images.unlisted import is_settled, settle
 from engine.adapters.images.unpack_process import UnpackProcesses
 from engine.adapters.mounts import detach, mount, own_mounts, own_working_directory
@@ -169,13 +171,13 @@ class OverlaySnapshotter:
         return {
             "LowerDir": lower,
             "MergedDir": str(tree / "merged"),
-            "UpperDir": str(tree / "upper"),
+            "UpperDir": str(docker_layout.writable_layer(tree)),
             "WorkDir": str(tree / "work"),
         }
 
     def tree_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
         """Return the writable tree's own directory, and the layers' below it, top first."""
-        upper = self._roots / container_id / "upper"
+        upper = docker_layout.writable_layer(self._roots / container_id)
         return upper, [self.layer_path(chain) for chain in reversed(chain_ids)]
 
     def layer_path(self, chain_id: str) -> Path:
@@ -193,6 +195,7 @@ class OverlaySnapshotter:
     async def sweep(self, keep: set[str]) -> None:
         """Delete half-made trees and layers but `keep` and those under containers."""
         await self._run(self._sweep_staging)
+        await self._run(self._add_docker_paths, self.known())
         for chain in self.layers() - keep:
             await self.remove_layer(chain)
 
@@ -297,6 +300,8 @@ class OverlaySnapshotter:
         staging = staging_in(self._roots)
         try:
             self._stage_tree(staging, links, marks)
+            if _MARK in marks:  # a container's tree, not a build step's
+                docker_layout.adapt_new_tree(staging, container_id)
             if durable:
                 _fsync(staging / "layers", staging)
             staging.rename(self._roots / container_id)
@@ -383,6 +388,14 @@ class OverlaySnapshotter:
         for link in self._links.iterdir():
             if not link.exists():
                 link.unlink()
+
+    def _add_docker_paths(self, container_ids: set[str]) -> None:
+        try:
+            docker_layout.link_roots(self._roots)
+            for container_id in container_ids:
+                docker_layout.adapt_existing_tree(self._roots / container_id)
+        except OSError as error:  # the daemon must start on a full disk too
+            log.warning("storage.docker_paths_missing", reason=str(error))
 
     def _mend_links(self) -> None:
         """Repair the links of layers after an interrupted rename."""

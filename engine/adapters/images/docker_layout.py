@@ -1,0 +1,47 @@
+"""Docker's paths to a container's writable layer, for programs that read the data root.
+
+cAdvisor ignores a container unless it can read `image/overlay2/layerdb/mounts/<id>/mount-id`, and
+measures `overlay2/<mount id>/diff`. Both parent directories are symbolic links to `roots`, so the
+paths come and go with the container's tree. The links are relative, because cAdvisor sees the data
+root below `/rootfs`.
+
+cAdvisor does not follow `diff` if that is a link. So `diff` is the writable layer, and `upper`, the
+name that releases up to 0.2.0 use, links to it. In their trees, it is the other way round.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+
+def link_roots(roots: Path) -> None:
+    """Create Docker's directories beside `roots`; existing ones stay as they are."""
+    (roots.parent / "image").mkdir(mode=0o700, exist_ok=True)
+    layerdb = roots.parent / "image/overlay2/layerdb"
+    layerdb.mkdir(parents=True, exist_ok=True)
+    with suppress(FileExistsError):
+        (layerdb / "mounts").symlink_to(f"../../../{roots.name}")
+    with suppress(FileExistsError):
+        (roots.parent / "overlay2").symlink_to(roots.name)
+
+
+def adapt_new_tree(tree: Path, container_id: str) -> None:
+    """Give Docker's names to a tree that is still being staged."""
+    (tree / "upper").rename(tree / "diff")
+    (tree / "upper").symlink_to("diff")
+    (tree / "mount-id").write_text(container_id)
+
+
+def adapt_existing_tree(tree: Path) -> None:
+    """Add Docker's names to a tree that lacks them; it may be mounted, so nothing is renamed."""
+    with suppress(FileExistsError):
+        (tree / "diff").symlink_to("upper")
+    mount_id = tree / "mount-id"  # not synced, so a power cut may have emptied it
+    if not mount_id.is_file() or mount_id.read_bytes() != tree.name.encode():
+        mount_id.write_text(tree.name)
+
+
+def writable_layer(tree: Path) -> Path:
+    """Return the writable layer's directory, and not the link to it."""
+    return tree / ("diff" if (tree / "upper").is_symlink() else "upper")
