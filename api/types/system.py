@@ -72,6 +72,7 @@ class Runtime(Struct, frozen=True):
 
     path: str
     runtimeArgs: list[str] | UnsetType = UNSET
+    status: dict[str, str] | UnsetType = UNSET
 
 
 class Commit(Struct, frozen=True):

@@ -10,6 +10,7 @@ import uuid
 from dataclasses import replace
 from pathlib import Path
 
+import msgspec
 import structlog
 
 from api.errors import Internal
@@ -45,6 +46,7 @@ class HostInfo:
         self._settings = settings
         self._machine: asyncio.Task[Machine] | None = None
         self._gathered_for = ""
+        self._features: dict[tuple[str, ...], asyncio.Task[str]] = {}
 
     async def machine(self) -> Machine:
         """Return the facts; cached until a reload chooses another runtime.
@@ -56,6 +58,13 @@ class HostInfo:
             self._gathered_for = runtime
             self._machine = asyncio.create_task(self._gather(), name="host.machine")
         return await asyncio.shield(self._machine)
+
+    async def runtime_features(self, command: tuple[str, ...]) -> str:
+        """Return the JSON document of a runtime's `features` command, which runs only once."""
+        if command not in self._features:
+            task = asyncio.create_task(_features_of(command), name="host.runtime_features")
+            self._features[command] = task
+        return await asyncio.shield(self._features[command])
 
     def hostname(self) -> str:
         """Return the host's present name."""
@@ -189,23 +198,38 @@ async def _version_of(program: str) -> ToolVersion:
     """Ask a program for its version; the texts are empty if it is missing or does not answer."""
     if not program:
         return ToolVersion()
+    output = await _output_of(program, "--version")
+    version, commit = parse_version(output.decode("utf-8", "replace"))
+    return ToolVersion(version=version, commit=commit)
+
+
+async def _features_of(command: tuple[str, ...]) -> str:
+    output = await _output_of(*command, "features")
+    try:
+        features = msgspec.json.decode(output, type=dict[str, object])
+    except msgspec.MsgspecError:  # old runtimes lack the command
+        return ""
+    return msgspec.json.encode(features).decode()
+
+
+async def _output_of(program: str, *arguments: str) -> bytes:
+    """Return a program's standard output; nothing if it is missing or does not answer."""
     try:
         process = await asyncio.create_subprocess_exec(
             program,
-            "--version",
+            *arguments,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
         )
     except OSError as error:
         log.warning("host.program_missing", program=program, reason=error.strerror)
-        return ToolVersion()
+        return b""
     try:
         async with asyncio.timeout(_VERSION_TIMEOUT_S):
             output, _ = await process.communicate()
     except TimeoutError:
         process.kill()
         await process.wait()
-        return ToolVersion()
-    version, commit = parse_version(output.decode("utf-8", "replace"))
-    return ToolVersion(version=version, commit=commit)
+        return b""
+    return output

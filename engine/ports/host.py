@@ -59,6 +59,9 @@ class Host(Protocol):
     async def machine(self) -> Machine:
         """Return the facts, gathered at the first call."""
 
+    async def runtime_features(self, command: tuple[str, ...]) -> str:
+        """Return the JSON document of a runtime's `features` command; "" if it has none."""
+
     def hostname(self) -> str:
         """Return the host's present name."""
 

@@ -10,7 +10,13 @@ from api.versions import version_of
 from engine.events.stream import EventQuery, EventStream
 from engine.routes.envs import System
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
-from engine.system.info import for_builder, info, with_old_fields
+from engine.system.info import (
+    for_builder,
+    info,
+    is_builder,
+    with_old_fields,
+    without_runtime_status,
+)
 from engine.system.version import version
 
 router = APIRouter()
@@ -23,6 +29,7 @@ _PING_HEADERS = (
     b"Pragma: no-cache\r\n"
     b"Swarm: %b\r\n"
 )
+_RUNTIME_STATUS_SINCE = (1, 44)
 _LEAN_INFO_SINCE = (1, 50)
 _LEGACY_UNTIL = (1, 52)
 _SEQUENCE = "application/json-seq"
@@ -50,8 +57,10 @@ async def get_version(env: System) -> Answer:
 async def get_info(request: Request, env: System) -> Answer:
     """Describe the engine and its machine."""
     shown = await info(env)
-    if "traceparent" in request.headers:
+    if "traceparent" in request.headers and is_builder(request.headers.get("user-agent", "")):
         shown = for_builder(shown)
+    if version_of(request) < _RUNTIME_STATUS_SINCE:
+        shown = without_runtime_status(shown)
     return Answer(shown if version_of(request) >= _LEAN_INFO_SINCE else with_old_fields(shown))
 
 

@@ -30,6 +30,7 @@ from engine.settings import DEFAULT_POOLS, Settings
 from engine.system.env import SystemEnv
 from process.times import to_api_time
 
+_FEATURES = "org.opencontainers.runtime-spec.features"
 _LOCAL_REGISTRIES = ["::1/128", "127.0.0.0/8"]
 _PLUGINS = PluginsInfo(
     Volume=["local"],
@@ -49,15 +50,26 @@ def with_old_fields(shown: SystemInfo) -> SystemInfo:
     return replace(shown, BridgeNfIptables=False, BridgeNfIp6tables=False, **commits)
 
 
+def without_runtime_status(shown: SystemInfo) -> SystemInfo:
+    """Return the description without the runtimes' status, which API 1.44 added."""
+    runtimes = {name: replace(runtime, status=UNSET) for name, runtime in shown.Runtimes.items()}
+    return replace(shown, Runtimes=runtimes)
+
+
 _LOADS_INDEXES = ["driver-type", "io.containerd.snapshotter.v1"]
+
+
+def is_builder(user_agent: str) -> bool:
+    """Return whether a client may be buildx, which takes the name of the program around it."""
+    return user_agent.startswith(("Docker-Client/", "buildx/", "compose/"))
 
 
 def for_builder(shown: SystemInfo) -> SystemInfo:
     """Return the description with the values that let buildx load multi-platform images.
 
     Buildx assumes that only containerd's snapshotters can store them. Other clients derive the
-    location of images from these values, so only buildx gets them; its requests carry trace
-    headers.
+    location of images from these values, so only buildx gets them. Trace headers tell its
+    requests from those of `docker info`.
     """
     return replace(shown, DriverStatus=[*shown.DriverStatus, _LOADS_INDEXES])
 
@@ -115,7 +127,7 @@ async def info(env: SystemEnv) -> SystemInfo:
         Name=env.host.hostname(),
         Labels=list(settings.labels),
         ServerVersion=DOCKER_RELEASE,
-        Runtimes=_runtimes(env, settings),
+        Runtimes=await _runtimes(env, settings),
         DefaultRuntime=settings.default_runtime,
         Swarm=await env.cluster.info(),
         LiveRestoreEnabled=settings.live_restore,
@@ -134,13 +146,15 @@ async def info(env: SystemEnv) -> SystemInfo:
     )
 
 
-def _runtimes(env: SystemEnv, settings: Settings) -> dict[str, Runtime]:
+async def _runtimes(env: SystemEnv, settings: Settings) -> dict[str, Runtime]:
     """Return the runtimes that are installed, and the default one in any case."""
-    return {
-        name: Runtime(binary.path, list(binary.args) if binary.args else UNSET)
-        for name, binary in settings.runtimes.items()
-        if name == settings.default_runtime or env.host.has_program(binary.path)
-    }
+    runtimes = {}
+    for name, binary in settings.runtimes.items():
+        if name == settings.default_runtime or env.host.has_program(binary.path):
+            features = await env.host.runtime_features((binary.path, *binary.args))
+            status = {_FEATURES: features} if features else UNSET
+            runtimes[name] = Runtime(binary.path, list(binary.args) or UNSET, status)
+    return runtimes
 
 
 def _registries(settings: Settings) -> RegistryServiceConfig:

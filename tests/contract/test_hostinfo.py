@@ -58,3 +58,12 @@ async def test_program_that_prints_nothing_useful_has_no_version(tmp_path: Path)
     machine = await host(tmp_path, python=RuntimeBinary(sys.executable)).machine()
 
     assert "" == machine.runtime.version
+
+
+async def test_runtime_features_are_compact_json_or_empty(tmp_path: Path) -> None:
+    info = host(tmp_path)
+    features = await info.runtime_features(("sh", "-c", 'echo "{ \\"$0\\": 1 }"'))
+
+    assert features == '{"features":1}'
+    assert await info.runtime_features(("echo", "unknown command")) == ""
+    assert await info.runtime_features(("/nonexistent/runc",)) == ""

@@ -46,6 +46,10 @@ class FakeHost:
         """Return the facts."""
         return self._machine
 
+    async def runtime_features(self, command: tuple[str, ...]) -> str:
+        """Return features for runc alone."""
+        return '{"mountOptions":["rro"]}' if command == ("runc",) else ""
+
     def hostname(self) -> str:
         """Return a name."""
         return "node-1"
