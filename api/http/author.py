@@ -8,6 +8,7 @@ from __future__ import annotations
 import pwd
 import socket
 import struct
+from pathlib import Path
 from typing import Any, Final
 
 from starlette.requests import Request
@@ -45,6 +46,19 @@ def peer(transport: Any) -> str:
     credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     _, user_id, _ = _CREDENTIALS.unpack(credentials)
     return f"{_user(user_id)}@{socket.gethostname()}"
+
+
+def peer_program(transport: Any) -> str:
+    """Return the name of a unix socket's peer process, or "". A process can choose its name."""
+    connection = transport.get_extra_info("socket")
+    if connection is None or connection.family != socket.AF_UNIX:
+        return ""
+    try:
+        raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+        name = Path(f"/proc/{_CREDENTIALS.unpack(raw)[0]}/comm").read_text(errors="replace")
+    except OSError:  # it has ended, or runs in another PID namespace
+        return ""
+    return name.strip()
 
 
 def _user(user_id: int) -> str:

@@ -56,6 +56,11 @@ class Connection(Protocol):
         ...
 
     @property
+    def program(self) -> str:
+        """The name of the peer's program; "" unless it runs on this machine."""
+        ...
+
+    @property
     def gone(self) -> asyncio.Event:
         """Set when the client disconnects."""
         ...

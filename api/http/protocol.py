@@ -19,7 +19,7 @@ from uvicorn.config import Config
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 from uvicorn.server import ServerState
 
-from api.http.author import peer
+from api.http.author import peer, peer_program
 from api.http.hangup import HangupWatch
 from api.http.head_spelling import SpellingTransport
 from api.http.hijack import EXTENSION
@@ -148,6 +148,11 @@ class HijackProtocol(HttpToolsProtocol):
     def author(self) -> str:
         """Who is behind the connection."""
         return peer(self.transport)
+
+    @cached_property
+    def program(self) -> str:
+        """The name of the peer's program; "" unless it runs on this machine."""
+        return peer_program(self.transport)
 
     def on_message_begin(self) -> None:
         """Forget the previous request."""

@@ -8,7 +8,8 @@ from fastapi import APIRouter, Request
 from starlette.responses import Response
 
 from api.errors import InvalidArgument
-from api.http.hijack import Upgraded, connection_of
+from api.http.hijack import Duplex, Upgraded, connection_of
+from engine.routes.buildx import count_buildkit_connection
 from engine.routes.envs import BuildKit
 
 router = APIRouter()
@@ -18,7 +19,12 @@ router = APIRouter()
 async def serve_calls(request: Request, server: BuildKit) -> Response:
     """Answer calls about builds: 400 if the client requests no upgrade."""
     _check_upgrade(request)
-    return Upgraded(server.serve, protocol="h2c")
+
+    async def serve(duplex: Duplex) -> None:
+        with count_buildkit_connection(request):
+            await server.serve(duplex)
+
+    return Upgraded(serve, protocol="h2c")
 
 
 @router.post("/session")

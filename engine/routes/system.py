@@ -8,12 +8,12 @@ from api.http.bodies import Answer, StreamAnswer, Whole
 from api.http.query import Query
 from api.versions import version_of
 from engine.events.stream import EventQuery, EventStream
+from engine.routes.buildx import is_from_buildx
 from engine.routes.envs import System
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
 from engine.system.info import (
     for_builder,
     info,
-    is_builder,
     with_old_fields,
     without_runtime_status,
 )
@@ -57,7 +57,7 @@ async def get_version(env: System) -> Answer:
 async def get_info(request: Request, env: System) -> Answer:
     """Describe the engine and its machine."""
     shown = await info(env)
-    if "traceparent" in request.headers and is_builder(request.headers.get("user-agent", "")):
+    if is_from_buildx(request):
         shown = for_builder(shown)
     if version_of(request) < _RUNTIME_STATUS_SINCE:
         shown = without_runtime_status(shown)

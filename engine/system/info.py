@@ -59,17 +59,11 @@ def without_runtime_status(shown: SystemInfo) -> SystemInfo:
 _LOADS_INDEXES = ["driver-type", "io.containerd.snapshotter.v1"]
 
 
-def is_builder(user_agent: str) -> bool:
-    """Return whether a client may be buildx, which takes the name of the program around it."""
-    return user_agent.startswith(("Docker-Client/", "buildx/", "compose/"))
-
-
 def for_builder(shown: SystemInfo) -> SystemInfo:
     """Return the description with the values that let buildx load multi-platform images.
 
     Buildx assumes that only containerd's snapshotters can store them. Other clients derive the
-    location of images from these values, so only buildx gets them. Trace headers tell its
-    requests from those of `docker info`.
+    location of images from these values, so only buildx gets them.
     """
     return replace(shown, DriverStatus=[*shown.DriverStatus, _LOADS_INDEXES])
 

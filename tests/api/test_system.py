@@ -120,26 +120,6 @@ async def test_runtimes_have_their_features_since_api_1_44(
     assert info["Runtimes"]["runc"].get("status") == status
 
 
-@pytest.mark.parametrize(
-    ("user_agent", "is_traced", "has_snapshotter"),
-    [
-        ("Docker-Client/unknown-version (linux)", True, True),
-        ("compose/2.26.1-4", True, True),
-        ("Docker-Client/28.2.2 (linux)", False, False),
-        ("Go-http-client/1.1", True, False),
-        ("tc-java/2.0.5", True, False),
-    ],
-)
-async def test_info_names_containerds_snapshotter_to_buildx_alone(
-    client: Client, user_agent: str, *, is_traced: bool, has_snapshotter: bool
-) -> None:
-    trace = f"Traceparent: 00-{'b' * 32}-{'d' * 16}-01\r\n" if is_traced else ""
-
-    reply = await client.request("GET", "/info", headers=f"User-Agent: {user_agent}\r\n{trace}")
-
-    assert ("driver-type" in dict(reply.json()["DriverStatus"])) == has_snapshotter
-
-
 async def test_events_are_told_as_they_come(client: Client, env: SystemEnv) -> None:
     """The head comes at once, and nothing that happens after it is missed."""
     reader, writer = await listening(client)

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from engine.adapters.mounts import detach, mount
-from tests.docker_plugins import CONFIGS, needs_plugins
+from tests.docker_plugins import needs_plugins
 from tests.root.build.conftest import Project
 from tests.root.images import BUSYBOX, ImageFile, ImageSpec, docker_archive, make_layer
 from tests.root.registry import BINARY, RegistryServer, run_registry
@@ -76,9 +76,8 @@ def test_an_image_for_each_platform_is_built_and_pushed(
 
 def test_a_name_has_all_platforms_here(every_client: Project) -> None:
     every_client.write(CROSS)
-    load = ["--load"] if every_client.config == CONFIGS[0] else []  # older clients refuse it
 
-    every_client.build(*BOTH, "-t", "local", "--metadata-file=m", *load)
+    every_client.build(*BOTH, "-t", "local", "--metadata-file=m", "--load")
 
     told = json.loads((every_client.folder / "m").read_text())
     listed = every_client.docker("images", "-q", "--no-trunc").out.splitlines()

@@ -124,7 +124,8 @@ async def test_info_is_encoded_with_the_names_of_the_api() -> None:
     encoded = msgspec.to_builtins(await info(environment()))
 
     assert "inactive" == encoded["Swarm"]["LocalNodeState"]
-    assert {"runc": {"path": "runc"}} == encoded["Runtimes"]
+    status = {"org.opencontainers.runtime-spec.features": '{"mountOptions":["rro"]}'}
+    assert encoded["Runtimes"] == {"runc": {"path": "runc", "status": status}}
     assert {"NCPU", "MemTotal", "CPUShares", "CpuCfsQuota", "IPv4Forwarding"} <= set(encoded)
 
 
