@@ -7,16 +7,19 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from api.container_templates import TemplateContext
+from api.container_templates import TemplateContext, expand_container
 from api.errors import SkepError
 from api.ids import short_id
-from api.templates import expand
+from api.templates.limits import STEP_LIMIT, TEXT_LIMIT_BYTES, TOKEN_LIMIT, Budget
+from api.types.container_spec import ContainerSpec
 from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 
 # The kernel's limit; no container starts with a longer host name.
 _LONGEST_HOSTNAME = 64
+# The leader expands a template for every task, so it allows far less work than an agent does.
+_TOKENS, _STEPS, _TEXT_BYTES = 200, 400, 64 << 10
 
 
 def names_of(task: Task, network_id: str) -> tuple[str, ...]:
@@ -59,14 +62,15 @@ def _aliases(task: Task, network_id: str) -> tuple[str, ...]:
 
 
 def _hostname(task: Task, node: Node) -> str:
-    """Return the host name as the task's agent expands it; "" if the agent rejects it."""
+    """Return the host name as the task's agent expands it; "" if it is invalid or costly."""
     template = task.spec.ContainerSpec.Hostname if task.spec.ContainerSpec else ""
     if "{{" not in template:
         return template if len(template) <= _LONGEST_HOSTNAME else ""
     platform = node.description.Platform
+    labels = tuple(task.service_labels.items()) if "Labels" in template else ()
     return _expand(
         template,
-        (task.service_id, task.service_name, tuple(task.service_labels.items())),
+        (task.service_id, task.service_name, labels),
         (node.id, node.description.Hostname, platform.OS, platform.Architecture),
         (task.id, task.name, str(task.shown_slot or node.id)),
     )
@@ -85,8 +89,12 @@ def _expand(
         node_id=node[0], node_hostname=node[1], node_os=node[2], node_architecture=node[3],
         task_id=task[0], task_name=task[1], task_slot=task[2],
     )  # fmt: skip
+    budget = Budget()
+    budget.spend_tokens(TOKEN_LIMIT - _TOKENS)
+    budget.spend_steps(STEP_LIMIT - _STEPS)
+    budget.spend_text(TEXT_LIMIT_BYTES - _TEXT_BYTES)
     try:
-        hostname = expand(template, context.fields())
+        hostname = expand_container(ContainerSpec(Hostname=template), context, budget).Hostname
     except SkepError:
         return ""
     return hostname if len(hostname) <= _LONGEST_HOSTNAME else ""
