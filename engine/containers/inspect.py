@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 
 from msgspec import UNSET
@@ -26,6 +27,7 @@ from engine.core.containers.health import HealthState
 from engine.core.containers.links import links_of
 from process.times import to_api_time
 
+_LAUNCH_TIMEOUT_S = 10.0
 _WITHOUT_NAMES = frozenset({"bridge", "host", "none"})
 
 
@@ -35,6 +37,10 @@ async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> Contai
     Errors:  NoSuchContainer.
     """
     record = env.store.resolve(ref)
+    if launching := env.live.of(record.id).launching:
+        # cAdvisor asks as soon as the cgroup appears, and ignores a container that does not run.
+        await asyncio.wait([launching], timeout=_LAUNCH_TIMEOUT_S)
+        record = env.store.get(record.id)
     shown = _show(env, record)
     if not size:
         return shown

@@ -75,9 +75,10 @@ async def _bring_up(
         stdin=config.OpenStdin,
         leave_stdin_open=config.OpenStdin and not config.StdinOnce,
     )
-    monitored = await env.host.monitor.create(order)
-    await _connect_attachers(env, record.id, live, monitored)
-    await env.host.runtime.start(order.runtime, record.id)
+    with live.mark_launching():
+        monitored = await env.host.monitor.create(order)
+        await _connect_attachers(env, record.id, live, monitored)
+        await env.host.runtime.start(order.runtime, record.id)
     return sandbox, monitored
 
 

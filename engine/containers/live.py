@@ -71,7 +71,8 @@ class Live:
     pending start of a restart policy; `failures` and `attempts` count its consecutive failures and
     starts. `health` probes the container while it runs. `delivery` sends the log, if the driver has
     a server, while there is something to send. `execs` are exec instances by id. `readers` are the
-    clients that still read the process's output.
+    clients that still read the process's output. `launching` is pending from the creation of the
+    process until the record shows the outcome.
     """
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -89,6 +90,17 @@ class Live:
     failures: int = 0
     attempts: int = 0
     readers: set[asyncio.Future[None]] = field(default_factory=set)
+    launching: asyncio.Future[None] | None = None
+
+    @contextmanager
+    def mark_launching(self) -> Iterator[None]:
+        """Keep `launching` pending during the block."""
+        self.launching = end = asyncio.get_running_loop().create_future()
+        try:
+            yield
+        finally:
+            self.launching = None
+            end.set_result(None)
 
     @contextmanager
     def reading(self) -> Iterator[None]:

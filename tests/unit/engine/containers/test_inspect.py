@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+
+import pytest
+
 from engine.containers.inspect import inspect
-from tests.fakes.node import IMAGE, Daemon
-from tests.unit.engine.containers.lives import run
+from engine.containers.start import start
+from tests.fakes.node import IMAGE, Daemon, settled
+from tests.unit.engine.containers.lives import make, run
 
 
 async def test_inspect_shows_what_was_asked_for_and_what_is(daemon: Daemon) -> None:
@@ -18,3 +23,24 @@ async def test_inspect_shows_what_was_asked_for_and_what_is(daemon: Daemon) -> N
     assert shown.State.Running
     assert shown.NetworkSettings.Networks["bridge"].IPAddress
     assert (10, 1010) == (shown.SizeRw, shown.SizeRootFs)
+
+
+async def test_inspect_waits_for_a_start_whose_cgroup_exists(
+    daemon: Daemon, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    container_id = await make(daemon)
+    is_created, may_start = asyncio.Event(), asyncio.Event()
+
+    async def start_late(*_: object) -> None:
+        is_created.set()
+        await may_start.wait()
+
+    monkeypatch.setattr(daemon.env.host.runtime, "start", start_late)
+    starting = asyncio.create_task(start(daemon.env, container_id))
+    await is_created.wait()
+    inspecting = asyncio.create_task(inspect(daemon.env, container_id))
+    await settled()
+    may_start.set()
+
+    assert (await inspecting).State.Status == "running"
+    await starting
