@@ -1,6 +1,6 @@
 # The verbs to know. Each does its own set-up; see packaging/ for how.
 .DEFAULT_GOAL := help
-.PHONY: help up down upgrade test test-environment test-long flaky test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up down upgrade test test-environment test-long flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -43,6 +43,11 @@ test-long: test-environment ## run the property tests with fresh seeds and FACTO
 flaky: test-environment ## repeat tests under CPU load and list those that failed; RUNS=10 LOAD=2 TESTS=...
 	@$(WITH_DOCKER) $(BIN)/python -m tests.flaky --runs $(or $(RUNS),10) --load $(or $(LOAD),2) \
 		-- $(SPREAD) $(TESTS)
+
+test-clients: test-environment ## run third-party programs against a node (root, micromamba); DAEMON=dockerd compares
+	@packaging/client_programs.sh
+	@$(WITH_DOCKER) SKEP_CLIENT_TESTS=$(or $(DAEMON),skep) \
+		$(BIN)/pytest $(if $(filter-out tests,$(TESTS)),$(TESTS),tests/clients)
 
 test-vm: environment ## run kernel-dependent tests in a virtual machine with Debian's kernel (root); TESTS=...
 	@packaging/system_packages.sh test

@@ -1,0 +1,98 @@
+#!/usr/bin/env bash
+# Install the third-party programs that `make test-clients` runs into build/clients.
+#   client_programs.sh [PART...]    default: all parts
+# A part is installed again when its versions or sources change. Go, Maven and Node.js come from
+# conda-forge where the machine lacks them.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+top=$PWD/build/clients
+jobs=$PWD/tests/clients/jobs
+export PATH=$top/tools/bin:$PATH
+
+fail() {
+    echo "client_programs.sh: $*" >&2
+    exit 1
+}
+
+conda_install() { # conda_install PREFIX PACKAGE...
+    local verb=create
+    command -v micromamba >/dev/null ||
+        fail "micromamba is missing; it installs ${*:2} from conda-forge. Put it on PATH and run this again."
+    [ ! -d "$1/conda-meta" ] || verb=install
+    micromamba "$verb" -q -y -p "$1" -c conda-forge "${@:2}" ||
+        fail "cannot install ${*:2} from conda-forge."
+}
+
+need_go() { # the modules need Go 1.25
+    go version 2>/dev/null | grep -qE 'go1\.(2[5-9]|[3-9][0-9])' || conda_install "$top/tools" go-nocgo=1.26
+    hash -r
+}
+
+need_maven() {
+    { command -v mvn && command -v javac; } >/dev/null || conda_install "$top/tools" maven openjdk=17
+    hash -r
+}
+
+need_node() {
+    { command -v npm && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; } >/dev/null 2>&1 ||
+        conda_install "$top/tools" nodejs=22
+    hash -r
+}
+
+# Each install_PART runs in the part's folder, which has a copy of tests/clients/jobs/PART.
+
+install_conda() { # Nomad's licence is not open source from 1.7 on
+    conda_install "$PWD/env" act=0.2.87 crane=0.21.6 dive=0.13.1 minikube=1.38.1 nomad=1.6.3 \
+        opentofu=1.11.5 syft=1.44.0 terraform-provider-docker=4.2.0 traefik=3.7.1
+}
+
+install_prometheus() { # the stable suite keeps this upstream version
+    "$top/../../packaging/take_packages.sh" trixie "$PWD/tree" 'prometheus=2.53.*' ||
+        fail "cannot download Debian's package of Prometheus; this needs apt-get and dpkg."
+}
+
+install_python() {
+    "${PYTHON:-python3}" -m venv env
+    env/bin/pip install -q --disable-pip-version-check --no-compile \
+        ansible==12.3.0 docker==7.1.0 jsondiff==2.2.1
+}
+
+install_node() {
+    need_node
+    npm install --no-package-lock --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error
+}
+
+install_java() {
+    need_maven
+    mvn -q -B dependency:copy-dependencies -DoutputDirectory=lib
+}
+
+build_go() {
+    need_go
+    export GOTOOLCHAIN=local CGO_ENABLED=0 GOFLAGS=-buildvcs=false
+    go mod tidy
+    go build -o program .
+}
+install_moby() { build_go; }
+install_cadvisor() { build_go; }
+
+fingerprint() { # the part's function, and the files that it installs from
+    { declare -f "install_$1"; cat "$jobs/$1"/{go.mod,main.go,package.json,pom.xml} 2>/dev/null || true; } | sha256sum
+}
+
+[ $# -gt 0 ] || set -- conda prometheus python node java moby cadvisor
+for part; do
+    declare -F "install_$part" >/dev/null || fail "there is no part $part."
+    wanted=$(fingerprint "$part")
+    [ "$(cat "$top/$part/.installed" 2>/dev/null)" != "$wanted" ] || continue
+    echo "Installing build/clients/$part"
+    rm -rf "${top:?}/$part"
+    mkdir -p "$top/$part"
+    [ ! -d "$jobs/$part" ] || cp -r "$jobs/$part/." "$top/$part"
+    (
+        cd "$top/$part"
+        "install_$part"
+        echo "$wanted" >.installed
+    )
+done

@@ -1,0 +1,1 @@
+"""Third-party programs, unchanged, against a real node: `make test-clients`."""

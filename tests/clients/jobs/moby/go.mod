@@ -1,0 +1,8 @@
+module moby
+
+go 1.25.0
+
+require (
+	github.com/moby/moby/api v1.57.0
+	github.com/moby/moby/client v0.6.3
+)
