@@ -14,7 +14,7 @@ from agent.core.connections import incoming
 from agent.core.task_files import PlacedFile
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import Exit, Running
-from api.errors import Internal, NoSuchContainer, NoSuchImage, NotFound, NotModified, SkepError
+from api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
 from api.references import parse_normalized
 from api.types.cluster_networks import PortConfig, PublishMode
 from engine.containers.create import create
@@ -63,7 +63,7 @@ class EngineExecutor:
         try:
             await asyncio.shield(pulling)
         except SkepError as error:
-            raise NoSuchImage(f"{reference} ({error.message})") from error
+            raise NotFound(error.message) from error
 
     def find(self, name: str) -> str | None:
         """Return the id of the container with this name."""

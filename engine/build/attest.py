@@ -9,13 +9,13 @@ from contextlib import asynccontextmanager
 import msgspec
 
 from api.errors import InvalidArgument
-from api.go_text import read_bool
 from api.ids import new_id
 from engine.build.env import BuildEnv
 from engine.build.requests import Built, BuiltImage
 from engine.build.views import viewing
 from engine.core.build.attestations.provenance import predicate_type, provenance
 from engine.core.build.attestations.statement import Attestation, read_lists, statement, subject
+from engine.core.build.export_options import read_flag
 from engine.core.build.planning.scanning import LISTS
 from engine.core.build.steps import CopyFiles, CopyPart, InlineFiles
 from engine.core.images.manifest import Descriptor
@@ -34,7 +34,7 @@ def is_attested(built: Built, attributes: Mapping[str, str], *, by_itself: bool)
     """
     if is_asked_for(built):
         return True
-    wish = read_bool(attributes.get("attestation-inline", ""))
+    wish = read_flag(attributes, "attestation-inline")
     return built.attestations.provenance is not None and (by_itself if wish is None else wish)
 
 

@@ -17,14 +17,13 @@ from engine.build.remote_context import with_context
 from engine.build.requests import BuildRequest, Built, BuiltImage
 from engine.build.solve import solve
 from engine.build.sources import Sources
+from engine.core.build.builtin_arguments import INLINE_CACHE, MULTI_PLATFORM, is_enabled
 from engine.core.build.checks import open_findings
 from engine.core.build.errors import DockerfileError
 from engine.core.build.steps import LocalFiles, Source, StepFiles
 from engine.ports.build_client import BuildClient
 from engine.ports.build_files import FileTree
 from process.cancelling import to_the_end
-
-_INLINE_ARGUMENT = "BUILDKIT_INLINE_CACHE"
 
 
 async def build(
@@ -48,7 +47,9 @@ async def build(
     cache_to = tuple(each for each in request.cache_to if each.kind != INLINE)
     return Built(
         dockerfile=definition.dockerfile,
-        images=images,
+        images=images[: len(request.options.platforms) or 1],
+        stages=images[len(request.options.platforms) or 1 :],
+        is_list=is_enabled(request.options.arguments, MULTI_PLATFORM),
         cache_to=cache_to,
         attestations=request.attestations,
     )
@@ -63,6 +64,7 @@ async def _build(
     sources: Sources,
     begun_ns: int,
 ) -> tuple[BuiltImage, ...]:
+    """Return an image for each platform, followed by the stages that the build exports."""
     dockerfile, now_ns = definition.dockerfile, env.containers.host.clock.now_ns
     images = BaseImages(env, request, client, journal)
     folders = ClientFolders(client, journal, now_ns)
@@ -94,7 +96,7 @@ async def _build(
                     scan=trees[each.scan] if each.scan else (),
                     bases=tuple(images.records),
                 )
-                for each in plan.targets
+                for each in (*plan.targets, *plan.stages)
             )
             for image in built:
                 env.cache.use((*image.tree, *image.scan))
@@ -112,13 +114,14 @@ async def _build(
 
 def _wants_inline(request: BuildRequest) -> bool:
     """Tell whether the image shall carry its cache, by the exporter or the older build arg."""
-    argument = request.options.arguments.get(_INLINE_ARGUMENT) or ""
-    return argument in {"1", "true"} or any(each.kind == INLINE for each in request.cache_to)
+    return is_enabled(request.options.arguments, INLINE_CACHE) or any(
+        each.kind == INLINE for each in request.cache_to
+    )
 
 
 def release(env: BuildEnv, built: Built) -> None:
     """Let `prune` remove what a build gave; what an export made of it stays."""
-    for image in built.images:
+    for image in (*built.images, *built.stages):
         env.cache.end_use((*image.tree, *image.scan))
         for base in image.bases:
             end_use_of_base(env, base)

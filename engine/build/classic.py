@@ -13,12 +13,13 @@ from typing import Any
 from api.errors import InvalidArgument, SkepError
 from engine.build.classic_answers import Answers, Teller, teller_of
 from engine.build.classic_clients import FilesAndSession
+from engine.build.definition import dockerfile_names, parse_for
 from engine.build.journal import Journal
 from engine.build.named import NamedBuilds
 from engine.build.requests import BuildRequest, Built, Export
+from engine.core.build.classic_output import ClassicOutput
 from engine.core.build.errors import StepFailed
 from engine.core.build.instructions import Dockerfile
-from engine.core.build.parse import parse_dockerfile
 from engine.core.images.manifest import Platform
 from engine.ports.build_client import BuildClient, Login
 from engine.ports.build_sessions import BuildSessions
@@ -26,6 +27,7 @@ from engine.ports.build_uploads import BuildUploads
 from process.clock import Clock
 
 _COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
+_NEWS_PER_TURN = 500  # of the event loop
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,8 +87,9 @@ async def build_classic(
         async with _client(env, order, chunks) as client:
             trace = await env.sessions.tracer() if order.wants_trace else None
             dockerfile = None if trace else await _dockerfile(client, order.request)
-            target = order.request.options.target
-            teller = teller_of(answers, dockerfile, target, trace, is_quiet=order.is_quiet)
+            options = order.request.options
+            output = ClassicOutput(dockerfile, options.target, uses_cache=options.no_cache is None)
+            teller = teller_of(answers, output, trace, is_quiet=order.is_quiet)
             try:
                 async with _followed(teller) as journal:
                     response = await _make(env, order, client, journal)
@@ -111,7 +114,9 @@ async def _client(
         content: AsyncIterator[bytes] | None = None if order.request.context else chunks
         if order.files is FilesFrom.OTHER_REQUEST:
             content = await lent.enter_async_context(env.running.brought(order.build_id))
-        files = await lent.enter_async_context(env.uploads.receive(content, order.logins))
+        files = await lent.enter_async_context(
+            env.uploads.receive(content, order.logins, is_classic=not order.wants_trace)
+        )
         yield FilesAndSession(files, session) if session else files
 
 
@@ -123,10 +128,11 @@ async def _dockerfile(client: BuildClient, request: BuildRequest) -> Dockerfile 
     if request.context:
         return None
     name = request.dockerfile
-    found = await client.read(request.dockerfile_folder, [name, name.lower()])
+    names = dockerfile_names(name)
+    found = await client.read(request.dockerfile_folder, names)
     if not found:
         raise InvalidArgument(f"Cannot locate specified Dockerfile: {name[:200]}")
-    return parse_dockerfile(found.get(name) or found[name.lower()], name)
+    return await parse_for(request, found[name if name in found else names[-1]])
 
 
 async def _make(
@@ -146,7 +152,9 @@ async def _followed(teller: Teller) -> AsyncIterator[Journal]:
 
     async def follow() -> None:
         async for news in journal.follow():
-            teller.take(news)
+            for start in range(0, len(news), _NEWS_PER_TURN):
+                teller.take(news[start : start + _NEWS_PER_TURN])
+                await asyncio.sleep(0)
 
     following = asyncio.create_task(follow())
     try:

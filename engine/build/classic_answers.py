@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from api.references import parse_normalized
+from engine.build.requests import STAGE_IDS
 from engine.core.build.classic_output import ClassicOutput
-from engine.core.build.instructions import Dockerfile
 from engine.core.build.progress import News, StatusNews
 from engine.ports.build_sessions import Trace
 
@@ -48,18 +48,17 @@ class Teller(Protocol):
 
 def teller_of(
     answers: Answers,
-    dockerfile: Dockerfile | None,
-    target: str,
+    output: ClassicOutput,
     trace: Trace | None,
     *,
     is_quiet: bool,
 ) -> Teller:
     """Return what tells a client as it wants to hear."""
     if is_quiet:
-        return _Quiet(answers, ClassicOutput(dockerfile, target))
+        return _Quiet(answers, output)
     if trace is not None:
         return _Tracing(answers, trace)
-    return _Talking(answers, ClassicOutput(dockerfile, target))
+    return _Talking(answers, output)
 
 
 def _image_id(response: Mapping[str, str]) -> str:
@@ -95,6 +94,8 @@ class _Talking:
     def succeed(self, response: Mapping[str, str]) -> None:
         for text in self._output.finish():
             self._answers.show(text)
+        for stage_id in filter(None, response.get(STAGE_IDS, "").split(",")):
+            self._answers.give({"ID": stage_id})
         if image_id := _image_id(response):
             self._answers.give({"ID": image_id})
             self._answers.show(f"Successfully built {image_id[_SHORT_ID]}\n")

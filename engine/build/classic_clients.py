@@ -30,7 +30,7 @@ class FilesAndSession:
 
     async def login(self, host: str) -> Login | None:
         """Fulfil `BuildClient.login`."""
-        return await self.session.login(host)
+        return await self.session.login(host) or await self.files.login(host)
 
     async def secret(self, secret_id: str) -> bytes | None:
         """Fulfil `BuildClient.secret`."""

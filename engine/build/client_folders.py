@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import partial
 
 from engine.build.journal import Journal
 from engine.build.tell import Transfer, step_id, telling
+from engine.core.build.ignore import IGNORE_FILE, read_ignore
 from engine.core.build.options import CONTEXT
+from engine.core.build.path_patterns import PathPatterns
 from engine.core.build.progress import StepNews
 from engine.ports.build_client import BuildClient, FilesWanted
 from engine.ports.build_files import FileTree
@@ -30,7 +33,7 @@ class ClientFolders:
         """Begin the transfers, so that they run beside the steps that read no folder.
 
         `paths` are those that the plan reads of each folder, () for all; `ignored` has the patterns
-        of files to leave out of the main context.
+        of files to leave out of the main context. A named context has an ignore file of its own.
         """
         for name, read in paths.items():
             wanted = FilesWanted(name, read, ignored if name == CONTEXT else ())
@@ -58,11 +61,20 @@ class ClientFolders:
         async with AsyncExitStack() as borrowed:
             with telling(self._journal, self._now_ns, step):
                 transfer = Transfer(self._journal, self._now_ns, step.id, line)
+                if not is_main:
+                    wanted = replace(wanted, exclude=await self._read_ignore(name))
                 folder = self._client.folder(wanted, transfer.moved)
                 root = await borrowed.enter_async_context(folder)
                 transfer.end()
             self._lent[name].set_result(FileTree(root, (root,)))
             await asyncio.Event().wait()
+
+    async def _read_ignore(self, name: str) -> tuple[str, ...]:
+        """Return the patterns of a named context's ignore file. Errors: InvalidArgument."""
+        content = (await self._client.read(name, [IGNORE_FILE])).get(IGNORE_FILE, b"")
+        patterns = await asyncio.to_thread(read_ignore, content)
+        await asyncio.to_thread(PathPatterns, patterns)  # validates them, and their limits
+        return patterns
 
 
 def _pass_on(lender: asyncio.Task[None], lent: asyncio.Future[FileTree]) -> None:

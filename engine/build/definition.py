@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import posixpath
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
@@ -10,10 +11,11 @@ from api.errors import NotFound
 from engine.build.journal import Journal
 from engine.build.requests import BuildRequest
 from engine.build.tell import Transfer, step_id, telling
+from engine.core.build.builtin_arguments import SYNTAX
 from engine.core.build.errors import DockerfileError
-from engine.core.build.ignore import IGNORE_FILE, ignore_files, read_ignore
+from engine.core.build.ignore import IGNORE_FILE, ignore_files, ignored_build_files, read_ignore
 from engine.core.build.instructions import Dockerfile
-from engine.core.build.options import CONTEXT
+from engine.core.build.options import CONTEXT, ContextKind
 from engine.core.build.parse import parse_dockerfile
 from engine.core.build.progress import StepNews
 from engine.ports.build_client import BuildClient
@@ -37,9 +39,9 @@ async def read_definition(
     request: BuildRequest, client: BuildClient, journal: Journal, now_ns: Callable[[], int]
 ) -> Definition:
     """Return what a client wants built. Errors: DockerfileError, and what the client raises."""
-    name = request.dockerfile
+    name, kind = request.dockerfile, request.options.context_kind
     own_ignore, _ = ignore_files(name)
-    names = [name, own_ignore, *([name.lower()] if name == _DEFAULT_NAME else [])]
+    names = dockerfile_names(name)
 
     async def read(title: str, line: str, folder: str, paths: Sequence[str]) -> dict[str, bytes]:
         step = step_id(title)
@@ -51,6 +53,8 @@ async def read_definition(
         return found
 
     async def read_context_ignore() -> dict[str, bytes]:
+        if kind not in {ContextKind.FOLDER, ContextKind.CLASSIC}:
+            return {}
         try:
             title = f"[internal] load {IGNORE_FILE}"
             return await read(title, "transferring context:", CONTEXT, [IGNORE_FILE])
@@ -59,11 +63,36 @@ async def read_definition(
 
     title = f"[internal] load build definition from {name}"
     found, ignoring = await asyncio.gather(
-        read(title, "transferring dockerfile:", request.dockerfile_folder, names),
+        read(title, "transferring dockerfile:", request.dockerfile_folder, [*names, own_ignore]),
         read_context_ignore(),
     )
-    content = found.get(name, found.get(name.lower()))
+    content = found.get(name, found.get(names[-1]))
     if content is None:
         raise DockerfileError(f"failed to read dockerfile: open {name}: no such file or directory")
-    ignored = found.get(own_ignore, ignoring.get(IGNORE_FILE, b""))
-    return Definition(parse_dockerfile(content, name), read_ignore(ignored), step_id(title))
+    ignore_file = ignoring.get(IGNORE_FILE, b"")
+    if kind is ContextKind.FOLDER:
+        ignore_file = found.get(own_ignore, ignore_file)
+    return Definition(
+        await parse_for(request, content),
+        await asyncio.to_thread(_ignored, request, ignore_file),
+        step_id(title),
+    )
+
+
+def dockerfile_names(name: str) -> list[str]:
+    """Return the paths at which to look for a Dockerfile: the default may be in lower case."""
+    folder, base = posixpath.split(name)
+    return [name, posixpath.join(folder, base.lower())] if base == _DEFAULT_NAME else [name]
+
+
+async def parse_for(request: BuildRequest, content: bytes) -> Dockerfile:
+    """Parse a build's Dockerfile in a thread. Errors: DockerfileError."""
+    syntax = request.options.arguments.get(SYNTAX) or ""
+    return await asyncio.to_thread(parse_dockerfile, content, request.dockerfile, syntax)
+
+
+def _ignored(request: BuildRequest, ignore_file: bytes) -> tuple[str, ...]:
+    patterns = read_ignore(ignore_file)
+    if request.options.context_kind is ContextKind.CLASSIC:
+        return () if request.context else ignored_build_files(patterns, request.dockerfile)
+    return patterns

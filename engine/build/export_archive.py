@@ -14,10 +14,11 @@ from engine.build.attest import is_attested
 from engine.build.blob_places import client_folder
 from engine.build.env import BuildEnv
 from engine.build.export_image import Say, write_config
-from engine.build.export_index import index_of
+from engine.build.export_index import index_of, with_annotations
 from engine.build.layers import image_layers
 from engine.build.packing import GZIP, packed, packing_of
 from engine.build.requests import Built, BuiltImage, Export
+from engine.core.build.export_options import index_annotations, manifest_annotations, read_flag
 from engine.core.images.manifest import Descriptor
 from engine.images.env import ImagesEnv
 from engine.images.layer_forms import layers_to_decompress
@@ -29,7 +30,6 @@ from engine.images.upload import StoredBlob
 from engine.ports.build_client import BuildClient
 
 _FOLDER = "export"  # as clients call it
-_YES = frozenset({"", "1", "t", "true"})
 
 
 async def export_archive(
@@ -54,19 +54,25 @@ async def export_archive(
     try:
         with ExitStack() as held:
             say("exporting layers")
-            listed = [await _image(env, each, packing, held, made) for each in built.images]
+            listed = []
+            for each in built.images:
+                image = await _image(env, each, packing, held, made)
+                annotations = manifest_annotations(asked.attributes, each.target.platform)
+                listed.append(await with_annotations(images, image, annotations, held))
             for image in listed:
                 descriptor, _ = manifest_of(images, image)
                 say(f"exporting manifest {descriptor.digest}")
                 say(f"exporting config {image.id}")
             choice = Choice(listed[0], list(names))
             attested = is_attested(built, asked.attributes, by_itself=False)
-            if attested or len(listed) > 1:
-                index = await index_of(env, built, listed, names, held, attested=attested)
+            if attested or len(listed) > 1 or index_annotations(asked.attributes):
+                index = await index_of(
+                    env, built, listed, names, held, asked.attributes, attested=attested
+                )
                 choice.image = next(each for each in listed if each.id == index.image)
                 choice.index, descriptor = saved_index(images, index), index.descriptor
                 say(f"exporting manifest list {descriptor.digest}")
-            if asked.attributes.get("tar", "").lower() in _YES:
+            if read_flag(asked.attributes, "tar") is not False:
                 say("sending tarball")
                 await client.send_tar(asked.index, write_archive(images, [choice]))
             else:

@@ -16,6 +16,7 @@ from engine.build.layers import image_layers
 from engine.build.packing import GZIP, PLAIN, packed, packing_of
 from engine.build.requests import Built, CacheEntry
 from engine.build.tell import Lines
+from engine.core.build.export_options import read_flag
 from engine.core.build.shared_cache import (
     CACHE_CONFIG,
     CacheConfig,
@@ -35,7 +36,6 @@ from engine.ports.build_client import BuildClient
 
 INLINE, _LOCAL = "inline", "local"
 _MANIFEST = "cache.manifest"
-_YES = frozenset({"1", "t", "true"})
 _MODES = frozenset({"", "min", "max"})
 
 
@@ -57,9 +57,10 @@ async def export_cache(
         _check_folders(built.cache_to)
         place = await _place(env, entry, client)
         manifest = await _send(env, built, entry.attributes, place, lines)
-    except SkepError:
-        if entry.attributes.get("ignore-error", "").lower() not in _YES:
+    except SkepError as error:
+        if not read_flag(entry.attributes, "ignore-error"):
             raise
+        lines.warn(f"the cache was not exported: {error.message}")
         return {}
     return {_MANIFEST: msgspec.json.encode(manifest).decode()} if entry.kind == _LOCAL else {}
 

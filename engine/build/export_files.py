@@ -10,12 +10,11 @@ from engine.build.env import BuildEnv
 from engine.build.requests import Built, BuiltImage, Export
 from engine.build.views import viewing
 from engine.containers.user_namespace import packed_ids
+from engine.core.build.export_options import read_flag
 from engine.core.build.tars import joined
 from engine.core.images.platform import write_platform
 from engine.ports.build_client import BuildClient
 from engine.ports.trees import StillTree
-
-_NO = frozenset({"0", "f", "false"})
 
 
 async def export_folder(env: BuildEnv, built: Built, asked: Export, client: BuildClient) -> None:
@@ -56,8 +55,8 @@ async def _placed(
     env: BuildEnv, built: Built, attributes: Mapping[str, str]
 ) -> Sequence[tuple[BuiltImage, str]]:
     """Return each image with the name of its folder, `linux_arm_v7`, "" for none."""
-    split = attributes.get("platform-split", "").lower()
-    if split not in _NO if split else built.is_list:
+    split = read_flag(attributes, "platform-split")
+    if built.is_list if split is None else split:
         return [
             (each, write_platform(each.target.platform).replace("/", "_")) for each in built.images
         ]

@@ -13,6 +13,7 @@ from engine.build.export_cache import with_cache
 from engine.build.layers import image_layers
 from engine.build.requests import BuiltImage
 from engine.core.build.image_document import finished
+from engine.core.build.progress import IMAGE_EXISTS
 from engine.core.images.digest import digest_of
 from engine.core.images.image_config import encode_config
 from engine.core.timestamps import format_utc
@@ -44,6 +45,8 @@ async def export_image(
     if image is None:
         image = await _register(env, built)
         tell(images, "create", image)
+    else:
+        say(IMAGE_EXISTS)
     say(f"writing image {image.id}")
     for name in names:
         say(f"naming to {name}")

@@ -13,9 +13,12 @@ from engine.build.env import BuildEnv
 from engine.build.export_image import Say, export_image
 from engine.build.packing import GZIP, packed
 from engine.build.requests import Built
+from engine.core.build.attestations.manifest import annotated_manifest
+from engine.core.build.export_options import index_annotations, manifest_annotations
 from engine.core.images.platform import fits
 from engine.images.env import ImagesEnv
-from engine.images.make_index import IndexOrder, Part, make_index
+from engine.images.make_index import IndexOrder, Part, make_index, store_document
+from engine.images.manifests import manifest_of
 from engine.images.name_index import all_or_none, name_index
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.release import release
@@ -24,7 +27,13 @@ from engine.images.upload import layer_kind
 
 
 async def export_index(
-    env: BuildEnv, built: Built, names: Sequence[Reference], say: Say, *, attested: bool
+    env: BuildEnv,
+    built: Built,
+    names: Sequence[Reference],
+    say: Say,
+    attributes: Mapping[str, str],
+    *,
+    attested: bool,
 ) -> IndexRecord:
     """Register the images of a build, and let the names mean an index of them.
 
@@ -38,8 +47,10 @@ async def export_index(
             for each in built.images:
                 image = await export_image(env, each, (), say)
                 held.enter_context(images.store.holding([image.id]))
-                listed.append(await _as_sent(env, image, known, held))
-            index = await index_of(env, built, listed, names, held, attested=attested)
+                image = await _as_sent(env, image, known, held)
+                annotations = manifest_annotations(attributes, each.target.platform)
+                listed.append(await with_annotations(images, image, annotations, held))
+            index = await index_of(env, built, listed, names, held, attributes, attested=attested)
             say(f"exporting manifest list {index.descriptor.digest}")
             image = await name_index(images, index, list(map(str, names)))
             for name in names:
@@ -55,6 +66,7 @@ async def index_of(
     listed: Sequence[ImageRecord],
     names: Sequence[Reference],
     held: ExitStack,
+    attributes: Mapping[str, str],
     *,
     attested: bool,
 ) -> IndexRecord:
@@ -70,7 +82,18 @@ async def index_of(
         parts.append(Part(image=image, platform=each.target.platform, attestations=spoken))
     images = env.containers.images
     own = next((each for each in parts if fits(each.platform, images.platform)), parts[0])
-    return await make_index(images, IndexOrder(image=own.image.id, parts=parts), held)
+    order = IndexOrder(image=own.image.id, parts=parts, annotations=index_annotations(attributes))
+    return await make_index(images, order, held)
+
+
+async def with_annotations(
+    images: ImagesEnv, image: ImageRecord, annotations: Mapping[str, str], held: ExitStack
+) -> ImageRecord:
+    """Return the image with an annotated manifest, which `held` keeps in the blob store."""
+    if not annotations:
+        return image
+    document = annotated_manifest(manifest_of(images, image)[1], annotations)
+    return replace(image, manifest_digest=await store_document(images, document, held))
 
 
 async def _as_sent(

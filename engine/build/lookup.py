@@ -17,7 +17,8 @@ from engine.core.build.cache_keys import (
     reads_of,
     tree_word,
 )
-from engine.core.build.steps import CopyFiles, CopyPart, InlineFiles, Step, StepFiles
+from engine.core.build.options import CONTEXT, ContextKind
+from engine.core.build.steps import CopyFiles, CopyPart, InlineFiles, LocalFiles, Step, StepFiles
 from engine.ports.build_files import FileTree
 
 # Stands in a key for the tree of another step, whatever that is.
@@ -95,7 +96,9 @@ async def _word(course: Course, step: Step, part: CopyPart, trees: Mapping[str, 
             return inline_word(part.source)
         case _:
             files = await course.directory(part.source)
-            return await _content(course, step, part, files, with_owners=False)
+            is_archive = course.options.context_kind is ContextKind.ARCHIVE
+            has_owners = is_archive and part.source == LocalFiles(CONTEXT)
+            return await _content(course, step, part, files, with_owners=has_owners)
 
 
 async def _digest(course: Course, step: Step, part: CopyPart, tree: Tree) -> str:

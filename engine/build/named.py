@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 
-from api.errors import Conflict, SkepError, Unavailable
+from api.errors import Conflict, NotFound, SkepError, Unavailable
 from engine.core.build.progress import CANCELED
 
 _UPLOAD_S = 60.0
@@ -25,6 +25,7 @@ class _Upload:
     """A context that one request brings and another one, the build, reads."""
 
     content: asyncio.Future[AsyncIterator[bytes]]
+    is_taken: asyncio.Event = field(default_factory=asyncio.Event)
     is_read: asyncio.Event = field(default_factory=asyncio.Event)
 
 
@@ -67,14 +68,18 @@ class NamedBuilds:
     async def bring(self, name: str, content: AsyncIterator[bytes]) -> None:
         """Give a build the context that it waits for; return once it needs no more of it.
 
-        Errors:  Conflict, when it has one.
+        Errors:  Conflict, when it has one; NotFound, when no such build starts within a minute.
         """
         upload = self._upload(name)
         if upload.content.done():
             raise Conflict(f"the build {name[:64]} has a context already")
         upload.content.set_result(content)
         try:
+            async with asyncio.timeout(_UPLOAD_S):
+                await upload.is_taken.wait()
             await upload.is_read.wait()
+        except TimeoutError:
+            raise NotFound(f"no build {name[:64]} asked for this context") from None
         finally:
             self._uploads.pop(name, None)
 
@@ -82,6 +87,7 @@ class NamedBuilds:
     async def brought(self, name: str) -> AsyncIterator[AsyncIterator[bytes]]:
         """Lend the context that another request brings. Errors: Unavailable after a minute."""
         upload = self._upload(name)
+        upload.is_taken.set()
         try:
             yield await _within(upload.content, name)
         finally:

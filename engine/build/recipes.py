@@ -8,6 +8,8 @@ from engine.build.journal import Journal
 from engine.build.requests import BuildRequest
 from engine.build.sources import Sources
 from engine.core.build.attestations.recipe import Recipe
+from engine.core.build.builtin_arguments import check_arguments
+from engine.core.build.export_options import check_cache
 from engine.core.build.options import CONTEXT
 from engine.core.build.progress import WarningNews
 from engine.core.build.steps import Plan
@@ -44,7 +46,14 @@ def recipe_of(
 
 
 def warn_of_unknown(request: BuildRequest, definition: Definition, journal: Journal) -> None:
-    """Tell the client which attestations and options of theirs mean nothing here."""
-    for name in request.attestations.unknown:
-        text = f"attestation {name[:100]} is not known here and changes nothing"
+    """Warn of the request's options that have no effect. Errors: InvalidArgument (a value)."""
+    warnings = [*request.warnings]
+    warnings += [
+        f"attestation {name[:100]} is not known here and changes nothing"
+        for name in request.attestations.unknown
+    ]
+    warnings += check_arguments(request.options.arguments, definition.dockerfile)
+    for cache in (*request.cache_from, *request.cache_to):
+        warnings += check_cache(cache.kind, cache.attributes)
+    for text in dict.fromkeys(warnings):
         journal.add(WarningNews(step=definition.step, short=text))

@@ -8,7 +8,8 @@ from pathlib import Path
 
 from engine.build.requests import BuildRequest
 from engine.build.sources import Sources
-from engine.core.build.options import CONTEXT
+from engine.core.build.builtin_arguments import KEEP_GIT_DIR, is_enabled
+from engine.core.build.options import CONTEXT, ContextKind
 from engine.ports.build_client import BuildClient, FilesWanted, Login
 from engine.ports.build_files import FileTree
 from engine.ports.build_sources import BuildSources
@@ -79,5 +80,10 @@ async def with_context(request: BuildRequest, client: BuildClient, sources: Sour
     """
     if not request.context:
         return client
-    tree = await sources.context(request.context, request.dockerfile)
+    tree = await sources.context(
+        request.context,
+        request.dockerfile,
+        keeps_git_dir=is_enabled(request.options.arguments, KEEP_GIT_DIR),
+        owner="0:0" if request.options.context_kind is ContextKind.CLASSIC else "",
+    )
     return RemoteContext(client, sources.port, tree)

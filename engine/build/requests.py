@@ -12,6 +12,9 @@ from engine.core.build.options import CONTEXT, BuildOptions
 from engine.core.build.steps import Target
 from engine.images.record import ImageRecord
 
+STAGE_IDS = "stages.ids"
+"""Key of the exporter response: the image ids of `Built.stages`, joined by commas."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CacheEntry:
@@ -40,7 +43,8 @@ class BuildRequest:
     `context` is the address of a remote context, "" for the client's folder "context". The
     Dockerfile is in it when `dockerfile_folder` is "context". `inputs` are results of other builds
     by KEY, which named contexts call `input:KEY`; they are held while this one runs. `frontend` and
-    `attributes` are the client's own words for all of this, told in a provenance.
+    `attributes` are the client's own words for all of this, told in a provenance. `warnings`
+    name options of the request that have no effect.
     """
 
     ref: str
@@ -53,6 +57,7 @@ class BuildRequest:
     inputs: Mapping[str, BuiltImage] = field(default_factory=dict)
     attestations: Attestations = field(default_factory=Attestations)
     frontend: str = ""
+    warnings: tuple[str, ...] = ()
     attributes: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -77,7 +82,8 @@ class BuiltImage:
 class Built:
     """What a build gave, one image for each platform; its layers are held until it is released.
 
-    `is_list`: the client wants them by platform, even a single one.
+    `is_list`: the client wants them by platform, even a single one. `stages` are the stages before
+    the target, if the build exports them.
     """
 
     dockerfile: Dockerfile
@@ -85,6 +91,7 @@ class Built:
     cache_to: tuple[CacheEntry, ...] = ()
     attestations: Attestations = field(default_factory=Attestations)
     is_list: bool = False
+    stages: tuple[BuiltImage, ...] = ()
 
 
 __all__ = ["CONTEXT", "BuildRequest", "Built", "BuiltImage", "CacheEntry", "Export"]

@@ -60,18 +60,25 @@ class Sources:
         address = "" if isinstance(source, InlineFiles) else source.url
         return await self._once(source, lambda: self._fetch(source), address)
 
-    async def context(self, address: str, dockerfile: str) -> FileTree:
-        """Return the build context at a remote address; a Dockerfile alone gets that name."""
+    async def context(
+        self, address: str, dockerfile: str, *, keeps_git_dir: bool = False, owner: str = ""
+    ) -> FileTree:
+        """Return the build context at a remote address; a Dockerfile alone gets that name.
+
+        `owner` replaces the owners of an archive's files.
+        """
         sources = self._env.sources
         if not is_download(address):
-            return await self.tree(GitFiles(address))
+            return await self.tree(GitFiles(address, keep_git_dir=keeps_git_dir))
 
         async def fetch() -> LentFiles:
             title = "[internal] load remote build context"
             authorization = await self._authorization(address)
             return await self._receive(
                 title,
-                lambda progress: sources.context(address, dockerfile, progress, authorization),
+                lambda progress: sources.context(
+                    address, dockerfile, progress, authorization, owner=owner
+                ),
             )
 
         return await self._once(f"{address} {dockerfile}", fetch, address)

@@ -76,11 +76,18 @@ class BuildSources(Protocol):
         """
 
     async def context(
-        self, url: str, dockerfile: str, progress: Progress, authorization: str = ""
+        self,
+        url: str,
+        dockerfile: str,
+        progress: Progress,
+        authorization: str = "",
+        *,
+        owner: str = "",
     ) -> LentFiles:
         """Provide a build context from an HTTP address: an unpacked archive, or one Dockerfile.
 
-        The Dockerfile gets the name `dockerfile`. Errors: as `download`.
+        The Dockerfile gets the name `dockerfile`. `owner` (`uid:gid`) replaces an archive's owners.
+        Errors:  as `download`.
         """
 
     async def read(self, tree: FileTree, paths: Sequence[str]) -> dict[str, bytes]:

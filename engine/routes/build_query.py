@@ -5,6 +5,7 @@ Source:  Engine API 1.56, ImageBuild and BuildPrune, and what current Docker acc
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any, TypeVar
 
 import msgspec
@@ -15,7 +16,16 @@ from api.ids import new_id
 from api.references import InvalidReference, parse_normalized
 from engine.build.classic import FilesFrom
 from engine.build.requests import BuildRequest, CacheEntry, Export
-from engine.core.build.options import CONTEXT, BuildOptions, StepLimits
+from engine.core.build.attestations.options import read_attestations
+from engine.core.build.builtin_arguments import HOSTNAME
+from engine.core.build.export_options import check_exporter
+from engine.core.build.options import (
+    CONTEXT,
+    BuildOptions,
+    ContextKind,
+    StepLimits,
+    remote_context_kind,
+)
 from engine.core.build.usage import PruneRule
 from engine.core.images.image_filters import read_until
 from engine.core.images.image_names import check_new
@@ -45,11 +55,22 @@ def build_request(query: Query, machine: Platform) -> BuildRequest:
     if query.text("securityopt"):
         raise InvalidArgument("The daemon on this platform does not support setting security "
                               "options on build")  # fmt: skip
+    _check_protocol(query)
     remote = query.text("remote") if files_from(query) is FilesFrom.BODY else ""
+    options = _options(query, machine)
+    attestations = read_attestations(
+        {
+            f"build-arg:{name}": value
+            for name, value in options.arguments.items()
+            if value is not None
+        }
+    )
+    dockerfile = query.text("dockerfile")
     return BuildRequest(
         ref=query.text("buildid") or new_id(),
-        options=_options(query, machine),
-        dockerfile=query.text("dockerfile") or "Dockerfile",
+        options=replace(options, generator=attestations.generator),
+        attestations=attestations,
+        dockerfile="Dockerfile" if dockerfile in {"", "."} else dockerfile,
         dockerfile_folder=CONTEXT if remote else "dockerfile",
         context=remote,
         cache_from=tuple(
@@ -57,6 +78,29 @@ def build_request(query: Query, machine: Platform) -> BuildRequest:
             for reference in _json(query, "cachefrom", list[str]) or ()
         ),
     )
+
+
+def _check_protocol(query: Query) -> None:
+    """Refuse a build whose files cannot arrive, or that wants another builder."""
+    if query.text("version") not in {"", "1", "2"}:
+        raise InvalidArgument(f'invalid version "{query.text("version")[:64]}": use 1 or 2')
+    if query.text("isolation").lower() not in {"", "default"}:
+        raise InvalidArgument(f'unsupported isolation: "{query.text("isolation")[:64]}"')
+    files = files_from(query)
+    if files is FilesFrom.SESSION and not query.text("session"):
+        raise InvalidArgument("could not access local files without session")
+    if files is FilesFrom.OTHER_REQUEST and not query.text("buildid"):
+        raise InvalidArgument("remote=upload-request needs a buildid")
+
+
+def _context_kind(query: Query) -> ContextKind:
+    files = files_from(query)
+    if files is FilesFrom.SESSION:
+        return ContextKind.FOLDER
+    if query.text("version") != "2":
+        return ContextKind.CLASSIC
+    remote = query.text("remote") if files is FilesFrom.BODY else ""
+    return remote_context_kind(remote) if remote else ContextKind.ARCHIVE
 
 
 def prune_rule(query: Query, now_ns: int) -> PruneRule:
@@ -87,11 +131,17 @@ def build_exports(query: Query) -> tuple[Export, ...]:
     """
     names = ",".join(dict.fromkeys(_name(text) for text in query.texts("t") if text))
     outputs = _json(query, "outputs", list[_Output]) or [_Output("moby")]
-    return tuple(
-        Export(kind=output.kind, attributes={"name": names, **(output.attributes or {})}, index=at)
+    tags = {"name": names} if names else {}
+    exports = tuple(
+        Export(
+            kind=output.kind, attributes={"name": "", **(output.attributes or {}), **tags}, index=at
+        )
         for at, output in enumerate(outputs)
         if output.kind != "cacheonly"
     )
+    for export in exports:
+        check_exporter(export.kind, export.attributes)
+    return exports
 
 
 def _name(text: str) -> str:
@@ -104,9 +154,13 @@ def _name(text: str) -> str:
 def _options(query: Query, machine: Platform) -> BuildOptions:
     network = query.text("networkmode")
     platform = query.text("platform")
+    arguments = _json(query, "buildargs", dict[str, str | None]) or {}
     return BuildOptions(
         target=query.text("target"),
-        arguments=_json(query, "buildargs", dict[str, str | None]) or {},
+        arguments=arguments,
+        hostname=arguments.get(HOSTNAME) or "",
+        context_kind=_context_kind(query),
+        exports_stages=query.text("version") != "2",
         labels=_json(query, "labels", dict[str, str]) or {},
         platforms=(parse_platform(platform, machine),) if platform else (),
         no_cache=() if query.boolean("nocache") else None,

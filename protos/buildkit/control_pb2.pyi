@@ -148,12 +148,25 @@ class Exporter(_message.Message):
     def __init__(self, Type: _Optional[str] = ..., Attrs: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class CacheOptions(_message.Message):
-    __slots__ = ("Exports", "Imports")
+    __slots__ = ("ExportRefDeprecated", "ImportRefsDeprecated", "ExportAttrsDeprecated", "Exports", "Imports")
+    class ExportAttrsDeprecatedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    EXPORTREFDEPRECATED_FIELD_NUMBER: _ClassVar[int]
+    IMPORTREFSDEPRECATED_FIELD_NUMBER: _ClassVar[int]
+    EXPORTATTRSDEPRECATED_FIELD_NUMBER: _ClassVar[int]
     EXPORTS_FIELD_NUMBER: _ClassVar[int]
     IMPORTS_FIELD_NUMBER: _ClassVar[int]
+    ExportRefDeprecated: str
+    ImportRefsDeprecated: _containers.RepeatedScalarFieldContainer[str]
+    ExportAttrsDeprecated: _containers.ScalarMap[str, str]
     Exports: _containers.RepeatedCompositeFieldContainer[CacheOptionsEntry]
     Imports: _containers.RepeatedCompositeFieldContainer[CacheOptionsEntry]
-    def __init__(self, Exports: _Optional[_Iterable[_Union[CacheOptionsEntry, _Mapping]]] = ..., Imports: _Optional[_Iterable[_Union[CacheOptionsEntry, _Mapping]]] = ...) -> None: ...
+    def __init__(self, ExportRefDeprecated: _Optional[str] = ..., ImportRefsDeprecated: _Optional[_Iterable[str]] = ..., ExportAttrsDeprecated: _Optional[_Mapping[str, str]] = ..., Exports: _Optional[_Iterable[_Union[CacheOptionsEntry, _Mapping]]] = ..., Imports: _Optional[_Iterable[_Union[CacheOptionsEntry, _Mapping]]] = ...) -> None: ...
 
 class CacheOptionsEntry(_message.Message):
     __slots__ = ("Type", "Attrs")

@@ -49,7 +49,11 @@ class Uploads:
 
     @asynccontextmanager
     async def receive(
-        self, chunks: AsyncIterator[bytes] | None, logins: Mapping[str, Login]
+        self,
+        chunks: AsyncIterator[bytes] | None,
+        logins: Mapping[str, Login],
+        *,
+        is_classic: bool = False,
     ) -> AsyncIterator[BuildClient]:
         if chunks is not None:
             self._unpack(b"".join([chunk async for chunk in chunks]))
@@ -395,3 +399,34 @@ async def test_build_is_canceled_by_its_id(client: Client, builder: Builder) -> 
     assert 200 == (await client.request("POST", "/build/cancel?id=unknown")).status
 
     assert "context canceled" == lines(await building)[-1]["error"]
+
+
+@pytest.mark.parametrize(
+    ("query", "message"),
+    [
+        ({}, "the Dockerfile (Dockerfile) cannot be empty"),
+        ({"version": "3"}, 'invalid version "3": use 1 or 2'),
+        ({"isolation": "hyperv"}, 'unsupported isolation: "hyperv"'),
+        ({"version": "2", "remote": "upload-request"}, "remote=upload-request needs a buildid"),
+        ({"version": "2", "remote": "client-session"}, "could not access local files"),
+        ({"outputs": '[{"Type":"image","Attrs":{"push":"y"}}]'}, "non-bool value"),
+        ({"dockerfile": "a" * 300}, "File name too long"),
+    ],
+)
+async def test_request_that_cannot_be_built_is_a_400(
+    client: Client, query: dict[str, str], message: str
+) -> None:
+    reply = await post(client, context(Dockerfile=""), **query)
+
+    assert reply.status == 400
+    assert message in json.loads(reply.body)["message"]
+
+
+async def test_context_for_a_build_that_never_starts_is_refused(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("engine.build.named._UPLOAD_S", 0)
+
+    reply = await post(client, context(Dockerfile="FROM a"), buildid="upload-request:lost")
+
+    assert reply.status == 404

@@ -18,7 +18,7 @@ from engine.adapters.http2.client import Client
 from engine.adapters.http2.server import Handler
 from engine.routes import buildkit
 from process.cancelling import cancel
-from protos.buildkit.control_pb2 import Exporter, SolveRequest, SolveResponse
+from protos.buildkit.control_pb2 import CacheOptions, Exporter, SolveRequest, SolveResponse
 from protos.buildkit.files_pb2 import Packet, Stat
 from tests.api import served
 from tests.fakes.builder import DIGEST, FakeBuilder
@@ -39,7 +39,9 @@ class Bed:
 
     async def build(self, ref: str = "r", **fields: object) -> dict[str, str]:
         """Build the old way, with everything in one call; return the exporter's response."""
-        request = SolveRequest(Ref=ref, Session="s", Frontend="dockerfile.v0", **fields)
+        request = SolveRequest(
+            **{"Ref": ref, "Session": "s", "Frontend": "dockerfile.v0", **fields}
+        )
         (answer,) = await exchanged(self.calls, SOLVE, [request.SerializeToString()])
         return dict(SolveResponse.FromString(answer).ExporterResponse)
 
@@ -123,6 +125,16 @@ async def test_build_of_a_name_that_runs_is_refused(bed: Bed) -> None:
         ({"SourcePolicy": {}}, Unsupported),
         ({"FrontendAttrs": {"shm-size": "much"}}, InvalidArgument),
         ({"FrontendInputs": {"a": {}}}, InvalidArgument),
+        ({"Definition": {"def": [b"operation"]}, "Frontend": ""}, Unsupported),
+        ({"Frontend": "gateway.v0"}, Unsupported),
+        ({"Session": ""}, InvalidArgument),
+        ({"Ref": ""}, InvalidArgument),
+        ({"Exporters": [{}]}, Unsupported),
+        ({"Exporters": [{"Type": "image", "Attrs": {"push": "yes"}}]}, InvalidArgument),
+        ({"FrontendAttrs": {"force-network-mode": "other"}}, InvalidArgument),
+        ({"FrontendAttrs": {"multi-platform": "maybe"}}, InvalidArgument),
+        ({"FrontendAttrs": {"contextkey": "other"}}, Unsupported),
+        ({"FrontendAttrs": {"context": "git://host/r", "contextsubdir": "d"}}, Unsupported),
     ],
 )
 async def test_bad_request_is_refused(
@@ -202,3 +214,45 @@ async def test_request_without_an_upgrade_is_refused(bed: Bed) -> None:
         reply = await served.Client(bed.socket).request("POST", target)
 
         assert 400 == reply.status
+
+
+async def test_solve_without_frontend_and_gateway_client_ends(
+    bed: Bed, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("engine.adapters.buildkit.builds._GATEWAY_TIMEOUT_S", 0)
+
+    with pytest.raises(InvalidArgument, match="names no frontend"):
+        await bed.build(Frontend="")
+
+
+async def test_deprecated_fields_and_cache_imports_of_the_request_count(bed: Bed) -> None:
+    cache = CacheOptions(
+        ExportRefDeprecated="r.test/out",
+        ExportAttrsDeprecated={"mode": "max"},
+        ImportRefsDeprecated=["r.test/old"],
+        Imports=[{"Type": "registry", "Attrs": {"ref": ref}} for ref in ("r.test/a", "r.test/b")],
+    )
+    async with offering(bed.socket, "s", {FILES: folder_of(bed.context)}):
+        await bed.build(
+            Cache=cache,
+            FrontendAttrs={"cache-from": "r.test/a", "hostname": "h", "unheard": "1"},
+            ExporterDeprecated="image",
+            ExporterAttrsDeprecated={"name": "a"},
+        )
+
+    [request], [export] = bed.builder.requests, bed.builder.exports
+    imported = [each.attributes["ref"] for each in request.cache_from]
+    assert imported == ["r.test/a", "r.test/b", "r.test/old"]
+    assert [each.attributes for each in request.cache_to] == [{"ref": "r.test/out", "mode": "max"}]
+    assert (export.kind, export.attributes) == ("image", {"name": "a"})
+    assert request.options.hostname == "h"
+    assert request.warnings == ("frontend option unheard is not supported and has no effect",)
+
+
+async def test_session_that_lists_no_methods_is_asked_anyway(bed: Bed) -> None:
+    """Dockerode opens its session without the headers that list methods."""
+    handlers = {FILES: folder_of(bed.context)}
+    async with offering(bed.socket, "s", handlers, lists_methods=False):
+        await bed.build()
+
+    assert bed.builder.contexts == [{"Dockerfile": b"COPY . /\n"}]

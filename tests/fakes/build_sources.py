@@ -38,7 +38,13 @@ class FakeBuildSources:
         return self._lend(address)
 
     async def context(
-        self, url: str, dockerfile: str, progress: Progress, authorization: str = ""
+        self,
+        url: str,
+        dockerfile: str,
+        progress: Progress,
+        authorization: str = "",
+        *,
+        owner: str = "",
     ) -> LentFiles:
         """Lend an empty place."""
         return self._lend((url, dockerfile))

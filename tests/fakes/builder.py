@@ -55,7 +55,11 @@ class NoUploads:
     """Receives nothing."""
 
     def receive(
-        self, chunks: AsyncIterator[bytes] | None, logins: Mapping[str, Login]
+        self,
+        chunks: AsyncIterator[bytes] | None,
+        logins: Mapping[str, Login],
+        *,
+        is_classic: bool = False,
     ) -> AbstractAsyncContextManager[BuildClient]:
         """Fulfil `BuildUploads.receive`."""
         raise Unsupported("no context can be received here")

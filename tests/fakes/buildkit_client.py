@@ -57,12 +57,17 @@ async def calling(path: Path, target: str = "/grpc") -> AsyncIterator[Client]:
 
 @asynccontextmanager
 async def offering(
-    path: Path, session_id: str, handlers: Mapping[str, Handler], target: str = "/session"
+    path: Path,
+    session_id: str,
+    handlers: Mapping[str, Handler],
+    target: str = "/session",
+    *,
+    lists_methods: bool = True,
 ) -> AsyncIterator[SocketCarrier]:
     """Offer services to the daemon in a session; lend its connection, to be broken at will."""
     name = "X-Docker-Expose-Session"
     headers = f"{name}-Uuid: {session_id}\r\n{name}-Sharedkey: folder:machine\r\n"
-    headers += "".join(f"{name}-Grpc-Method: {method}\r\n" for method in handlers)
+    headers += "".join(f"{name}-Grpc-Method: {method}\r\n" for method in handlers if lists_methods)
     async with upgraded(path, target, headers) as carrier:
         serving = asyncio.create_task(Server(carrier, handlers, _describe).serve())
         try:

@@ -105,7 +105,7 @@ def test_second_build_comes_from_the_cache(daemon: Node, context: Path) -> None:
     daemon.docker("build", "-t", "cached:1", str(context), environment=CLASSIC)
     second = daemon.docker("build", "-t", "cached:2", str(context), environment=CLASSIC)
 
-    assert 4 == second.stdout.count(" ---> Using cache\n")
+    assert 7 == second.stdout.count(" ---> Using cache\n")
     ids = daemon.docker("images", "-q", "--no-trunc", "cached").stdout.split()
     assert 1 == len(set(ids))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+from contextlib import suppress
 
 CAPABILITY = "security.capability"
 _FOREIGN = ("security.", "system.", "trusted.overlay.", "user.overlay.")
@@ -36,3 +37,24 @@ def set_attribute(opened: int, name: str, value: bytes) -> None:
     except OSError as error:
         if error.errno not in _UNSUPPORTED:
             raise
+
+
+def drop_attributes(root: str) -> None:
+    """Remove all attributes below a directory, except capabilities and the host's SELinux labels.
+
+    Archivers record the origin of downloads and the like, which does not belong in an image.
+    """
+    pending = [root]
+    while pending:
+        with suppress(OSError), os.scandir(pending.pop()) as entries:
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False):
+                    pending.append(entry.path)
+                _drop(entry.path)
+
+
+def _drop(path: str) -> None:
+    with suppress(OSError):
+        for name in os.listxattr(path, follow_symlinks=False):
+            if name not in {CAPABILITY, "security.selinux"}:
+                os.removexattr(path, name, follow_symlinks=False)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from api.errors import InvalidArgument
 from engine.adapters.build.archives import open_archive
+from engine.adapters.build.attributes import drop_attributes
 from engine.adapters.build.errors import translated, words
 from engine.adapters.build.kept_sources import About, KeptSources
 from engine.adapters.build.picks import read_small
@@ -66,7 +67,13 @@ class BuildSourcesOnDisk:
         return await self._repositories.lend(address, access)
 
     async def context(
-        self, url: str, dockerfile: str, progress: Progress, authorization: str = ""
+        self,
+        url: str,
+        dockerfile: str,
+        progress: Progress,
+        authorization: str = "",
+        *,
+        owner: str = "",
     ) -> LentFiles:
         """Lend a build context behind an http address; it is kept as long as the file is."""
         part = CopyPart(source=RemoteFile(url))
@@ -74,10 +81,10 @@ class BuildSourcesOnDisk:
         try:
             is_archive = await asyncio.to_thread(_is_archive, lent.tree.root)
             digest = await self._files.digest(lent.tree, part)
-            key = f"context {digest} {'' if is_archive else dockerfile}"
+            key = f"context {digest} {'' if is_archive else dockerfile} owner={owner}"
             if self._kept.find(key) is None:
                 place = "/" if is_archive else f"/{dockerfile}"
-                copy = CopyFiles(parts=(part,), destination=place, unpack=is_archive)
+                copy = CopyFiles(parts=(part,), destination=place, unpack=is_archive, owner=owner)
                 about = About(
                     key=key, kind=_CONTEXT, description=f"{without_password(url)} unpacked"
                 )
@@ -109,6 +116,7 @@ class BuildSourcesOnDisk:
         made = await asyncio.to_thread(self._kept.begin)
         try:
             await self._files.copy([tree], copy, NewLayer(made / "files"))
+            await asyncio.to_thread(drop_attributes, str(made / "files"))
             await self._kept.keep(made, about)
         except BaseException:
             self._kept.drop(made)

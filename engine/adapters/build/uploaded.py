@@ -11,8 +11,11 @@ from pathlib import Path
 
 from api.errors import InvalidArgument, NotFound, Unsupported
 from api.ids import new_id
+from engine.adapters.build.attributes import drop_attributes
 from engine.adapters.openat2 import open_in_root
 from engine.adapters.trash import Trash
+from engine.adapters.unpacking.source import compression
+from engine.adapters.unpacking.tar import BLOCK
 from engine.core.build.options import CONTEXT
 from engine.core.build.path_patterns import PathPatterns
 from engine.core.images.auth import registry_domain
@@ -46,7 +49,11 @@ class UploadedContexts:
 
     @asynccontextmanager
     async def receive(
-        self, chunks: AsyncIterator[bytes] | None, logins: Mapping[str, Login]
+        self,
+        chunks: AsyncIterator[bytes] | None,
+        logins: Mapping[str, Login],
+        *,
+        is_classic: bool = False,
     ) -> AsyncIterator[BuildClient]:
         """Fulfil `BuildUploads.receive`."""
         place = self._root / new_id()
@@ -55,16 +62,24 @@ class UploadedContexts:
             for directory in (place, files, ignored):
                 directory.mkdir(mode=0o755)
             if chunks is not None:
-                await self._unpack(files, chunks)
+                await self._unpack(files, chunks, is_classic)
             yield UploadedClient(files, ignored, logins)
         finally:
             self._trash.take(place)
 
-    async def _unpack(self, files: Path, chunks: AsyncIterator[bytes]) -> None:
+    async def _unpack(self, files: Path, chunks: AsyncIterator[bytes], is_classic: bool) -> None:
+        head = await _read_head(chunks, BLOCK)
+        if head and not (is_classic or compression(head[:6]) or b"\0" in head[:BLOCK]):
+            # One byte above the limit is enough for `read` to refuse the file.
+            text = head + await _read_head(chunks, SMALL_FILE_BYTES + 1 - len(head))
+            await asyncio.to_thread((files / "Dockerfile").write_bytes, text)
+            return
+        order = PlaceOrder("/", owner=(0, 0) if is_classic else None)
         try:
-            await self._trees.place(StillTree(files), PlaceOrder("/", owner=(0, 0)), chunks)
+            await self._trees.place(StillTree(files), order, _joined(head, chunks))
         except InvalidArgument as error:
             raise InvalidArgument(f"{_TAR}: {error.message}") from error
+        await asyncio.to_thread(drop_attributes, str(files))
 
 
 class UploadedClient:
@@ -130,13 +145,19 @@ class UploadedClient:
 
     def _read(self, path: str) -> bytes | None:
         for root in (self._files, self._ignored):
-            with suppress(FileNotFoundError, NotADirectoryError, ValueError):
+            try:
                 return _content(root, path)
+            except (FileNotFoundError, NotADirectoryError, ValueError):
+                continue
+            except OSError as error:
+                raise InvalidArgument(
+                    f"cannot read {path[:200]} in the build context: {error.strerror}"
+                ) from error
         return None
 
     def _hide(self, ignored: PathPatterns) -> None:
         """Move what is ignored out of sight; a folder stays for what is brought back inside."""
-        pending = [""]
+        pending = [""] if ignored else []
         emptied: list[Path] = []
         while pending:
             folder = pending.pop()
@@ -156,6 +177,21 @@ class UploadedClient:
                 folder_path.rmdir()
 
 
+async def _read_head(chunks: AsyncIterator[bytes], size: int) -> bytes:
+    """Return the next chunks, until they have `size` bytes or the stream ends."""
+    head = bytearray()
+    while len(head) < size and (chunk := await anext(chunks, None)) is not None:
+        head += chunk
+    return bytes(head)
+
+
+async def _joined(head: bytes, rest: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    if head:
+        yield head
+    async for chunk in rest:
+        yield chunk
+
+
 def _check(name: str) -> None:
     if name not in _FOLDERS:
         raise NotFound(f"no access allowed to dir {name!r}")
@@ -171,7 +207,10 @@ def _content(root: Path, path: str) -> bytes:
     try:
         facts = os.fstat(opened)
         if not stat.S_ISREG(facts.st_mode) or facts.st_size > SMALL_FILE_BYTES:
-            raise InvalidArgument(f"{path[:200]} in the build context is no small file")
+            raise InvalidArgument(
+                f"{path[:200]} in the build context must be a regular file "
+                f"of at most {SMALL_FILE_BYTES >> 20} MiB"
+            )
         with open(opened, "rb", closefd=False) as file:
             return file.read()
     finally:

@@ -11,7 +11,9 @@ import msgspec
 from api.errors import Forbidden, InvalidArgument, Unsupported
 from engine.build.requests import BuildRequest, CacheEntry
 from engine.core.build.attestations.options import Attestations, read_attestations
-from engine.core.build.options import CONTEXT, BuildOptions, StepLimits
+from engine.core.build.builtin_arguments import HOSTNAME
+from engine.core.build.export_options import read_flag
+from engine.core.build.options import CONTEXT, BuildOptions, StepLimits, remote_context_kind
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import parse_platform
 
@@ -23,11 +25,25 @@ _OWN_SYNTAX = re.compile(r"(docker\.io/)?docker/dockerfile(-upstream)?([:@].*)?"
 _FEATURES = frozenset({"subrequests", "inputs", "contexts", "gitquerystring"})
 _FOLDER = "dockerfile"  # of the client, where the Dockerfile is
 _UPLOAD = "http://buildkit-session"
+_CHOICES = {
+    "force-network-mode": ("none", "host", "sandbox"),
+    "image-resolve-mode": ("default", "pull", "local"),
+}
+_OPTIONS = frozenset({
+    "add-hosts", "cache-from", "cache-imports", "cgroup-parent", "cmdline", "context", "contextkey",
+    "cpuperiod", "cpuquota", "cpusetcpus", "cpusetmems", "cpushares", "dockerfilekey", "filename",
+    "frontend.caps", "hostname", "memory", "memswap", "multi-platform", "no-cache", "platform",
+    "requestid", "shm-size", "source", "target", "ulimit", *_CHOICES,
+})  # fmt: skip
+_PREFIXES = (
+    "attest:", "build-arg:", "context:", "input-metadata:", "label:", "local-sessionid:",
+    "sharedkey:", "vcs:",
+)  # fmt: skip
 
 
 class _Import(msgspec.Struct):
     Type: str = ""
-    Attrs: dict[str, str] = {}
+    Attrs: dict[str, str] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +70,7 @@ def read_attributes(
     entitlements: Collection[str],
     machine: Platform,
 ) -> Asked:
-    """Return what a client asks of the Dockerfile frontend; unknown attributes mean nothing.
+    """Return what a client asks of the Dockerfile frontend; unknown attributes get a warning.
 
     machine: what parts of platforms that the client left out are taken from.
     Errors:  Unsupported (another frontend), Forbidden (an entitlement is missing), InvalidArgument.
@@ -78,12 +94,13 @@ def read_attributes(
             attestations=attestations,
             frontend=frontend,
             attributes=attributes,
+            warnings=_check_options(attributes),
         ),
         question=question,
         sessions=_named(attributes, "local-sessionid:"),
         hints=_named(attributes, "sharedkey:localdir:"),
         upload=upload,
-        is_list=attributes.get("multi-platform", "") in {"1", "true"},
+        is_list=bool(attributes.get("multi-platform") and read_flag(attributes, "multi-platform")),
     )
 
 
@@ -118,10 +135,11 @@ def _options(
         pull=attributes.get("image-resolve-mode") == "pull",
         named_contexts=_named(attributes, "context:"),
         add_hosts=tuple(_pair("add-hosts", each) for each in _texts(attributes, "add-hosts")),
-        network=network,
+        network="" if network == "sandbox" else network,
         allow_insecure=INSECURE in entitlements,
         allow_host_network=HOST_NETWORK in entitlements,
-        hostname=arguments.get("BUILDKIT_SANDBOX_HOSTNAME", ""),
+        hostname=arguments.get(HOSTNAME) or attributes.get("hostname", ""),
+        context_kind=remote_context_kind(attributes.get("context", "")),
         limits=StepLimits(
             shm_bytes=_number(attributes, "shm-size"),
             memory_bytes=_number(attributes, "memory"),
@@ -138,17 +156,36 @@ def _options(
 
 
 def _imports(attributes: Mapping[str, str]) -> tuple[CacheEntry, ...]:
-    text = attributes.get("cache-imports", "")
-    if not text:
-        return tuple(
-            CacheEntry(kind="registry", attributes={"ref": ref})
-            for ref in _texts(attributes, "cache-from")
-        )
     try:
-        found = msgspec.json.decode(text, type=list[_Import])
-    except msgspec.MsgspecError as error:
+        text = attributes.get("cache-imports") or "null"
+        listed = msgspec.json.decode(text, type=list[_Import] | None) or []
+    except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"invalid cache-imports: {error}") from error
-    return tuple(CacheEntry(kind=each.Type, attributes=each.Attrs) for each in found)
+    entries = [CacheEntry(kind=each.Type, attributes=each.Attrs or {}) for each in listed]
+    older = [
+        CacheEntry(kind="registry", attributes={"ref": ref})
+        for ref in _texts(attributes, "cache-from")
+    ]
+    return (*entries, *(each for each in older if each not in entries))
+
+
+def _check_options(attributes: Mapping[str, str]) -> tuple[str, ...]:
+    """Return a warning for each unknown option. Errors: InvalidArgument, Unsupported."""
+    for name, values in _CHOICES.items():
+        if attributes.get(name, "") not in {"", *values}:
+            raise InvalidArgument(
+                f"invalid {name} {attributes[name][:64]!r}: use {' or '.join(values)}"
+            )
+    # Without these two a build would succeed with other files than the client means.
+    if attributes.get("contextsubdir", "").strip("/.") and attributes.get("context"):
+        raise Unsupported("contextsubdir is not supported: name the folder as in URL#ref:folder")
+    if attributes.get("contextkey", CONTEXT) != CONTEXT:
+        raise Unsupported(f'contextkey is not supported: name the main context "{CONTEXT}"')
+    return tuple(
+        f"frontend option {name[:100]} is not supported and has no effect"
+        for name in sorted(attributes)
+        if name not in _OPTIONS and not name.startswith(_PREFIXES)
+    )
 
 
 def _named(attributes: Mapping[str, str], prefix: str) -> dict[str, str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from contextlib import suppress
 
 from api.errors import InvalidArgument, NotFound, Unsupported
 from engine.adapters.buildkit.builder import Builder
@@ -75,7 +76,10 @@ class Bridge:
         prefix = "/moby.buildkit.v1.frontend.LLBBridge"
         return {f"{prefix}/{name}": each for name, each in methods.items()}
 
-    async def _ping(self, _: wire.PingRequest, __: Call) -> wire.PongResponse:
+    async def _ping(self, _: wire.PingRequest, call: Call) -> wire.PongResponse:
+        if call.header(_BUILD_HEADER):
+            with suppress(NotFound):
+                await self._build(call)  # tells `Control.Solve` that its client is here
         features, graph_features = (
             [wire.APICap(ID=each, Enabled=True) for each in names]
             for names in (_FEATURES, _GRAPH_FEATURES)
@@ -128,4 +132,6 @@ class Bridge:
 
     async def _build(self, call: Call) -> ClientBuild:
         """Return the build that a call belongs to. Errors: NotFound."""
-        return await self._builds.find(call.header(_BUILD_HEADER))
+        build = await self._builds.find(call.header(_BUILD_HEADER))
+        build.has_gateway.set()
+        return build

@@ -21,6 +21,7 @@ from protos.buildkit.control_pb2 import SolveRequest
 from protos.buildkit.gateway_pb2 import ReturnRequest
 
 _BEGIN_TIMEOUT_S = 5.0
+_GATEWAY_TIMEOUT_S = 30.0
 
 Outcome = TypeVar("Outcome")
 
@@ -38,6 +39,7 @@ class ClientBuild:
         self.request = SolveRequest()
         self.begun_ns = 0
         self.begun = asyncio.Event()
+        self.has_gateway = asyncio.Event()
         self.returned: asyncio.Future[ReturnRequest] = asyncio.get_running_loop().create_future()
         self.results: dict[str, tuple[Built, BuiltImage]] = {}
         self.built: list[Built] = []
@@ -55,6 +57,21 @@ class ClientBuild:
             names.append(f"{self.ref}/{len(self.results)}")
             self.results[names[-1]] = built, image
         return names
+
+    async def wait_for_return(self) -> ReturnRequest:
+        """Return the result that the client chooses over LLBBridge.
+
+        Errors:  InvalidArgument if the client never calls that service.
+        """
+        try:
+            async with asyncio.timeout(_GATEWAY_TIMEOUT_S):
+                await self.has_gateway.wait()
+        except TimeoutError:
+            raise InvalidArgument(
+                "the request names no frontend, and the client made no LLBBridge call within "
+                f"{_GATEWAY_TIMEOUT_S:.0f} s: use the frontend dockerfile.v0"
+            ) from None
+        return await self.returned
 
     async def work(self, doing: Coroutine[Any, Any, Outcome]) -> Outcome:
         """Return the outcome of a part of the build, which `stop` cancels."""

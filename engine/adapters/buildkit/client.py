@@ -88,7 +88,7 @@ class SessionClient:
             found = await self.session.ask(
                 _GIVE_SECRET, GetSecretRequest(ID=secret_id), GetSecretResponse
             )
-        except NotFound:
+        except (NotFound, Unsupported):
             return None
         if len(found.data) > _SECRET_LIMIT_BYTES:
             raise InvalidArgument(f"secret {secret_id} is larger than {_SECRET_LIMIT_BYTES} bytes")

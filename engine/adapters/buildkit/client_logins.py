@@ -68,7 +68,10 @@ async def _credentials(session: Session, host: str) -> Login | None:
     if not session.offers(_CREDENTIALS):
         return None
     request = wire.CredentialsRequest(Host=host)
-    found = await session.ask(_CREDENTIALS, request, wire.CredentialsResponse)
+    try:
+        found = await session.ask(_CREDENTIALS, request, wire.CredentialsResponse)
+    except Unsupported:
+        return None
     return Login(found.Username, found.Secret) if found.Secret else None
 
 

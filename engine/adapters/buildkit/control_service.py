@@ -12,7 +12,7 @@ from engine.adapters.buildkit.failures import Returned, to_status
 from engine.adapters.buildkit.history import BuildHistory
 from engine.adapters.buildkit.past_builds import listen, to_past
 from engine.adapters.buildkit.progress import to_responses
-from engine.adapters.buildkit.solver import Solver
+from engine.adapters.buildkit.solver import Solver, read_exports
 from engine.adapters.buildkit.tunnel import Tunnel
 from engine.adapters.buildkit.usage import to_filters, to_record, to_rule
 from engine.adapters.buildkit.worker import builder_version, worker
@@ -20,6 +20,7 @@ from engine.adapters.http2.call import Call
 from engine.adapters.http2.methods import many, one
 from engine.adapters.http2.server import Handler
 from engine.adapters.http2.status import CANCELLED
+from engine.core.build.export_options import check_exporter
 from engine.core.build.progress import CANCELED
 from engine.core.build.usage import fits
 from process.cancelling import to_the_end
@@ -85,13 +86,17 @@ class Control:
         request = build.request
         if request.HasField("SourcePolicy"):
             raise Unsupported("source policies are not supported")
+        if getattr(request.Definition, "def"):
+            raise Unsupported("LLB definitions are not supported: use the frontend dockerfile.v0")
+        for export in read_exports(request):
+            check_exporter(export.kind, export.attributes)
         if request.Frontend:
             # The way of clients before 2022: all is in this one call.
             result = await self._solver.solve(
                 build, request.Frontend, request.FrontendAttrs, request.FrontendInputs
             )
         else:
-            returned = await build.returned
+            returned = await build.wait_for_return()
             if returned.HasField("error"):
                 raise Returned(returned.error)
             result = returned.result

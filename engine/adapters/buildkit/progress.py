@@ -17,7 +17,8 @@ from protos.buildkit.control_pb2 import (
 )
 from protos.buildkit.operations_pb2 import Position, Range, SourceInfo
 
-_LIMIT_BYTES = 1 << 20  # of logs in a message; old clients take 4 MB
+_LIMIT_BYTES = 1 << 20  # of a message; old clients take 4 MB
+_STEP_BYTES = 1 << 10  # a generous estimate, which also bounds the time to encode a message
 
 
 def to_responses(news: Iterable[News]) -> Iterator[StatusResponse]:
@@ -27,6 +28,7 @@ def to_responses(news: Iterable[News]) -> Iterator[StatusResponse]:
         match each:
             case StepNews():
                 response.vertexes.append(_vertex(each))
+                size += len(each.name) + len(each.error) + _STEP_BYTES
             case StatusNews():
                 response.statuses.append(_status(each))
             case LogNews():
@@ -41,6 +43,7 @@ def to_responses(news: Iterable[News]) -> Iterator[StatusResponse]:
                 size += len(each.data)
             case WarningNews():
                 response.warnings.append(_warning(each))
+                size += len(each.source) + len(each.short)
         if size >= _LIMIT_BYTES:
             yield response
             response, size = StatusResponse(), 0

@@ -43,8 +43,11 @@ class Session:
         self._connection = connection
 
     def offers(self, method: str) -> bool:
-        """Tell whether the client serves a method (`/package.Service/Method`)."""
-        return method in self._methods
+        """Tell whether the client serves a method (`/package.Service/Method`).
+
+        A client that lists none, as dockerode does, may serve any; else its call is Unsupported.
+        """
+        return method in self._methods or not self._methods
 
     def call(self, method: str, metadata: Headers = ()) -> AbstractAsyncContextManager[Call]:
         """Lend a call that ends with the block. Errors: Unsupported, Unavailable."""

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 
 import msgspec
 
+from api.errors import InvalidArgument
 from engine.adapters.buildkit.attributes import Asked, read_attributes
 from engine.adapters.buildkit.builder import Builder
 from engine.adapters.buildkit.builds import Builds, ClientBuild
@@ -17,9 +18,11 @@ from engine.adapters.buildkit.looked_into import LookedInto
 from engine.adapters.buildkit.remote_definitions import RemoteFiles, read_remote, with_remote
 from engine.adapters.buildkit.sessions import Sessions
 from engine.build.requests import Built, CacheEntry, Export
+from engine.core.build.options import CONTEXT
 from engine.core.build.steps import RemoteFile
 from engine.core.images.platform import write_platform
-from protos.buildkit.control_pb2 import SolveRequest
+from engine.ports.build_client import BuildClient
+from protos.buildkit.control_pb2 import CacheOptions, SolveRequest
 from protos.buildkit.gateway_pb2 import RefMap, Result
 from protos.buildkit.operations_pb2 import Definition
 
@@ -56,13 +59,18 @@ class Solver:
             self.builder.platform,
         )
         images = {key: self.builds.result(result)[1] for key, result in results.items() if result}
-        request = replace(asked.request, inputs=images, cache_to=_cache_exports(build.request))
+        request = replace(
+            asked.request,
+            inputs=images,
+            cache_from=_cache_imports(build.request.Cache, asked.request.cache_from),
+            cache_to=_cache_exports(build.request.Cache),
+        )
         async with self._client(build, asked) as client:
             if asked.question:
                 answer = self.builder.answer(request, client, build.journal, asked.question)
                 return Result(metadata=await build.work(answer))
             built = await build.work(self.builder.build(request, client, build.journal))
-        return _named(build, built, is_list=asked.is_list)
+        return _named(build, built, is_list=asked.is_list or built.is_list)
 
     async def fetch(self, build: ClientBuild, wanted: RemoteFiles) -> Result:
         """Fetch files for the client to read, until the build ends. Errors: those of `Sources`."""
@@ -87,10 +95,10 @@ class Solver:
         chosen = {ref.id for ref in (result.ref, *result.refs.refs.values()) if ref.id}
         names = [*(each for each in build.results if each in chosen)]
         names += sorted(chosen.difference(names))
-        exports = _exports(build.request)
-        if not names or not exports:
-            return {}
+        exports = read_exports(build.request)
         found = [self.builds.result(name) for name in names]
+        if not found or not (exports or found[0][0].cache_to):
+            return {}
         built = replace(
             found[0][0], images=tuple(image for _, image in found), is_list=bool(result.refs.refs)
         )
@@ -100,8 +108,14 @@ class Solver:
     @asynccontextmanager
     async def _client(
         self, build: ClientBuild, asked: Asked | None = None
-    ) -> AsyncIterator[SessionClient]:
+    ) -> AsyncIterator[BuildClient]:
         """Lend the client of a build; a context that it sends as a tar is received first."""
+        if not build.request.Session:
+            if asked and (asked.upload or asked.request.dockerfile_folder != CONTEXT):
+                raise InvalidArgument("could not access local files without session")
+            async with self.builder.uploads.receive(None, {}) as without_files:
+                yield without_files
+            return
         sessions = asked.sessions if asked else {}
         client = SessionClient(
             session=await self.sessions.find(build.request.Session),
@@ -134,19 +148,30 @@ def _named(build: ClientBuild, built: Built, *, is_list: bool) -> Result:
     )
 
 
-def _exports(request: SolveRequest) -> list[Export]:
-    if request.Exporters:
-        return [
-            Export(kind=each.Type, attributes=dict(each.Attrs), index=index)
-            for index, each in enumerate(request.Exporters)
-        ]
-    if request.ExporterDeprecated:
-        attributes = dict(request.ExporterAttrsDeprecated)
-        return [Export(kind=request.ExporterDeprecated, attributes=attributes)]
-    return []
+def read_exports(request: SolveRequest) -> list[Export]:
+    """Return a build's exporters, of the current field or else of the deprecated one."""
+    listed = [(each.Type, each.Attrs) for each in request.Exporters]
+    if not listed and request.ExporterDeprecated:
+        listed = [(request.ExporterDeprecated, request.ExporterAttrsDeprecated)]
+    return [
+        Export(kind=kind, attributes=dict(attributes), index=index)
+        for index, (kind, attributes) in enumerate(listed)
+        if kind != "cacheonly"
+    ]
 
 
-def _cache_exports(request: SolveRequest) -> tuple[CacheEntry, ...]:
-    return tuple(
-        CacheEntry(kind=each.Type, attributes=dict(each.Attrs)) for each in request.Cache.Exports
-    )
+def _cache_exports(cache: CacheOptions) -> tuple[CacheEntry, ...]:
+    entries = [CacheEntry(kind=each.Type, attributes=dict(each.Attrs)) for each in cache.Exports]
+    if cache.ExportRefDeprecated:
+        attributes = {**cache.ExportAttrsDeprecated, "ref": cache.ExportRefDeprecated}
+        entries.append(CacheEntry(kind="registry", attributes=attributes))
+    return tuple(entries)
+
+
+def _cache_imports(cache: CacheOptions, known: Sequence[CacheEntry]) -> tuple[CacheEntry, ...]:
+    """Return the frontend's cache imports, and the request's that do not repeat them."""
+    entries = [CacheEntry(kind=each.Type, attributes=dict(each.Attrs)) for each in cache.Imports]
+    entries += [
+        CacheEntry(kind="registry", attributes={"ref": ref}) for ref in cache.ImportRefsDeprecated
+    ]
+    return (*known, *(each for each in entries if each not in known))

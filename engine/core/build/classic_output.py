@@ -9,10 +9,19 @@ import codecs
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
-from engine.core.build.instructions import Dockerfile, Stage
-from engine.core.build.progress import LogNews, News, StepNews
+from engine.core.build.git_address import without_password
+from engine.core.build.instructions import Dockerfile, Instruction, Stage
+from engine.core.build.progress import (
+    IMAGE_EXISTS,
+    LogNews,
+    News,
+    StatusNews,
+    StepNews,
+    WarningNews,
+)
 
 _CACHED = " ---> Using cache\n"
+_STDERR = 2
 
 
 @dataclass(slots=True)
@@ -21,9 +30,36 @@ class _Shown:
 
     news: StepNews
     waiting: list[str] = field(default_factory=list)
-    decoder: codecs.IncrementalDecoder = field(
-        default_factory=lambda: codecs.getincrementaldecoder("utf-8")("replace")
-    )
+    decoders: dict[int, codecs.IncrementalDecoder] = field(default_factory=dict)
+
+    def log(self, news: LogNews) -> None:
+        """Keep output until the step's turn; standard error is red."""
+        if news.stream not in self.decoders:
+            self.decoders[news.stream] = codecs.getincrementaldecoder("utf-8")("replace")
+        if text := self.decoders[news.stream].decode(news.data):
+            self.waiting.append(f"\x1b[91m{text}\x1b[0m" if news.stream == _STDERR else text)
+
+
+@dataclass(slots=True)
+class _Entry:
+    """An instruction and its steps.
+
+    An instruction without a step, such as ENV, counts as cached if the steps `cached_with` are:
+    those of the next layer, which is the entry `next_layer`. After the target's last layer the
+    list is empty, and the image decides. It is None if nothing decides, as for FROM.
+    """
+
+    text: str
+    steps: list[_Shown]
+    cached_with: list[_Shown] | None = None
+    next_layer: int = -1
+
+    @property
+    def is_decided(self) -> bool:
+        """Whether the output is complete, and the use of the cache is known."""
+        if self.cached_with is None:
+            return all(step.news.completed_ns for step in self.steps)
+        return bool(self.cached_with) and all(step.news.started_ns for step in self.cached_with)
 
 
 class ClassicOutput:
@@ -33,13 +69,18 @@ class ClassicOutput:
     context has, only instructions that make layers are shown.
     """
 
-    def __init__(self, dockerfile: Dockerfile | None, target: str = "") -> None:
+    def __init__(
+        self, dockerfile: Dockerfile | None, target: str = "", *, uses_cache: bool = True
+    ) -> None:
         self._dockerfile = dockerfile
         self._target = target
+        self._uses_cache = uses_cache
         self._steps: dict[str, _Shown] = {}
         self._by_line: dict[int, list[_Shown]] = {}
-        self._entries: list[tuple[int, str]] = []  # first lines and texts of instructions
+        self._entries: list[_Entry] = []
         self._at = -1  # the entry whose output is shown
+        self._warnings: list[str] = []
+        self._image_exists = False
 
     def take(self, news: Iterable[News]) -> Iterator[str]:
         """Yield what there is to show after some news."""
@@ -47,24 +88,31 @@ class ClassicOutput:
             if isinstance(each, StepNews) and each.lines != (0, 0):
                 self._step(each)
             elif isinstance(each, LogNews) and each.step in self._steps:
-                shown = self._steps[each.step]
-                shown.waiting.append(shown.decoder.decode(each.data))
+                self._steps[each.step].log(each)
+            elif isinstance(each, StatusNews) and each.id == IMAGE_EXISTS:
+                self._image_exists = True
+            elif isinstance(each, WarningNews) and not each.url:  # build checks have a URL
+                self._warnings.append(f"[Warning] {each.short}\n")
         if self._entries:
             yield from self._show()
 
     def fail(self) -> Iterator[str]:
-        """Yield the first heading, if none was shown: an error then is one of the build's steps."""
+        """Yield the headings up to the step that failed, or at least the first one."""
         self._begin()
-        if self._at < 0 and self._entries:
-            self._at = 0
+        if not self._entries:
+            return
+        last = self._at
+        if 0 <= self._at < len(self._entries):
+            last = self._entries[self._at].next_layer
+        while self._at < max(last, 0):
+            self._at += 1
             yield self._heading()
 
     def finish(self) -> Iterator[str]:
-        """Yield the headings that are left after a build that went well."""
+        """Yield the headings that are left after a build that went well, then the warnings."""
         self._begin()
-        while self._at + 1 < len(self._entries):
-            self._at += 1
-            yield self._heading()
+        yield from self._show(is_finished=True)
+        yield from self._warnings
 
     def _step(self, news: StepNews) -> None:
         if news.id in self._steps:
@@ -81,36 +129,53 @@ class ClassicOutput:
             return
         if self._dockerfile is None:
             self._entries = [
-                (line, shown[0].news.name.rpartition("] ")[2])
-                for line, shown in self._by_line.items()
+                _Entry(shown[0].news.name.rpartition("] ")[2], shown)
+                for shown in self._by_line.values()
             ]
             return
-        for stage in self._dockerfile.stages:
-            entries = [(stage.lines.first, stage.text)]
-            entries += [(each.lines.first, each.text) for each in stage.instructions]
-            if self._is_target(stage) or any(line in self._by_line for line, _ in entries):
-                self._entries += entries
+        stages = self._dockerfile.stages
+        for number, stage in enumerate(stages):
+            parts: list[Stage | Instruction] = [stage, *stage.instructions]
+            entries = [_Entry(each.text, self._by_line.get(each.lines.first, [])) for each in parts]
+            is_target = stage is stages[-1]
+            if self._target:
+                is_target = self._target.lower() in {stage.alias, str(number)}
+            if is_target or any(entry.steps for entry in entries):
+                self._add_stage(entries, is_target=is_target)
 
-    def _is_target(self, stage: Stage) -> bool:
-        stages = self._dockerfile.stages if self._dockerfile else ()
-        if not self._target:
-            return stage is stages[-1]
-        return self._target.lower() in {stage.alias, str(stages.index(stage))}
+    def _add_stage(self, entries: list[_Entry], *, is_target: bool) -> None:
+        """Append a stage's entries, each without a step linked to the layer that decides it."""
+        layers = [entry.steps for entry in entries[1:] if entry.steps]
+        deciding = [] if is_target or not layers else layers[-1]
+        next_layer = -1
+        for place in range(len(entries) - 1, 0, -1):
+            entry = entries[place]
+            if entry.steps:
+                deciding, next_layer = entry.steps, len(self._entries) + place
+            elif deciding or is_target:
+                entry.cached_with, entry.next_layer = deciding, next_layer
+        self._entries += entries
 
-    def _show(self) -> Iterator[str]:
+    def _show(self, *, is_finished: bool = False) -> Iterator[str]:
         while self._at < len(self._entries):
             if self._at >= 0:
-                shown = self._by_line.get(self._entries[self._at][0], [])
-                for step in shown:
+                entry = self._entries[self._at]
+                for step in entry.steps:
                     yield from step.waiting
                     step.waiting.clear()
-                if not all(step.news.completed_ns for step in shown):
+                if not (is_finished or entry.is_decided):
                     return
-                if shown and all(step.news.is_cached for step in shown):
+                if self._is_cached(entry):
                     yield _CACHED
             self._at += 1
             if self._at < len(self._entries):
                 yield self._heading()
 
+    def _is_cached(self, entry: _Entry) -> bool:
+        if steps := entry.steps or entry.cached_with:
+            return all(step.news.is_cached for step in steps)
+        return entry.cached_with is not None and self._image_exists and self._uses_cache
+
     def _heading(self) -> str:
-        return f"Step {self._at + 1}/{len(self._entries)} : {self._entries[self._at][1]}\n"
+        text = without_password(self._entries[self._at].text)
+        return f"Step {self._at + 1}/{len(self._entries)} : {text}\n"

@@ -6,8 +6,15 @@ Source:  the Dockerfile reference, ".dockerignore file".
 from __future__ import annotations
 
 import posixpath
+from collections.abc import Sequence
+
+from api.errors import InvalidArgument
+from engine.core.build.path_patterns import PathPatterns
+from engine.core.build.wildcards import escaped
 
 IGNORE_FILE = ".dockerignore"
+
+_MAX_BYTES = 1 << 20
 
 
 def ignore_files(dockerfile: str) -> tuple[str, str]:
@@ -16,10 +23,25 @@ def ignore_files(dockerfile: str) -> tuple[str, str]:
 
 
 def read_ignore(content: bytes) -> tuple[str, ...]:
-    """Return an ignore file's patterns, in the form in which clients take them."""
+    """Return an ignore file's patterns, in the form in which clients take them.
+
+    Errors:  InvalidArgument (too large).
+    """
+    if len(content) > _MAX_BYTES:
+        raise InvalidArgument(f"the ignore file is larger than {_MAX_BYTES >> 20} MiB")
     lines = content.removeprefix(b"\xef\xbb\xbf").decode(errors="replace").split("\n")
     found = (_cleaned(line.strip()) for line in lines if not line.startswith("#"))
     return tuple(pattern for pattern in found if pattern)
+
+
+def ignored_build_files(patterns: Sequence[str], dockerfile: str) -> tuple[str, ...]:
+    """Return patterns for the Dockerfile and the ignore file, if `patterns` exclude them.
+
+    Errors:  InvalidArgument (a pattern).
+    """
+    ignored = PathPatterns(patterns)
+    paths = (posixpath.normpath(f"/{dockerfile}").lstrip("/"), IGNORE_FILE)
+    return tuple(f"/{escaped(path)}" for path in paths if ignored.matches(path))
 
 
 def _cleaned(pattern: str) -> str:

@@ -4,11 +4,34 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 
+from engine.core.build.git_address import is_download
 from engine.core.images.manifest import Platform
 
 CONTEXT = "context"  # the name of the client's own context among the local ones
 CPU_PERIOD_US = 100_000  # the kernel's default
+
+
+class ContextKind(Enum):
+    """The origin of a build's main context, which decides what the build takes from it."""
+
+    FOLDER = auto()
+    """A client's folder: the ignore file applies, and root owns all files."""
+    REPOSITORY = auto()
+    """A git repository: no ignore file applies."""
+    ARCHIVE = auto()
+    """A tar for BuildKit: no ignore file applies, and files keep their owners."""
+    CLASSIC = auto()
+    """A tar for the classic builder: root owns all files, and `.dockerignore` can exclude only
+    itself and the Dockerfile, which clients have to send."""
+
+
+def remote_context_kind(address: str) -> ContextKind:
+    """Return the kind of a context that BuildKit gets by its address; "" is the client's folder."""
+    if not address:
+        return ContextKind.FOLDER
+    return ContextKind.ARCHIVE if is_download(address) else ContextKind.REPOSITORY
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +74,7 @@ class BuildOptions:
     `add_hosts` are (name, address). `network` is "" (the default), "none", "host" or a network's
     name. `pull` asks the registry for base images even if they are here.
     `platforms` () is the machine's own. `generator` is the image that lists the packages in each
-    result, "" for no list.
+    result, "" for no list. `exports_stages` also makes an image of each stage before the target.
     """
 
     target: str = ""
@@ -68,3 +91,5 @@ class BuildOptions:
     hostname: str = ""
     limits: StepLimits = field(default_factory=StepLimits)
     generator: str = ""
+    context_kind: ContextKind = ContextKind.FOLDER
+    exports_stages: bool = False

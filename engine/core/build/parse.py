@@ -19,14 +19,16 @@ from engine.core.dockerfile.words import BACKSLASH
 _BUILT_IN = re.compile(r"(?:[^@]*/)?docker/dockerfile(?:-upstream)?(?::[^/@]+)?(?:@\S+)?")
 
 
-def parse_dockerfile(source: bytes, filename: str = "Dockerfile") -> Dockerfile:
-    """Return a file's stages and instructions.
+def parse_dockerfile(source: bytes, filename: str = "Dockerfile", syntax: str = "") -> Dockerfile:
+    """Return a file's stages and instructions; `syntax` overrides its `# syntax=` directive.
 
     Errors:  DockerfileError with the lines, for anything that is not in the reference.
     """
+    if not source:
+        raise DockerfileError(f"the Dockerfile ({filename[:200]}) cannot be empty", filename)
     try:
         text = read_source(source)
-        _check_syntax(text)
+        _check_syntax(text, syntax)
         arguments, stages = _parts(text)
     except DockerfileError as error:
         where = f"dockerfile parse error on line {error.lines[0].first}: " if error.lines else ""
@@ -66,13 +68,13 @@ def is_built_in(frontend: str) -> bool:
     return frontend == "dockerfile.v0" or _BUILT_IN.fullmatch(frontend) is not None
 
 
-def _check_syntax(source: Source) -> None:
-    frontend = source.directives.get("syntax", "dockerfile.v0").partition(" ")[0]
+def _check_syntax(source: Source, override: str) -> None:
+    frontend = (override or source.directives.get("syntax", "dockerfile.v0")).partition(" ")[0]
     if not is_built_in(frontend):
         raise DockerfileError(
             f'unsupported syntax "{frontend[:200]}": docker/dockerfile is built in, '
             "and no other frontend can be used",
-            lines=[Lines(1, source.directive_lines)],
+            lines=[] if override else [Lines(1, source.directive_lines)],
         )
 
 

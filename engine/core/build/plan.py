@@ -37,6 +37,7 @@ def plan_build(
     """
     steps: list[Step] = []
     targets: list[Target] = []
+    stages: list[Target] = []
     missing: dict[ImageWanted, None] = {}
     generator = _generator(options, images, machine)
     if isinstance(generator, ImageWanted):
@@ -52,10 +53,15 @@ def plan_build(
                 steps += (scanning := scan(scope, finished, generator))
                 target = replace(target, scan=scanning[-1].id)
             targets.append(target)
+            if options.exports_stages:
+                unlabelled = replace(scope, options=replace(options, labels={}))
+                stages += [_target(unlabelled, stage) for stage in finished.stages[:-1]]
     if missing:
         return MissingImages(tuple(missing))
     merged = _merged(steps)
-    return Plan(steps=merged, targets=tuple(targets), local_paths=paths_read(merged))
+    return Plan(
+        steps=merged, targets=tuple(targets), stages=tuple(stages), local_paths=paths_read(merged)
+    )
 
 
 def _generator(

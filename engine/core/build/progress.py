@@ -10,6 +10,7 @@ from msgspec import Struct
 from engine.core.build.instructions import Lines
 
 CANCELED = "context canceled"  # an error with this ending is shown as CANCELED
+IMAGE_EXISTS = "image exists already"  # the export's line when a build changed nothing
 
 
 class StepNews(Struct, frozen=True, kw_only=True, tag="step"):

@@ -229,9 +229,11 @@ class Target:
 class Plan:
     """Steps in an order in which they may run, each after those it needs.
 
-    `local_paths` says which paths of each local folder are read; () means all of it.
+    `local_paths` says which paths of each local folder are read; () means all of it. `stages` are
+    the stages before the target, if the options ask for their images.
     """
 
     steps: tuple[Step, ...]
     targets: tuple[Target, ...]
+    stages: tuple[Target, ...] = ()
     local_paths: Mapping[str, tuple[str, ...]] = field(default_factory=dict)

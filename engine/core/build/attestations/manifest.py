@@ -5,7 +5,7 @@ Source:  BuildKit's documentation, "Image attestation storage".
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -20,7 +20,9 @@ from engine.core.images.manifest import (
     OCI_MANIFEST,
     Descriptor,
     Manifest,
+    read_manifest,
 )
+from engine.core.images.push_plan import encode_manifest
 
 STATEMENT = "application/vnd.in-toto+json"
 PREDICATE_TYPE = "in-toto.io/predicate-type"
@@ -62,6 +64,14 @@ def in_oci_form(manifest: Manifest) -> Manifest:
         config=replace(manifest.config, mediaType=OCI_CONFIG),
         layers=[replace(each, mediaType=f"{OCI_LAYER}+gzip") for each in manifest.layers],
     )
+
+
+def annotated_manifest(document: bytes, annotations: Mapping[str, str]) -> bytes:
+    """Return an image's manifest with annotations, in OCI's form: Docker's form has none."""
+    manifest = read_manifest(document)
+    assert isinstance(manifest, Manifest)
+    merged = {**manifest.annotations, **annotations}
+    return encode_manifest(replace(in_oci_form(manifest), annotations=merged))
 
 
 def _describe(media_type: str, document: bytes, annotations: dict[str, str]) -> Descriptor:

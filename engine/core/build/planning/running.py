@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from engine.core.build.builtin_arguments import CACHE_MOUNT_NS
 from engine.core.build.heredocs import script, shell_text
 from engine.core.build.instructions import Command, Run
 from engine.core.build.mount_flags import MountFlag, read_mounts
@@ -55,6 +56,9 @@ def _arguments(state: StageState) -> list[str]:
 
 def _mount(state: StageState, flag: MountFlag) -> tuple[StageState, Mount]:
     """Return a mount with its source; a new cache may be filled from one, a bind always is."""
+    namespace = state.scope.options.arguments.get(CACHE_MOUNT_NS)
+    if namespace and flag.mount.kind == "cache":
+        flag = replace(flag, mount=replace(flag.mount, id=f"{namespace}/{flag.mount.id}"))
     if flag.from_:
         state, source = source_named(state, flag.from_)
         return state, replace(flag.mount, source=source)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from api.errors import InvalidArgument
 from engine.core.build.errors import DockerfileError
+from engine.core.build.export_options import read_epoch_s
 from engine.core.build.findings import Findings
 from engine.core.build.instructions import Dockerfile
 from engine.core.build.options import BuildOptions
@@ -16,7 +17,6 @@ from engine.core.images.manifest import Platform
 from engine.core.images.platform import normalized, write_platform
 
 _EPOCH = "SOURCE_DATE_EPOCH"
-_LAST_SECOND = 253_402_300_799  # of the year 9999, which times in an image can say
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,11 +38,7 @@ class Scope:
     def epoch_s(self) -> int | None:
         """The time that SOURCE_DATE_EPOCH says. Errors: InvalidArgument."""
         text = self.options.arguments.get(_EPOCH) or self.arguments.get(_EPOCH)
-        if not text:
-            return None
-        if not (text.isascii() and text.isdecimal()) or int(text[:20]) > _LAST_SECOND:
-            raise InvalidArgument(f"invalid {_EPOCH}: {text[:64]}: it is seconds since 1970")
-        return int(text)
+        return read_epoch_s(text or "", _EPOCH)
 
 
 def scopes_of(

@@ -98,7 +98,7 @@ async def test_context_that_is_no_tar_leaves_nothing(tmp_path: Path) -> None:
     contexts = UploadedContexts(tmp_path, FakeTrees())
 
     with pytest.raises(InvalidArgument, match="must be a tar"):
-        async with contexts.receive(_nothing(), {}):
+        async with contexts.receive(_nothing(), {}, is_classic=True):
             pass
 
     assert [".trash"] == os.listdir(tmp_path)

@@ -56,11 +56,10 @@ def test_steps_are_shown_in_the_order_of_the_file() -> None:
     assert "" == shown(output, ended(FROM_B), begun(RUN_Y), log(RUN_Y, b"why\n"))
     assert "Step 2/7 : RUN x\n" == shown(output, ended(FROM_A), begun(RUN_X))
     assert "ex\n" == shown(output, log(RUN_X, b"ex\n"))
-    assert "Step 3/7 : FROM b\nStep 4/7 : ENV A=b\nStep 5/7 : COPY --from=one /x /\n" == shown(
-        output, ended(RUN_X)
-    )
-    assert " ---> Using cache\nStep 6/7 : RUN y\nwhy\n" == shown(
-        output, ended(COPY, is_cached=True)
+    assert "Step 3/7 : FROM b\nStep 4/7 : ENV A=b\n" == shown(output, ended(RUN_X))
+    assert shown(output, ended(COPY, is_cached=True)) == (
+        " ---> Using cache\nStep 5/7 : COPY --from=one /x /\n"
+        " ---> Using cache\nStep 6/7 : RUN y\nwhy\n"
     )
     assert 'Step 7/7 : CMD ["z"]\n' == shown(output, ended(RUN_Y))
     assert [] == list(output.finish())
@@ -98,3 +97,19 @@ def test_news_of_what_is_in_no_file_are_passed_over() -> None:
     internal = StepNews(id="i", name="[internal] load build context", started_ns=1)
 
     assert "" == shown(output, internal, log(internal, b"x"))
+
+
+def test_standard_error_is_red() -> None:
+    output = ClassicOutput(parse_dockerfile(b"FROM scratch\nRUN x"))
+    run = step("RUN x", 2)
+
+    found = shown(output, begun(run), replace(log(run, b"bad\n"), stream=2), log(run, b"good\n"))
+
+    assert found.endswith("RUN x\n\x1b[91mbad\n\x1b[0mgood\n")
+
+
+def test_failure_before_a_step_starts_shows_its_heading_without_the_password() -> None:
+    output = ClassicOutput(parse_dockerfile(b"FROM a\nENV A=b\nADD http://ci:s3cret@host/f /"))
+    shown(output, step("ADD", 3), ended(FROM_A))
+
+    assert list(output.fail()) == ["Step 3/3 : ADD http://xxxxx@host/f /\n"]

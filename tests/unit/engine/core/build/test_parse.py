@@ -307,7 +307,7 @@ AT = "dockerfile parse error on line "
 @pytest.mark.parametrize(
     ("source", "message"),
     [
-        (b"", "file with no instructions"),
+        (b"", "the Dockerfile (Dockerfile) cannot be empty"),
         (b"# only\n\n", "file with no instructions"),
         (b"ARG A", "dockerfile contains no stages to build"),
         ("FROM a".encode("utf-16"), "the Dockerfile is no UTF-8 text"),

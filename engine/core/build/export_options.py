@@ -1,0 +1,166 @@
+"""Validate the attributes of `--output`, `--cache-to` and `--cache-from`.
+
+An attribute is honoured, refused here before the build starts, or named in a warning.
+Source:  BuildKit's exporters and cache backends.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from api.errors import InvalidArgument, Unsupported
+from api.go_text import read_bool
+from engine.core.images.manifest import Platform
+from engine.core.images.platform import normalized, parse_platform
+
+_ANNOTATION = re.compile(r"annotation(?:-([a-z-]+))?(?:\[([\w/.-]+)\])?\.(\S+)")
+_LEVELS = frozenset({"manifest", "index", "manifest-descriptor", "index-descriptor"})
+_FLAGS = frozenset({
+    "attestation-inline", "force-compression", "ignore-error", "image-manifest", "name-canonical",
+    "oci-artifact", "oci-mediatypes", "platform-split", "prefer-nondist-layers", "push",
+    "push-by-digest", "registry.insecure", "rewrite-timestamp", "store", "tar", "unpack",
+})  # fmt: skip
+_ON_BY_DEFAULT = frozenset({"image-manifest", "oci-mediatypes", "store"})
+# Clients act on `context`, `dest`, `digest`, `reset`, `src` and `tag` themselves. buildx adds
+# `unpack=false` to a push, as a hint that the image need not run here.
+_IMAGE = frozenset({
+    "name", "push", "unpack", "oci-mediatypes", "attestation-inline", "source-date-epoch",
+    "context",
+})  # fmt: skip
+_ARCHIVE = frozenset({
+    "name", "dest", "tar", "compression", "force-compression", "attestation-inline",
+    "source-date-epoch", "context",
+})  # fmt: skip
+_FILES = frozenset({"name", "dest", "platform-split", "attestation-prefix", "attestation-inline"})
+_CACHE = frozenset({"mode", "compression", "force-compression", "ignore-error"})
+_HONOURED = {
+    "moby": _IMAGE, "image": _IMAGE, "docker": _ARCHIVE, "oci": _ARCHIVE,
+    "local": _FILES, "tar": _FILES,
+}  # fmt: skip
+_HONOURED_BY_CACHE = {
+    "registry": _CACHE | {"ref"},
+    "local": _CACHE | {"dest", "src", "tag", "digest", "reset"},
+    "inline": frozenset({"ignore-error"}),
+}
+_LAST_SECOND = 253_402_300_799  # of the year 9999
+
+
+@dataclass(frozen=True, slots=True)
+class Annotation:
+    """An `--annotation`. `level` is its place, such as "index"; `platform` "" means all."""
+
+    level: str
+    platform: str
+    key: str
+    value: str
+
+
+def read_flag(attributes: Mapping[str, str], name: str) -> bool | None:
+    """Return a boolean attribute, None if it is absent; an empty value is true.
+
+    Errors:  InvalidArgument.
+    """
+    if name not in attributes:
+        return None
+    flag = read_bool(attributes[name].lower() or "true")
+    if flag is None:
+        raise InvalidArgument(f"non-bool value specified for {name}: {attributes[name][:64]!r}")
+    return flag
+
+
+def read_epoch_s(text: str, name: str) -> int | None:
+    """Return seconds since 1970, None for an empty text. Errors: InvalidArgument."""
+    if not text:
+        return None
+    if not (text.isascii() and text.isdecimal()) or int(text[:20]) > _LAST_SECOND:
+        raise InvalidArgument(f"invalid {name}: {text[:64]}: it is seconds since 1970")
+    return int(text[:20])
+
+
+def read_annotations(attributes: Mapping[str, str]) -> list[Annotation]:
+    """Return an exporter's annotations. Errors: InvalidArgument."""
+    annotations = []
+    for name, value in attributes.items():
+        if match := _ANNOTATION.fullmatch(name):
+            level = match[1] or "manifest"
+            if level not in _LEVELS:
+                raise InvalidArgument(f"unrecognized annotation type {level[:64]}")
+            annotations.append(Annotation(level, match[2] or "", match[3], value))
+    return annotations
+
+
+def manifest_annotations(attributes: Mapping[str, str], platform: Platform) -> dict[str, str]:
+    """Return the annotations of one platform's manifest. Errors: InvalidArgument."""
+    annotations = sorted(read_annotations(attributes), key=lambda each: (each.key, each.platform))
+    return {
+        each.key: each.value
+        for each in annotations
+        if each.level == "manifest" and (not each.platform or _is_platform(each.platform, platform))
+    }
+
+
+def index_annotations(attributes: Mapping[str, str]) -> dict[str, str]:
+    """Return the annotations of the index. Errors: InvalidArgument."""
+    return {each.key: each.value for each in read_annotations(attributes) if each.level == "index"}
+
+
+def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
+    """Return a warning for each attribute that has no effect.
+
+    Errors:  Unsupported (the exporter, `push-by-digest`), InvalidArgument (a value).
+    """
+    if kind not in _HONOURED:
+        raise Unsupported(
+            f"exporter {kind[:64]!r} is not supported: use image, docker, oci, local or tar"
+        )
+    if read_flag(attributes, "push-by-digest") and read_flag(attributes, "push"):
+        raise Unsupported("push-by-digest is not supported: push the image under a tag")
+    read_epoch_s(attributes.get("source-date-epoch", ""), "source-date-epoch")
+    read_annotations(attributes)
+    honoured = _HONOURED[kind]
+    if honoured is _IMAGE and attributes.get("compression") == "gzip":
+        honoured |= {"compression"}  # a push compresses new layers with gzip
+    names = _without_effect(attributes, honoured)
+    if honoured is not _FILES:
+        names = (name for name in names if not _is_honoured_annotation(name))
+    return [_warning(f"the {kind} exporter", name, attributes) for name in names]
+
+
+def check_cache(kind: str, attributes: Mapping[str, str]) -> list[str]:
+    """Return a warning for each attribute of a cache that has no effect.
+
+    Errors:  InvalidArgument (a value).
+    """
+    if kind not in _HONOURED_BY_CACHE:
+        return []  # the import or export itself reports an unknown type
+    names = _without_effect(attributes, _HONOURED_BY_CACHE[kind])
+    return [
+        _warning(f"the {kind} cache", name, attributes)
+        for name in names
+        if (name, attributes[name]) != ("mode", "min")
+    ]
+
+
+def _without_effect(attributes: Mapping[str, str], honoured: frozenset[str]) -> Iterator[str]:
+    """Yield the names that are not honoured, except flags that ask for the default."""
+    for name in sorted(attributes):
+        is_default = name in _FLAGS and read_flag(attributes, name) == (name in _ON_BY_DEFAULT)
+        if name not in honoured and not is_default:
+            yield name
+
+
+def _is_honoured_annotation(name: str) -> bool:
+    match = _ANNOTATION.fullmatch(name)
+    return match is not None and match[1] in {None, "manifest", "index"}
+
+
+def _is_platform(text: str, platform: Platform) -> bool:
+    return normalized(parse_platform(text, platform)) == normalized(platform)
+
+
+def _warning(subject: str, name: str, attributes: Mapping[str, str]) -> str:
+    # Values of unknown attributes may be credentials.
+    value = f"={attributes[name][:64]}" if name in _FLAGS or name == "compression" else ""
+    return f"option {name[:100]}{value} of {subject} is not supported and has no effect"
