@@ -16,6 +16,7 @@ from agent.core.standing import Standing, has_control, refusal
 from agent.ports.manager_api import ManagerApi, Outgoing, fetch
 from api.errors import Forbidden, NoSuchNetwork, SkepError
 from api.filters import Filters
+from api.labels import check_network_labels
 from api.node_networks import NODE_NETWORKS
 from api.types.networks import (
     Network,
@@ -125,7 +126,9 @@ async def create_any(env: NodeNetworks, wanted: NetworkCreateRequest) -> Network
     if wanted.ConfigOnly or (wanted.Driver != _OVERLAY and wanted.Scope != SWARM):
         if await _has_cluster_name(env, wanted.Name):
             raise NetworkExists(wanted.Name)
-        return await create(env.engine, wanted)
+        warning = check_network_labels(wanted)
+        created = await create(env.engine, wanted)
+        return replace(created, Warning="; ".join(filter(None, (created.Warning, warning))))
     if wanted.Scope == LOCAL:
         raise ScopeDowngrade
     _check_control(env)

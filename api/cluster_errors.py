@@ -22,6 +22,7 @@ class InvalidSpec(InvalidArgument):
 
     def __init__(self, text: str) -> None:
         super().__init__(rpc_text("InvalidArgument", text))
+        self.reason = text
 
 
 class FailedPrecondition(SkepError):

@@ -37,7 +37,7 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         state = first_state(
             addresses,
             PendingJoin(
-                remotes=remotes, token=request.JoinToken, availability=request.Availability
+                remotes=remotes, token=request.JoinToken, availability=request.Availability.lower()
             ),
         )
         await env.file.save(state)
@@ -58,5 +58,5 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
 def _check(request: SwarmJoinRequest) -> None:
     if not request.RemoteAddrs:
         raise InvalidArgument("at least 1 RemoteAddr is required to join")
-    if request.Availability and request.Availability not in set(NodeAvailability):
+    if request.Availability and request.Availability.lower() not in set(NodeAvailability):
         raise InvalidArgument(f'invalid Availability: "{request.Availability}"')

@@ -12,6 +12,7 @@ from starlette.responses import Response
 
 from api.http.bodies import Answer, Empty, StreamAnswer, body
 from api.http.query import Arguments, Query
+from api.labels import Place, check_labels
 from api.types.containers import (
     ContainerCreateRequest,
     ContainerSummary,
@@ -66,6 +67,9 @@ async def create_container(
     """Create a container: 400, 404 (image, also one for another platform), 409 (name)."""
     host, warnings = translated(wanted.HostConfig or HostConfig(), version_of(request))
     wanted = replace(wanted, HostConfig=host)
+    # Only warnings: one compose file may serve both as a stack and for plain containers.
+    labels = wanted.Labels or {}
+    warnings = [*warnings, *check_labels(labels, Place.CONTAINER, [labels])]
     made = await create(env, wanted, query.text("name"), platform=query.text("platform"))
     return Answer(replace(made, Warnings=[*made.Warnings, *warnings]), status=201)
 

@@ -9,6 +9,8 @@ from fastapi import APIRouter, Request
 from api.errors import Unavailable
 from api.http.bodies import Answer, Empty, body
 from api.http.query import Query
+from api.label_log import check_and_log_labels
+from api.labels import Place
 from api.types.volumes import VolumeCreateRequest
 from api.versions import version_of
 from engine.routes.envs import Volumes
@@ -46,6 +48,7 @@ async def create_volume(
     """Create a volume, or return the existing one of that name."""
     if wanted.ClusterVolumeSpec is not None:
         raise NotAManager
+    check_and_log_labels(wanted.Labels or {}, Place.VOLUME)
     record = await create(
         env,
         wanted.Name,

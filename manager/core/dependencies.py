@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final
@@ -19,6 +20,9 @@ from manager.core.store.transaction import Transaction
 
 LABEL: Final = "skep.depends_on"
 _STACK: Final = "com.docker.stack.namespace"
+LENGTH_LIMIT: Final = 4096
+_MISSING_COLON: Final = re.compile(r"[^\s,:]\s++(started|healthy|complete)(?![-\w:])")
+_NAME: Final = re.compile(r"[a-zA-Z0-9][-_a-zA-Z0-9]*")
 
 
 class Condition(StrEnum):
@@ -36,33 +40,74 @@ class Dependency(Struct, frozen=True):
     condition: Condition
 
 
+# Compose's words for the conditions are understood too.
+_CONDITIONS: Final = {
+    "": Condition.HEALTHY,
+    **{condition.value: condition for condition in Condition},
+    "completed": Condition.COMPLETE,
+    "service_started": Condition.STARTED,
+    "service_healthy": Condition.HEALTHY,
+    "service_completed_successfully": Condition.COMPLETE,
+}
+
+
 def dependencies_of(spec: ServiceSpec) -> list[Dependency]:
-    """Return a service's dependencies. Errors: InvalidSpec, with the label's name."""
+    """Return a service's dependencies, without invalid ones that an older release stored."""
+    return [dependency for item in _items(spec) if (dependency := _dependency(item))]
+
+
+def check_dependencies(spec: ServiceSpec) -> None:
+    """Refuse an invalid label. Errors: InvalidSpec, with the label's name."""
+    if len(spec.Labels.get(LABEL, "")) > LENGTH_LIMIT:
+        raise InvalidSpec(f"label {LABEL}: too long: the limit is {LENGTH_LIMIT} characters")
+    for item in _items(spec):
+        if _dependency(item) is None:
+            raise InvalidSpec(f"label {LABEL}: {item!r} is not a dependency: write db:healthy")
+    if found := _MISSING_COLON.search(spec.Labels.get(LABEL, "")):
+        raise InvalidSpec(f"label {LABEL}: put a colon before {found[1]}: write db:{found[1]}")
+
+
+def has_new_spelling(spec: ServiceSpec) -> bool:
+    """Return whether release 0.2.0 would refuse the label, or read other dependencies from it."""
     text = spec.Labels.get(LABEL, "")
-    return [_dependency(part.strip()) for part in text.split(",")] if text.strip() else []
+    items = [item.strip() for item in text.split(",")] if text.strip() else []
+    return items != _items(spec) or any(
+        item.partition(":")[2] not in ("", *Condition) and _dependency(item) for item in items
+    )
 
 
-def _dependency(text: str) -> Dependency:
-    name, _, condition = text.partition(":")
-    if not name or condition not in ("", *Condition):
-        raise InvalidSpec(f"label {LABEL}: {text!r} is not a dependency: write db:healthy")
-    return Dependency(name, Condition(condition or Condition.HEALTHY))
+def _items(spec: ServiceSpec) -> list[str]:
+    """Split the label at commas and blanks; it may be quoted, or a list in brackets."""
+    text = spec.Labels.get(LABEL, "")
+    if not text or len(text) > LENGTH_LIMIT:  # an older release's label; it had commas only
+        return [item.strip() for item in text.split(",")] if text else []
+    text = ":".join(part.strip() for part in text.split(":"))
+    return re.findall(r"""[^\s,"'\[\]]+""", text)
+
+
+def _dependency(item: str) -> Dependency | None:
+    name, _, word = item.partition(":")
+    condition = _CONDITIONS.get(word.lower())
+    return Dependency(name, condition) if condition and _NAME.fullmatch(name) else None
 
 
 def check_cycles(tx: Transaction, service: Service) -> None:
-    """Refuse circular dependencies. Errors: InvalidSpec."""
-    _follow(tx, service, [service.spec.Name], service.id)
-
-
-def _follow(view: View | Transaction, service: Service, path: list[str], first_id: str) -> None:
-    for dependency in dependencies_of(service.spec):
-        found = find_named(view, service.spec, dependency.name)
-        if found is None:
-            continue
-        if found.id == first_id or found.spec.Name in path:
-            circle = " -> ".join([*path, found.spec.Name])
-            raise InvalidSpec(f"label {LABEL}: these services depend on one another: {circle}")
-        _follow(view, found, [*path, found.spec.Name], first_id)
+    """Refuse dependencies that lead back to the service. Errors: InvalidSpec."""
+    dependents: dict[str, Service] = {}
+    queue = [service]
+    for dependent in queue:
+        for dependency in dependencies_of(dependent.spec):
+            found = find_named(tx, dependent.spec, dependency.name)
+            if found is None or found.id in dependents:
+                continue
+            dependents[found.id] = dependent
+            queue.append(found)
+            if found.id == service.id:
+                circle = [service, dependent]
+                while circle[-1].id != service.id:
+                    circle.append(dependents[circle[-1].id])
+                names = " -> ".join(member.spec.Name for member in reversed(circle))
+                raise InvalidSpec(f"label {LABEL}: these services depend on one another: {names}")
 
 
 def waits_for(view: View, service: Service) -> str:

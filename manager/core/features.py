@@ -19,6 +19,7 @@ from api.errors import Conflict
 from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
+from manager.core import dependencies, timetable
 
 Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec
 
@@ -66,6 +67,18 @@ FEATURES: Final = (
         label="skep.rotate",
         kinds=(SecretSpec, ConfigSpec),
         routes=("/secrets/*/rotate", "/configs/*/rotate"),
+    ),
+    Feature(
+        name="newer spellings of schedules",
+        schema=3,
+        label="skep.schedule",
+        is_used=timetable.has_new_spelling,
+    ),
+    Feature(
+        name="newer spellings of dependencies",
+        schema=3,
+        label="skep.depends_on",
+        is_used=dependencies.has_new_spelling,
     ),
 )
 

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from api.types.cluster_networks import EndpointSpec, PortConfig, PublishMode, ResolutionMode
 from api.types.container_spec import ContainerSpec, DNSConfig
+from api.types.containers import BindOptions, Mount
 from api.types.resources import Limit, ResourceObject, ResourceRequirements
 from api.types.services import (
     FailureAction,
@@ -60,7 +61,11 @@ def stop_grace_ns(task: TaskSpec) -> int:
 def _normal_task(task: TaskSpec) -> TaskSpec:
     container = task.ContainerSpec
     if container is not None:
-        container = replace(container, Isolation=container.Isolation or "default")
+        container = replace(
+            container,
+            Isolation=container.Isolation.lower() or "default",
+            Mounts=[_normal_mount(mount) for mount in container.Mounts],
+        )
     restart = task.RestartPolicy
     if restart is not None and not restart.Condition:
         restart = replace(restart, Condition=RestartCondition.ANY.value)
@@ -70,6 +75,13 @@ def _normal_task(task: TaskSpec) -> TaskSpec:
         RestartPolicy=restart,
         Runtime=task.Runtime or RuntimeType.CONTAINER.value,
     )
+
+
+def _normal_mount(mount: Mount) -> Mount:
+    options = mount.BindOptions
+    if isinstance(options, BindOptions) and isinstance(options.Propagation, str):
+        options = replace(options, Propagation=options.Propagation.lower())
+    return replace(mount, Type=mount.Type.lower() or "bind", BindOptions=options)
 
 
 def _normal_mode(mode: ServiceMode) -> ServiceMode:
@@ -109,8 +121,8 @@ def _normal_endpoint(spec: EndpointSpec | None) -> EndpointSpec | None:
 def _normal_port(port: PortConfig) -> PortConfig:
     return replace(
         port,
-        Protocol=port.Protocol or "tcp",
-        PublishMode=port.PublishMode or PublishMode.INGRESS.value,
+        Protocol=port.Protocol.lower() or "tcp",
+        PublishMode=port.PublishMode.lower() or PublishMode.INGRESS.value,
     )
 
 

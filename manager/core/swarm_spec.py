@@ -52,7 +52,10 @@ def merged(wanted: SwarmSpec, current: SwarmSpec) -> SwarmSpec:
         Dispatcher=_over(wanted.Dispatcher, current.Dispatcher),
         CAConfig=replace(
             authority,
-            ExternalCAs=wanted.CAConfig.ExternalCAs,
+            ExternalCAs=[
+                replace(external, Protocol=external.Protocol.lower())
+                for external in wanted.CAConfig.ExternalCAs
+            ],
             SigningCACert=wanted.CAConfig.SigningCACert,
             SigningCAKey=wanted.CAConfig.SigningCAKey,
             ForceRotate=wanted.CAConfig.ForceRotate,

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from enum import StrEnum
+from functools import cache
 from typing import Final
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+from zoneinfo import ZoneInfo, available_timezones
 
 from cronsim import CronSim, CronSimError
 from msgspec import Struct
@@ -14,11 +15,14 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
+from manager.core.cron import normalize_cron
+from manager.core.label_values import unquote
 from manager.core.objects.service import JobRun
 
 LABEL: Final = "skep.schedule"
 _NS: Final = 10**9
 _IN_TIME_NS: Final = 60 * _NS
+_QUOTE_LIMIT: Final = 64
 
 
 class Overlap(StrEnum):
@@ -43,8 +47,9 @@ class Timetable(Struct, frozen=True, kw_only=True):
     def next_ns(self, after_ns: int) -> int:
         """Return the first due time after `after_ns`; 0 for never."""
         after = datetime.fromtimestamp(after_ns // _NS, UTC).astimezone(ZoneInfo(self.zone))
-        found = next(CronSim(self.cron, after), None)
-        return 0 if found is None else int(found.timestamp()) * _NS
+        # While an hour repeats, cronsim first yields the fixed times of its earlier pass.
+        moments_ns = (int(moment.timestamp()) * _NS for moment in CronSim(self.cron, after))
+        return next((moment_ns for moment_ns in moments_ns if moment_ns > after_ns), 0)
 
 
 def timetable_of(spec: ServiceSpec) -> Timetable | None:
@@ -52,14 +57,9 @@ def timetable_of(spec: ServiceSpec) -> Timetable | None:
 
     Errors:  InvalidSpec, with the name of an invalid label.
     """
-    given = {
-        k: v.strip() for k, v in spec.Labels.items() if k == LABEL or k.startswith(f"{LABEL}.")
-    }
+    given = {label: unquote(spec.Labels[label]) for label in _READERS if label in spec.Labels}
     if not given:
         return None
-    for label in given:
-        if label not in _READERS:
-            raise InvalidSpec(f"label {label}: those of a schedule are {', '.join(_READERS)}")
     if LABEL not in given:
         raise InvalidSpec(f"label {next(iter(given))}: it needs {LABEL}")
     if spec.Mode.ReplicatedJob is None and spec.Mode.GlobalJob is None:
@@ -68,34 +68,71 @@ def timetable_of(spec: ServiceSpec) -> Timetable | None:
     return Timetable(**read)  # type: ignore[arg-type] # each reader gives its field's type
 
 
+def has_seconds(spec: ServiceSpec) -> bool:
+    """Return whether a schedule has six fields, which users of other crons read differently."""
+    return len(spec.Labels.get(LABEL, "").replace(", ", ",").split(maxsplit=6)) == 6
+
+
+def has_new_spelling(spec: ServiceSpec) -> bool:
+    """Return whether a valid schedule is spelled in a way that release 0.2.0 cannot read."""
+    try:
+        timetable = timetable_of(spec)
+    except InvalidSpec:
+        return False
+    if timetable is None:
+        return False
+    given = {label: spec.Labels[label].strip() for label in _READERS if label in spec.Labels}
+    if given.pop(LABEL).upper().split() != timetable.cron.split():
+        return True
+    return not set(given.values()) <= {timetable.zone, "run", *Overlap}
+
+
 def _cron(label: str, text: str) -> tuple[str, object]:
     try:
-        CronSim(text, datetime(2000, 1, 1, tzinfo=UTC))
-    except CronSimError as error:
+        cron = normalize_cron(text)
+        first = next(CronSim(cron, datetime(2000, 1, 1, tzinfo=UTC)), None)
+    except (CronSimError, ValueError, TypeError) as error:  # TypeError: cronsim, for `5L/2`
         raise InvalidSpec(
-            f"label {label}: {error}: {text!r}; write minute, hour, day, month, weekday: 0 3 * * *"
+            f"label {label}: {error}: {text[:_QUOTE_LIMIT]!r}; "
+            "write minute, hour, day, month, weekday: 0 3 * * *"
         ) from error
-    return "cron", text
+    if first is None:
+        raise InvalidSpec(f"label {label}: no date matches {text[:_QUOTE_LIMIT]!r}")
+    return "cron", cron
 
 
 def _zone(label: str, text: str) -> tuple[str, object]:
+    name = text[:_QUOTE_LIMIT]
     try:
-        ZoneInfo(text)
-    except (ZoneInfoNotFoundError, ValueError, OSError) as error:
-        raise InvalidSpec(f"label {label}: no time zone {text!r}: write Europe/Berlin") from error
-    return "zone", text
+        ZoneInfo(name)
+    except (KeyError, ValueError, OSError, TypeError) as error:
+        if name.lower() not in _zone_names():
+            raise InvalidSpec(
+                f"label {label}: no time zone {name!r}: write Europe/Berlin"
+            ) from error
+        name = _zone_names()[name.lower()]
+    return "zone", name
+
+
+@cache
+def _zone_names() -> Mapping[str, str]:
+    return {name.lower(): name for name in available_timezones()}
 
 
 def _overlap(label: str, text: str) -> tuple[str, object]:
-    if text not in [*Overlap]:
-        raise InvalidSpec(f"label {label}: expected {', '.join(Overlap)}, not {text!r}")
-    return "overlap", Overlap(text)
+    return "overlap", Overlap(_one_of(label, text, [*Overlap]))
 
 
 def _missed(label: str, text: str) -> tuple[str, object]:
-    if text not in ("run", "skip"):
-        raise InvalidSpec(f"label {label}: expected run or skip, not {text!r}")
-    return "runs_missed", text == "run"
+    return "runs_missed", _one_of(label, text, ["run", "skip"]) == "run"
+
+
+def _one_of(label: str, text: str, words: list[str]) -> str:
+    if text.lower() not in words:
+        raise InvalidSpec(
+            f"label {label}: expected {', '.join(words)}, not {text[:_QUOTE_LIMIT]!r}"
+        )
+    return text.lower()
 
 
 _READERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {

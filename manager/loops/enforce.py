@@ -16,6 +16,7 @@ from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.loops.feed import NEVER, follow
+from manager.loops.isolation import isolate
 from manager.loops.orchestrate import is_alike
 from manager.ports.store import Store
 from process.clock import Clock
@@ -62,7 +63,9 @@ def _change(node_id: str) -> Callable[[Transaction], int]:
         node: Node | None = tx.nodes.get(node_id)
         if node is None:
             return 0
-        actions = enforce(node, tx.tasks.by(node=node_id), tx.services.get)
+        actions = []
+        with isolate("node", node_id):
+            actions = enforce(node, tx.tasks.by(node=node_id), tx.services.get)
         for action in actions:
             carry_out(tx, action)
         return len(actions)

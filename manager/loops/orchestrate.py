@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import structlog
 
+from api.errors import Unavailable
 from api.ids import new_object_id
 from api.types.services import UpdateState
 from api.types.tasks import TaskState
@@ -27,6 +28,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.loops.agenda import Agenda
 from manager.loops.feed import follow
+from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import is_rebalanced, rebalancing, service_view
 from manager.ports.store import Store
 from process.clock import Clock
@@ -102,16 +104,35 @@ class OrchestrateLoop:
             self._has_node_news = False
             self._add_services_that_follow_nodes()
         changes: list[Callable[[Transaction], None]] = []
+        planned: list[str] = []
         due = self._agenda.take(self._clock.now_s())
         for place, service_id in enumerate(due):
-            changes += self._plan(service_id)
+            with isolate("service", service_id, self._retry):
+                changes += self._plan(service_id)
+                planned.append(service_id)
             if len(changes) * _CHUNK >= _ENOUGH:
                 for rest in due[place + 1 :]:
                     self._agenda.add(rest)
                 break
         if changes:
-            await self._store.batch(changes)
+            await self._commit(changes, planned)
         return self._agenda.pause_s(self._clock.now_s())
+
+    async def _commit(
+        self, changes: list[Callable[[Transaction], None]], service_ids: list[str]
+    ) -> None:
+        """Commit changes. If one fails, plan and commit each of the services by itself."""
+        try:
+            await self._store.batch(changes)
+        except Unavailable:
+            raise
+        except Exception:  # the culprit fails again, and is logged then
+            for service_id in service_ids:
+                with isolate("service", service_id, self._retry):
+                    await self._store.batch(self._plan(service_id))
+
+    def _retry(self, service_id: str) -> None:
+        self._agenda.add(service_id, self._clock.now_s() + RETRY_S)
 
     def _plan(self, service_id: str) -> Iterable[Callable[[Transaction], None]]:
         """Return the changes that are due for a service."""

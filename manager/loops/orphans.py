@@ -19,6 +19,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.core.task_life import observe
 from manager.loops.feed import NEVER, follow
+from manager.loops.isolation import RETRY_S, isolate
 from manager.ports.store import Store
 from process.clock import Clock
 from process.times import to_api_time
@@ -72,8 +73,9 @@ class OrphanLoop:
         now_s = self._clock.now_s()
         for node_id in [each for each, at_s in self._given_up.items() if at_s <= now_s]:
             del self._given_up[node_id]
-            if count := await self._store.update(_change(node_id)):
-                log.warning("tasks.orphaned", node_id=node_id, tasks=count)
+            with isolate("node", node_id, lambda failed: self._give_up_in(failed, RETRY_S)):
+                if count := await self._store.update(_change(node_id)):
+                    log.warning("tasks.orphaned", node_id=node_id, tasks=count)
         return min(self._given_up.values(), default=NEVER) - now_s
 
     def _give_up_in(self, node_id: str, seconds: float) -> None:

@@ -19,6 +19,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.loops.agenda import Agenda
 from manager.loops.feed import follow
+from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import service_view
 from manager.ports.store import Store
 from process.clock import Clock
@@ -62,12 +63,19 @@ class ReapLoop:
     async def act(self) -> float:
         """Delete the tasks that are due."""
         for service_id in self._agenda.take(self._clock.now_s()):
-            began_s = self._clock.now_s()
-            found = reap(service_view(self._store.view(), service_id, {}))
-            self._agenda.rest(service_id, began_s, self._clock.now_s())
-            if found:
-                await self._store.batch(map(_change, _chunks(found)))
+            with isolate("service", service_id, self._retry):
+                await self._reap(service_id)
         return self._agenda.pause_s(self._clock.now_s())
+
+    async def _reap(self, service_id: str) -> None:
+        began_s = self._clock.now_s()
+        found = reap(service_view(self._store.view(), service_id, {}))
+        self._agenda.rest(service_id, began_s, self._clock.now_s())
+        if found:
+            await self._store.batch(map(_change, _chunks(found)))
+
+    def _retry(self, service_id: str) -> None:
+        self._agenda.add(service_id, self._clock.now_s() + RETRY_S)
 
     def _add(self, service_id: str) -> None:
         self._agenda.add(service_id, self._clock.now_s() + _DELAY_S)

@@ -7,6 +7,8 @@ from collections.abc import Callable
 import structlog
 from msgspec.structs import replace
 
+from api.cluster_errors import InvalidSpec
+from api.types.services import UpdateState, UpdateStatus
 from api.types.tasks import TaskState
 from manager.core.objects.service import Service
 from manager.core.store.apply import Event
@@ -16,12 +18,15 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.core.timetable import Timetable, due_ns, next_run, timetable_of
 from manager.loops.feed import NEVER, follow
+from manager.loops.isolation import RETRY_S, isolate
 from manager.ports.store import Store
 from process.clock import Clock
+from process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 
 _NS = 1e9
+_STOPPED = "schedule stopped: "
 
 
 class TimetableLoop:
@@ -32,6 +37,7 @@ class TimetableLoop:
         self._clock = clock
         self._now_ns = now_ns
         self._timetables: dict[str, Timetable] = {}
+        self._to_report: set[str] = set()
 
     async def run(self) -> None:
         """Begin runs until cancelled."""
@@ -49,7 +55,11 @@ class TimetableLoop:
             self._take(event.object)
 
     def _take(self, service: Service) -> None:
-        found = None if service.is_removed else timetable_of(service.spec)
+        found, problem = _read(service)
+        if problem != _shown_problem(service):
+            self._to_report.add(service.id)
+            if problem:
+                log.warning("schedule.stopped", service_id=service.id, reason=problem)
         if found is None:
             self._timetables.pop(service.id, None)
         else:
@@ -57,17 +67,64 @@ class TimetableLoop:
 
     async def act(self) -> float:
         """Begin the runs that are due; return the seconds until the next one."""
+        while self._to_report:
+            service_id = self._to_report.pop()
+            with isolate("service", service_id):
+                await self._store.update(_report(service_id))
         pause_s, now_ns = NEVER, self._now_ns()
         for service_id, timetable in [*self._timetables.items()]:
-            service = self._store.view().services.get(service_id)
-            if service is None or service.job is None:
-                continue
-            moment_ns = due_ns(timetable, service.job, now_ns)
-            if moment_ns > now_ns:
-                pause_s = min(pause_s, (moment_ns - now_ns) / _NS)
-            elif moment_ns and await self._store.update(_begin(service_id, timetable)):
+            wait_s = RETRY_S
+            with isolate("service", service_id):
+                wait_s = await self._run_if_due(service_id, timetable, now_ns)
+            if not wait_s:
                 return 0.0
+            pause_s = min(pause_s, wait_s)
         return pause_s
+
+    async def _run_if_due(self, service_id: str, timetable: Timetable, now_ns: int) -> float:
+        """Return the seconds until a job's next run; 0 if this call began or skipped one."""
+        service = self._store.view().services.get(service_id)
+        if service is None or service.job is None:
+            return NEVER
+        moment_ns = due_ns(timetable, service.job, now_ns)
+        if moment_ns > now_ns:
+            return (moment_ns - now_ns) / _NS
+        if moment_ns and await self._store.update(_begin(service_id, timetable)):
+            return 0.0
+        return NEVER
+
+
+def _read(service: Service) -> tuple[Timetable | None, str]:
+    """Return a job's timetable, or why this manager cannot read it.
+
+    An older release may have stored any text, and another manager may know more time zones.
+    """
+    if service.is_removed or service.job is None:
+        return None, ""
+    try:
+        return timetable_of(service.spec), ""
+    except InvalidSpec as error:
+        return None, _STOPPED + error.reason
+
+
+def _shown_problem(service: Service) -> str:
+    message = "" if service.update_status is None else service.update_status.Message
+    return message if message.startswith(_STOPPED) else ""
+
+
+def _report(service_id: str) -> Callable[[Transaction], None]:
+    """Return a change that shows a timetable's problem in the job's status, or clears it."""
+
+    def change(tx: Transaction) -> None:
+        service = tx.services.get(service_id)
+        if service is None or (problem := _read(service)[1]) == _shown_problem(service):
+            return
+        status = UpdateStatus(
+            State=UpdateState.PAUSED.value, StartedAt=to_api_time(tx.now_ns), Message=problem
+        )
+        tx.services.update(replace(service, update_status=status if problem else None))
+
+    return change
 
 
 def _begin(service_id: str, timetable: Timetable) -> Callable[[Transaction], bool]:

@@ -9,6 +9,8 @@ from fastapi import APIRouter, Request
 from api.http.author import author_of
 from api.http.bodies import Answer, Empty, body
 from api.http.query import Query
+from api.label_log import check_and_log_labels
+from api.labels import Place
 from api.types.contents import ContentVersion
 from manager.cluster.configs import CONFIG
 from manager.cluster.content_versions import rotate_contents
@@ -41,6 +43,7 @@ def _serve(kind: Kind[Any]) -> None:
     @router.post(f"{nouns}/create")
     async def post(env: Cluster, spec: Any = sent_spec) -> Answer:
         """Create an object: 409 if its name is taken."""
+        check_and_log_labels(spec.Labels, Place.SECRET)
         return Answer(await create_contents(env, kind, spec), status=201)
 
     @router.get(f"{nouns}/{{ref}}")
@@ -60,6 +63,8 @@ def _serve(kind: Kind[Any]) -> None:
     ) -> Empty:
         """Replace an object's labels. New content creates a version, if the object allows this."""
         version = version_argument(noun, query)
+        stored = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
+        check_and_log_labels(spec.Labels, Place.SECRET, stored)
         if spec.Data and spec.Labels.get(ROTATE) == "auto":
             await rotate_contents(env, kind, ref, spec.Data, author_of(request), spec.Labels)
         else:

@@ -55,7 +55,7 @@ async def admit(env: ClusterEnv, request: bytes, token: str, availability: str) 
     key_of_request(request)
     if (known := _node_of(view, request)) is not None:
         return await renew(env, request, known.id)
-    availability = availability or NodeAvailability.ACTIVE.value
+    availability = availability.lower() or NodeAvailability.ACTIVE.value
     check_availability(availability)
     node_id = new_object_id()
     chain = await _signed(env, cluster, request, node_id, role)

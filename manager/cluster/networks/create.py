@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from api.cluster_errors import NameConflict, Unimplemented
 from api.errors import Conflict, InvalidArgument
 from api.ids import new_object_id
+from api.labels import check_network_labels
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.networks import IPAMConfig, NetworkCreateRequest, NetworkCreateResponse
 from api.types.objects import Driver
@@ -57,9 +58,10 @@ async def create_network(env: ClusterEnv, wanted: NetworkCreateRequest) -> Netwo
     check_network_spec(spec)
     if wanted.EnableIPv4 is False and has_ipv4(spec):
         raise Ipv4Required
+    warning = check_network_labels(wanted)
     network = Network(id=new_object_id(), spec=spec)
     await env.store.update(lambda tx: add_network(tx, network))
-    return NetworkCreateResponse(Id=network.id)
+    return NetworkCreateResponse(Id=network.id, Warning=warning)
 
 
 def add_network(tx: Transaction, network: Network) -> None:

@@ -29,7 +29,7 @@ async def create_service(
     """
     service_id = new_object_id()
     spec = normal(replace(spec, Name=spec.Name or f"service-{service_id[:_NAME_DIGITS]}"))
-    check_service_spec(spec)
+    warnings = check_service_spec(spec)
 
     def change(tx: Transaction) -> None:
         wanted = bound(tx, spec)
@@ -45,4 +45,4 @@ async def create_service(
         keep_revision(tx, None, made, author)
 
     await env.store.update(change)
-    return ServiceCreateResponse(ID=service_id)
+    return ServiceCreateResponse(ID=service_id, Warnings=warnings or None)

@@ -33,7 +33,7 @@ from manager.core.rollout.changes import abort, active_rollout, change_service
 from manager.core.service_spec import normal
 from manager.core.store.tables import SERVICES
 from manager.core.store.transaction import Transaction
-from manager.core.timetable import timetable_of
+from manager.core.timetable import LABEL as SCHEDULE
 from manager.core.validate.services import check_service_spec
 from process.times import to_api_time
 
@@ -60,7 +60,7 @@ async def update_service(
              OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
     spec = normal(spec)
-    check_service_spec(spec)
+    warnings = check_service_spec(spec, _stored_specs(env, ref))
 
     def change(tx: Transaction) -> None:
         service = resolve_service(tx.services, ref)
@@ -79,7 +79,13 @@ async def update_service(
         change_service(tx, service, stored, author)
 
     await env.store.update(change)
-    return ServiceUpdateResponse()
+    return ServiceUpdateResponse(Warnings=warnings or None)
+
+
+def _stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:
+    """Return the present and previous spec; clients may send the latter to roll back."""
+    services = env.store.view().services.lookup(ref)
+    return [spec for service in services for spec in (service.spec, service.previous_spec) if spec]
 
 
 async def roll_back_service(
@@ -215,6 +221,6 @@ def manual_rollback(now_ns: int) -> UpdateStatus:
 
 def _next_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
     """Return the job run that an update starts; a job with a timetable keeps its schedule."""
-    if job is None or timetable_of(spec) is not None:
+    if job is None or SCHEDULE in spec.Labels:
         return job
     return JobRun(iteration=job.iteration + 1, started_ns=now_ns)

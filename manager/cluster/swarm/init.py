@@ -6,6 +6,8 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
+from api.label_log import check_and_log_labels
+from api.labels import Place
 from api.types.nodes import (
     NodeAvailability,
     NodeDescription,
@@ -44,6 +46,7 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
     locks = spec.EncryptionConfig.AutoLockManagers or request.AutoLockManagers
     spec = replace(spec, EncryptionConfig=replace(spec.EncryptionConfig, AutoLockManagers=locks))
     check_swarm_spec(spec)
+    check_and_log_labels(spec.Labels, Place.SWARM)
     check_address_pools(request.DefaultAddrPool, request.SubnetSize)
     check_data_path_port(request.DataPathPort)
     return Cluster(
@@ -61,7 +64,7 @@ def new_node(
     node_id: str, availability: str, description: NodeDescription, certificate: bytes
 ) -> Node:
     """Return the node of the first manager. Errors: InvalidArgument."""
-    availability = availability or NodeAvailability.ACTIVE.value
+    availability = availability.lower() or NodeAvailability.ACTIVE.value
     check_availability(availability)
     return Node(
         id=node_id,

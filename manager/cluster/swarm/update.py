@@ -6,6 +6,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from api.cluster_errors import StaleVersion
+from api.label_log import check_and_log_labels
+from api.labels import Place
 from api.types.swarm import SwarmSpec
 from manager.cluster.authority.change import changed, normalised, with_new_tokens, without_signer
 from manager.cluster.env import ClusterEnv
@@ -36,6 +38,7 @@ async def update_swarm(
         raise StaleVersion
     wanted = merged(spec, cluster.spec)
     check_swarm_spec(wanted)
+    check_and_log_labels(wanted.Labels, Place.SWARM, [cluster.spec.Labels])
     config = normalised(env.issuer, wanted.CAConfig)
     root = await changed(env.issuer, env.external_issuer, cluster.root, config)
     updated = replace(

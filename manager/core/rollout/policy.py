@@ -63,11 +63,8 @@ def policy_of(spec: ServiceSpec) -> Policy:
         if name.startswith(PREFIX)
     }
     checks = {key: given.pop(key) for key in [*given] if key.startswith(_CHECK)}
-    if unknown := sorted(given.keys() - _READERS):
-        raise _refused(
-            unknown[0], f"there is no such label; those are check.NAME, {', '.join(_READERS)}"
-        )
-    read = {key: _READERS[key](key, text) for key, text in given.items()}
+    # Validation refuses unknown labels, but an older release may have stored some.
+    read = {key: _READERS[key](key, text) for key, text in given.items() if key in _READERS}
     strategy = read.pop("strategy", Strategy.ROLLING)
     if strategy is Strategy.ROLLING:
         if read or checks:

@@ -23,6 +23,9 @@ ServiceVersion = tuple[str, int]
 
 _NO_PLACEMENT = Placement()
 
+PREFERENCE_LIMIT = 64
+"""Each preference is a level of a tree that the scheduler walks recursively."""
+
 _LABELS = ("node.labels.", "engine.labels.")
 
 
@@ -84,7 +87,7 @@ def preferences_of(placement: Placement | None) -> tuple[str, ...]:
     """
     over = () if placement is None else placement.Preferences
     names = (each.Spread.SpreadDescriptor for each in over if each.Spread is not None)
-    return tuple(name for name in names if name.lower().startswith(_LABELS))
+    return tuple(name for name in names if name.lower().startswith(_LABELS))[:PREFERENCE_LIMIT]
 
 
 def host_ports(ports: Iterable[PortConfig]) -> frozenset[Port]:

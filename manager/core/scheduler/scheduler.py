@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -111,19 +112,33 @@ class Scheduler:
         and tried again when a node changes or a task releases resources.
         """
         versions = self._pending.schedulable()
-        yield from filter(None, map(self._confirm, versions))
+        for version in versions:
+            if decisions := self._isolate(version, partial(self._confirm, version)):
+                yield decisions
         size = max(_SLICE, len(self._view) // 2)
         turns = versions
         while turns:
             later = []
             for version in turns:
-                decisions = self._place(version, size, now_ns)
+                decisions = self._isolate(version, partial(self._place, version, size, now_ns))
                 if decisions and not isinstance(decisions[-1], Unplaced):
                     later.append(version)
                 news = [each for each in decisions if not self._is_known(each)]
                 if news:
                     yield news
             turns = later
+
+    def _isolate(
+        self, version: ServiceVersion, decide: Callable[[], list[Decision]]
+    ) -> list[Decision]:
+        """Return the decisions; if they fail, only this version's tasks wait, with the error."""
+        try:
+            return decide()
+        except Exception as error:
+            self._pending.mark_unplaceable(version)
+            reason = f"the task cannot be scheduled: {type(error).__name__}: {error}"[:500]
+            bound = [task.id for task in self._pending.bound(version)]
+            return [Unplaced(task_id, reason) for task_id in (*bound, *self._pending.free(version))]
 
     def _confirm(self, version: ServiceVersion) -> list[Decision]:
         """Return decisions on tasks that are bound to a node."""

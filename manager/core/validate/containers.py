@@ -31,10 +31,12 @@ SAMPLE = TemplateContext(
 )
 
 
-def check_container(spec: ContainerSpec, context: TemplateContext = SAMPLE) -> None:
+def check_container(
+    spec: ContainerSpec, context: TemplateContext = SAMPLE, budget: Budget | None = None
+) -> None:
     """Refuse a container that no node could run. Errors: InvalidSpec."""
     try:
-        filled = expand_container(spec, context, Budget())
+        filled = expand_container(spec, context, budget or Budget())
     except TemplateError as error:
         raise InvalidSpec(error.message) from error
     check_image(filled.Image)

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.errors import InvalidArgument
+from api.templates.limits import Budget
 from api.types.services import FailureAction, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder
-from manager.core.dependencies import dependencies_of
-from manager.core.ingress_labels import check_ingress_labels
-from manager.core.rollout.policy import policy_of
-from manager.core.timetable import timetable_of
 from manager.core.validate.containers import SAMPLE
 from manager.core.validate.endpoints import check_endpoint_spec
+from manager.core.validate.labels import check_service_labels
 from manager.core.validate.names import check_dns_name
 from manager.core.validate.storable import check_storable
 from manager.core.validate.tasks import check_task_spec
@@ -21,12 +21,17 @@ REPLICA_LIMIT = 100_000
 """Tasks of one service: measured to be placeable on a cluster of 5,000 nodes."""
 
 
-def check_service_spec(spec: ServiceSpec) -> None:
-    """Refuse a service that could never run. Errors: InvalidArgument, Unimplemented."""
+def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) -> list[str]:
+    """Refuse a service that could never run; return warnings.
+
+    stored: specs that the service has or had, maybe from a release with fewer checks.
+    Errors:  InvalidArgument, Unimplemented.
+    """
     check_dns_name(spec.Name)
     check_storable(spec)  # before any parser reads it
     context = replace(SAMPLE, service_name=spec.Name, service_labels=spec.Labels)
-    check_task_spec(spec.TaskTemplate, context)
+    is_stored = any(_templates_of(old) == _templates_of(spec) for old in stored)
+    check_task_spec(spec.TaskTemplate, context, Budget(is_stored=is_stored))
     _check_mode(spec.Mode)
     if spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None:
         if spec.UpdateConfig is not None:
@@ -35,10 +40,12 @@ def check_service_spec(spec: ServiceSpec) -> None:
         _check_update(spec.UpdateConfig)
     _check_update(spec.RollbackConfig)
     check_endpoint_spec(spec.EndpointSpec)
-    check_ingress_labels(spec)
-    policy_of(spec)
-    dependencies_of(spec)
-    timetable_of(spec)
+    return check_service_labels(spec, stored)
+
+
+def _templates_of(spec: ServiceSpec) -> object:
+    container = spec.TaskTemplate.ContainerSpec
+    return container and (container.Hostname, container.Env, container.Mounts)
 
 
 def _check_mode(mode: ServiceMode) -> None:

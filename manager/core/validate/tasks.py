@@ -5,15 +5,21 @@ from __future__ import annotations
 from api.cluster_errors import InvalidSpec, Unimplemented
 from api.container_templates import TemplateContext
 from api.errors import InvalidArgument
+from api.templates.limits import Budget
 from api.types.tasks import Placement, RestartCondition, RestartPolicy, RuntimeType, TaskSpec
 from manager.core.scheduler.constraint import parse_constraints
+from manager.core.scheduler.requirements import PREFERENCE_LIMIT
 from manager.core.validate.containers import SAMPLE, check_container
 from manager.core.validate.names import quoted
 from manager.core.validate.references import check_references
 from manager.core.validate.resources import check_resources
 
+_CONSTRAINT_LIMIT = 5000
 
-def check_task_spec(spec: TaskSpec, context: TemplateContext = SAMPLE) -> None:
+
+def check_task_spec(
+    spec: TaskSpec, context: TemplateContext = SAMPLE, budget: Budget | None = None
+) -> None:
     """Refuse tasks that could never run. Errors: InvalidArgument, Unimplemented."""
     check_resources(spec.Resources)
     if spec.RestartPolicy is not None:
@@ -24,7 +30,7 @@ def check_task_spec(spec: TaskSpec, context: TemplateContext = SAMPLE) -> None:
     if spec.ContainerSpec is None:
         raise InvalidSpec("ContainerSpec: image reference must be provided")
     check_references(spec.ContainerSpec)
-    check_container(spec.ContainerSpec, context)
+    check_container(spec.ContainerSpec, context, budget)
 
 
 def _check_runtime(spec: TaskSpec) -> None:
@@ -46,4 +52,10 @@ def _check_restart(policy: RestartPolicy) -> None:
 
 
 def _check_placement(placement: Placement) -> None:
+    for noun, count, limit in (
+        ("preferences", len(placement.Preferences), PREFERENCE_LIMIT),
+        ("constraints", len(placement.Constraints), _CONSTRAINT_LIMIT),
+    ):
+        if count > limit:
+            raise InvalidSpec(f"Placement: {count} {noun}, the limit is {limit}")
     parse_constraints(placement.Constraints)

@@ -8,6 +8,13 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
+from manager.core.dependencies import (
+    Condition,
+    Dependency,
+    check_dependencies,
+    dependencies_of,
+    has_new_spelling,
+)
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
 
@@ -63,3 +70,38 @@ async def test_circles_and_nonsense_are_refused() -> None:
             await cluster.create(named("b", "a"))
         with pytest.raises(InvalidSpec, match="'db:soon' is not a dependency"):
             await cluster.create(named("c", "db:soon"))
+        with pytest.raises(InvalidSpec, match="put a colon before healthy"):
+            await cluster.create(named("c", "db healthy"))
+        with pytest.raises(InvalidSpec, match="depend on one another: c -> c"):
+            await cluster.create(named("c", "c"))
+
+
+@pytest.mark.parametrize(
+    ("text", "is_new"),
+    [
+        ("db, migrate:complete", False),
+        ("db migrate:complete", True),
+        ("db: healthy, migrate : Complete,", True),
+        ('"db,migrate:complete"', True),
+        ('["db", "migrate:complete"]', True),
+        ("db:service_healthy,migrate:service_completed_successfully", True),
+    ],
+)
+def test_spellings_of_dependencies_are_understood(text: str, is_new: bool) -> None:
+    wanted = named("web", text)
+
+    check_dependencies(wanted)
+
+    assert dependencies_of(wanted) == [
+        Dependency("db", Condition.HEALTHY),
+        Dependency("migrate", Condition.COMPLETE),
+    ]
+    assert has_new_spelling(wanted) == is_new
+
+
+async def test_search_for_cycles_visits_each_service_once() -> None:
+    """With every path followed, 40 services that depend on all earlier ones would never end."""
+    async with service_cluster() as cluster:
+        await cluster.depose()
+        for number in range(40):
+            await cluster.create(named(f"s{number}", ",".join(f"s{n}" for n in range(number))))

@@ -37,7 +37,6 @@ def test_steps_are_shares_with_a_time_or_a_gate() -> None:
     ("labels", "why"),
     [
         ({"strategy": "fast"}, "expected rolling or canary or blue-green, not 'fast'"),
-        ({"strategy": "canary", "step": "1"}, "label skep.rollout.step: there is no such label"),
         ({"strategy": "canary", "steps": "50,10"}, "each share must be larger"),
         ({"strategy": "canary", "steps": "10:soon"}, "'soon' is not a duration"),
         ({"strategy": "canary", "steps": "110"}, "cannot exceed 100"),

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from zoneinfo import ZoneInfo, reset_tzpath
+
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.core.objects.service import JobRun
-from manager.core.timetable import due_ns, timetable_of
+from manager.core.timetable import Timetable, due_ns, has_new_spelling, timetable_of
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
 
@@ -90,6 +95,10 @@ def test_a_run_that_was_missed_comes_late_or_not_at_all() -> None:
         (timed(at="every day"), "label skep.schedule: Wrong number of fields"),
         (timed(at="0 3 * * *", timezone="Mars"), "no time zone 'Mars'"),
         (timed(at="0 3 * * *", overlap="x"), "expected skip, wait, replace"),
+        (timed(at="@reboot"), "the macros are @yearly"),
+        (timed(at="0 0 */31 * 1#5"), "no date matches"),
+        (timed(at="9" * 5000 + " * * * *"), "the limit is 1000"),
+        (timed(at="0 3 * * *", timezone="a/" * 5000), "no time zone"),
         (timed(timezone="UTC"), "it needs skep.schedule"),
         (replace(spec(replicas(1)), Labels={"skep.schedule": "0 3 * * *"}), "only jobs have one"),
     ],
@@ -97,3 +106,83 @@ def test_a_run_that_was_missed_comes_late_or_not_at_all() -> None:
 def test_what_cannot_be_obeyed_is_refused(wanted: ServiceSpec, why: str) -> None:
     with pytest.raises(InvalidSpec, match=why):
         timetable_of(wanted)
+
+
+@pytest.mark.parametrize(
+    ("labels", "expected"),
+    [
+        ({"at": "@daily"}, Timetable(cron="0 0 * * *")),
+        ({"at": "@Hourly"}, Timetable(cron="0 * * * *")),
+        ({"at": '"0 3 * * *"'}, Timetable(cron="0 3 * * *")),
+        ({"at": "0 3 * * sat-sun"}, Timetable(cron="0 3 * * 6,0")),
+        ({"at": "0 22-2/2 ? nov-feb 5-1"}, Timetable(cron="0 22,0,2 * 11,12,1,2 5,6,0,1")),
+        ({"at": "0, 30 3 * January Monday-Friday"}, Timetable(cron="0,30 3 * JAN MON-FRI")),
+        ({"at": "0 3 * * *", "timezone": "utc"}, Timetable(cron="0 3 * * *")),
+        (
+            {"at": "0 3 * * *", "timezone": "'us/eastern'"},
+            Timetable(cron="0 3 * * *", zone="US/Eastern"),
+        ),
+        ({"at": "0 3 * * *", "missed": "Skip"}, Timetable(cron="0 3 * * *", runs_missed=False)),
+    ],
+)
+def test_new_spelling_is_understood_and_needs_new_managers(
+    labels: dict[str, str], expected: Timetable
+) -> None:
+    assert timetable_of(timed(**labels)) == expected
+    assert has_new_spelling(timed(**labels))
+
+
+def test_spelling_of_release_0_2_needs_no_new_managers() -> None:
+    wanted = timed(at=" 0  3 L * mon-fri", timezone="Europe/Berlin", missed="skip", overlap="wait")
+
+    assert not has_new_spelling(wanted)
+
+
+def test_time_zones_do_not_depend_on_the_host() -> None:
+    reset_tzpath([])
+    try:
+        assert ZoneInfo.no_cache("US/Eastern").key == "US/Eastern"
+    finally:
+        reset_tzpath()
+
+
+def test_job_does_not_run_again_in_the_repeated_hour() -> None:
+    second_0210_ns = 1_792_890_600 * 10**9
+
+    due = Timetable(cron="30 2 * * *", zone="Europe/Berlin").next_ns(second_0210_ns)
+
+    assert due - second_0210_ns == (24 * 60 + 20) * MINUTE
+
+
+@given(
+    st.sampled_from(["30 2 * * *", "0,45 1-3 * * *", "*/10 * * * *", "0 30 2 * * *", "* 2 * * *"]),
+    # Each zone with the moment at which its clocks go back in 2026.
+    st.sampled_from(
+        [
+            ("Europe/Berlin", 1_792_890_000),
+            ("America/New_York", 1_793_512_800),
+            ("Australia/Lord_Howe", 1_775_314_800),
+        ]
+    ),
+    st.integers(-7200, 7200),
+)
+def test_next_run_is_always_later(cron: str, change: tuple[str, int], offset_s: int) -> None:
+    zone, change_s = change
+    now_ns = (change_s + offset_s) * 10**9
+
+    assert Timetable(cron=cron, zone=zone).next_ns(now_ns) > now_ns
+
+
+_CRON_WORDS = st.sampled_from(["*", "?", "-", "/", ",", "#", "L", "W", "0", "5", "31", "sun", "²"])
+
+
+@given(
+    st.lists(st.lists(_CRON_WORDS, min_size=1, max_size=4).map("".join), max_size=2),
+    st.integers(0, 4),
+)
+def test_any_schedule_is_read_or_refused(fields: list[str], position: int) -> None:
+    expression = ["*"] * 5
+    expression[position : position + len(fields)] = fields
+
+    with suppress(InvalidSpec):
+        timetable_of(timed(at=" ".join(expression))).next_ns(MARCH)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,7 @@ from hypothesis import strategies as st
 
 from api.errors import SkepError
 from api.types.services import ServiceSpec
+from manager.core.service_spec import normal
 from manager.core.validate.services import REPLICA_LIMIT, check_service_spec
 
 REQUESTS = Path(__file__).parents[4] / "data" / "cluster_requests.jsonl"
@@ -340,3 +342,20 @@ def test_any_spec_is_accepted_or_refused_with_words(values: dict[str, Any]) -> N
 
     with suppress(SkepError):
         check(body)
+
+
+def test_enums_that_docker_reads_in_any_case_are_stored_in_lower_case() -> None:
+    def spec(spell: Callable[[str], str], default_type: str) -> ServiceSpec:
+        propagation = {"Propagation": spell("rslave")}
+        mounts = [
+            {"Type": spell("bind"), "Source": "/a", "Target": "/a", "BindOptions": propagation},
+            {"Type": default_type, "Source": "/b", "Target": "/b"},
+        ]
+        ports = [port(Protocol=spell("udp"), PublishMode=spell("host"))]
+        body = container(Mounts=mounts, Isolation=spell("default"))
+        return msgspec.convert({**body, "EndpointSpec": {"Ports": ports}}, ServiceSpec)
+
+    stored = normal(spec(str.upper, ""))
+
+    check_service_spec(stored)
+    assert stored == normal(spec(str.lower, "bind"))

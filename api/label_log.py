@@ -1,0 +1,19 @@
+"""Check labels in requests whose answers have no place for warnings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+import structlog
+
+from api.labels import Place, check_labels
+
+log = structlog.get_logger(__name__)
+
+
+def check_and_log_labels(
+    labels: Mapping[str, str], place: Place, stored: Iterable[Mapping[str, str]] = ()
+) -> None:
+    """Log the warnings of `check_labels`. Errors: MistypedLabel."""
+    for warning in check_labels(labels, place, stored):
+        log.warning("label.without_effect", reason=warning)

@@ -1,0 +1,172 @@
+"""Skep's own labels, the objects on which they have an effect, and labels that miss them."""
+
+from __future__ import annotations
+
+import difflib
+import json
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from api.errors import InvalidArgument
+from api.types.networks import NetworkCreateRequest
+
+
+class Place(StrEnum):
+    """A place for labels, in the words of messages."""
+
+    SERVICE = "a service (--label, or deploy.labels in a stack file)"
+    CONTAINER = "a container"
+    SECRET = "a secret or config"  # noqa: S105 - no password
+    NETWORK = "a network's labels"
+    NETWORK_OPTIONS = "a network's options (--opt, or driver_opts in a stack file)"
+    VOLUME = "a volume"
+    NODE = "a node"
+    SWARM = "the swarm (skep cluster label)"
+
+
+@dataclass(frozen=True, slots=True)
+class Label:
+    """A label that Skep reads. is_switch: `auto` turns it on. is_internal: Skep also writes it."""
+
+    places: tuple[Place, ...] = (Place.SERVICE,)
+    is_switch: bool = False
+    is_internal: bool = False
+
+
+_CHECK: Final = "skep.rollout.check."
+
+LABELS: Final[Mapping[str, Label]] = {
+    "skep.depends_on": Label(),
+    "skep.ingress.health-port": Label(),
+    "skep.ingress.policy": Label(),
+    "skep.overlay.key-rotation": Label((Place.SWARM,)),
+    "skep.overlay.port": Label((Place.NETWORK_OPTIONS,)),
+    "skep.rebalance": Label((Place.SERVICE, Place.SWARM), is_switch=True),
+    "skep.replaced-at": Label((Place.NODE,), is_internal=True),
+    "skep.rollout.bake": Label(),
+    f"{_CHECK}NAME": Label(),
+    "skep.rollout.deadline": Label(),
+    "skep.rollout.interval": Label(),
+    "skep.rollout.max-failed-connections": Label(),
+    "skep.rollout.on-fail": Label(),
+    "skep.rollout.prometheus": Label(),
+    "skep.rollout.replicas": Label(),
+    "skep.rollout.smoke": Label(),
+    "skep.rollout.steps": Label(),
+    "skep.rollout.strategy": Label(),
+    "skep.rollout.webhook": Label(),
+    "skep.rotate": Label((Place.SECRET,), is_switch=True),
+    "skep.schedule": Label(),
+    "skep.schedule.missed": Label(),
+    "skep.schedule.overlap": Label(),
+    "skep.schedule.timezone": Label(),
+    "skep.version-of": Label((Place.SECRET,), is_internal=True),
+}
+
+# Any other label of these families is a mistake.
+_FAMILIES: Final = ("skep.rollout.", "skep.schedule.")
+_OFF: Final = frozenset({"off", "false", "no", "0", "never", "none", "manual", "disabled", ""})
+_PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNORECASE)
+_SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")
+_KEY_LIMIT: Final = 100
+_REPORT_LIMIT: Final = 20
+_EVIDENT: Final = 0.85
+_SIMILAR: Final = 0.7
+
+
+class MistypedLabel(InvalidArgument):
+    """A label is evidently meant for Skep, but would have no effect."""
+
+
+def check_labels(
+    labels: Mapping[str, str], place: Place, stored: Iterable[Mapping[str, str]] = ()
+) -> list[str]:
+    """Return a warning for each label that begins like Skep's and has no effect in this place.
+
+    stored: labels that the object has or had. They are never refused, so it can still be updated.
+    Errors:  MistypedLabel, for a new label that is evidently a mistake.
+    """
+    suspects = [
+        key for key in labels if _PREFIX.match(key) and not _has_effect(key, labels[key], place)
+    ]
+    if not suspects:
+        return []
+    kept = {key for old in stored for key in suspects if old.get(key) == labels[key]}
+    suspects.sort(key=kept.__contains__)
+    warnings = []
+    for key in suspects[:_REPORT_LIMIT]:
+        advice, is_evident = _diagnose(key, place)
+        message = f"label {json.dumps(key[:_KEY_LIMIT])} has no effect: {advice}"
+        if is_evident and key not in kept:
+            raise MistypedLabel(message)
+        if advice:
+            warnings.append(message)
+    if warnings and len(suspects) > _REPORT_LIMIT:
+        warnings.append(f"{len(suspects) - _REPORT_LIMIT} more labels of this kind have no effect")
+    return warnings
+
+
+def check_network_labels(request: NetworkCreateRequest) -> str:
+    """Return the warning about a new network's labels and options. Errors: MistypedLabel."""
+    warnings = check_labels(request.Labels or {}, Place.NETWORK)
+    return "; ".join(warnings + check_labels(request.Options or {}, Place.NETWORK_OPTIONS))
+
+
+def _known_name(key: str) -> str:
+    return f"{_CHECK}NAME" if key.startswith(_CHECK) else key
+
+
+def _has_effect(key: str, value: str, place: Place) -> bool:
+    label = LABELS.get(_known_name(key))
+    if label is None or place not in label.places:
+        return False
+    return not label.is_switch or value == "auto" or value.lower() in _OFF
+
+
+def _diagnose(key: str, place: Place) -> tuple[str, bool]:
+    """Return advice on a label without effect ("" for none), and whether it is a clear mistake."""
+    if label := LABELS.get(_known_name(key)):
+        if place in label.places:
+            return "write the value auto or off", True
+        return f"Skep reads it only on {' or '.join(label.places)}", not label.is_internal
+    return _diagnose_unknown(key, place)
+
+
+def _diagnose_unknown(key: str, place: Place) -> tuple[str, bool]:
+    name, similarity = _closest(key[:_KEY_LIMIT])
+    places = LABELS[name].places
+    where = "" if place in places else f" on {' or '.join(places)}"
+    if similarity >= _EVIDENT:
+        return f"write {name}{where}", True
+    for family in _FAMILIES:
+        if key.lower().startswith(family):
+            members = ", ".join(known for known in LABELS if known.startswith(family))
+            return f"the labels of this kind are {members}", True
+    prefix = _PREFIX.match(key)
+    if prefix is None or prefix["separator"] != ".":
+        return "", False  # `skep-demo` is the user's own
+    if similarity >= _SIMILAR:
+        # The answer for a secret or the swarm has no warnings that a client would show.
+        is_refused = place in places and place is not Place.SERVICE
+        return f"Skep has no such label; did you mean {name}{where}?", is_refused
+    return "Skep has no such label", False
+
+
+def _closest(key: str) -> tuple[str, float]:
+    """Return the label that is most like a key, apart from case and separators, and how alike."""
+    words = _SEPARATORS.split(key.lower().strip(" \t\"'"))[1:]
+
+    def similarity(name: str) -> float:
+        is_check = name.startswith(_CHECK)
+        if is_check and "check" not in "".join(words[1:2]):
+            return 0.0
+        known = _SEPARATORS.split(name)[1:]
+        count = 2 if is_check else None
+        return difflib.SequenceMatcher(None, "".join(words[:count]), "".join(known[:count])).ratio()
+
+    rated = {name: similarity(name) for name, label in LABELS.items() if not label.is_internal}
+    closest = max(rated, key=rated.__getitem__)
+    return closest, rated[closest]

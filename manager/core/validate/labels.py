@@ -1,0 +1,50 @@
+"""Validate the labels of services."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+
+from api.cluster_errors import InvalidSpec
+from api.labels import Place, check_labels
+from api.types.services import ServiceSpec
+from manager.core import dependencies, timetable
+from manager.core.ingress_labels import check_ingress_labels
+from manager.core.rollout.policy import policy_of
+
+# The loops tolerate invalid values of these labels, which an older release may have stored.
+_CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
+    dependencies.LABEL: dependencies.check_dependencies,
+    timetable.LABEL: timetable.timetable_of,
+}
+
+
+def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
+    """Return warnings about labels without effect. Labels of a `stored` spec only get warnings.
+
+    Errors:  MistypedLabel, InvalidSpec.
+    """
+    warnings = check_labels(spec.Labels, Place.SERVICE, [old.Labels for old in stored])
+    # A label that is on the service too has its effect there.
+    harmless = [spec.Labels, *map(_container_labels, stored)]
+    warnings += check_labels(_container_labels(spec), Place.CONTAINER, harmless)
+    check_ingress_labels(spec)
+    policy_of(spec)
+    for prefix, check in _CHECKS.items():
+        try:
+            check(spec)
+        except InvalidSpec as error:
+            if all(_family(old, prefix) != _family(spec, prefix) for old in stored):
+                raise
+            warnings.append(error.reason)
+    if timetable.has_seconds(spec):
+        warnings.append(f"label {timetable.LABEL} has six fields: the first is the second")
+    return warnings
+
+
+def _container_labels(spec: ServiceSpec) -> Mapping[str, str]:
+    container = spec.TaskTemplate.ContainerSpec
+    return {} if container is None else container.Labels
+
+
+def _family(spec: ServiceSpec, prefix: str) -> dict[str, str]:
+    return {key: value for key, value in spec.Labels.items() if key.startswith(prefix)}

@@ -1,0 +1,107 @@
+"""Labels that begin like Skep's: understood, refused by name, or warned of."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+import manager
+from api.labels import LABELS, MistypedLabel, Place, check_labels
+from manager.core.rollout import policy
+from tests.allocations import allocates_at_most
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "place", "advice"),
+    [
+        ("skep.rollouts.strategy", "canary", Place.SERVICE, "write skep.rollout.strategy"),
+        ("skep.Rollout.strategy", "canary", Place.SERVICE, "write skep.rollout.strategy"),
+        ("SKEP_ROLLOUT_STRATEGY", "canary", Place.SERVICE, "write skep.rollout.strategy"),
+        (" skep.schedule", "@daily", Place.SERVICE, "write skep.schedule"),
+        ("skep.rollout.step", "1", Place.SERVICE, "write skep.rollout.steps"),
+        ("skep.shedule", "@daily", Place.SERVICE, "write skep.schedule"),
+        ("skep.depends-on", "db", Place.SERVICE, "write skep.depends_on"),
+        ("skep.dependsOn", "db", Place.SERVICE, "write skep.depends_on"),
+        ("skep.ingress.health_port", "80", Place.SERVICE, "write skep.ingress.health-port"),
+        ("skep.rollout.checks.errors", "x", Place.SERVICE, "write skep.rollout.check.NAME"),
+        ("skep.rollout.colour", "x", Place.SERVICE, "skep.rollout.bake, "),
+        ("skep.schedule.tz", "UTC", Place.SERVICE, "skep.schedule"),
+        ("skep.rebalance", "true", Place.SERVICE, "auto or off"),
+        ("skep.rebalance", "Auto", Place.SWARM, "auto or off"),
+        ("skep.rotate", "yes", Place.SECRET, "auto or off"),
+        ("skep.rotation", "auto", Place.SECRET, "did you mean skep.rotate"),
+        ("skep.rotate", "auto", Place.SERVICE, "only on a secret or config"),
+        ("skep.rollout.strategy", "canary", Place.CONTAINER, "deploy.labels"),
+        ("skep.rollout.check.errors", "x", Place.CONTAINER, "deploy.labels"),
+        ("skep.overlay.port", "4790", Place.NETWORK, "driver_opts"),
+        ("skep.overlay.key-rotation", "1h", Place.NETWORK_OPTIONS, "skep cluster label"),
+        ("skep.rebalance", "auto", Place.NODE, "only on a service"),
+    ],
+)
+def test_evident_mistake_is_refused_when_new_and_warned_of_when_stored(
+    key: str, value: str, place: Place, advice: str
+) -> None:
+    with pytest.raises(MistypedLabel) as refused:
+        check_labels({key: value}, place)
+
+    assert key in refused.value.message
+    assert advice in refused.value.message
+    assert check_labels({key: value}, place, [{key: value}]) == [refused.value.message]
+
+
+@pytest.mark.parametrize("key", ["skep.team", "Skep.version", "skep.scheduled-by", "skep."])
+def test_unknown_label_is_named_in_a_warning(key: str) -> None:
+    (warning,) = check_labels({key: "x"}, Place.SERVICE)
+
+    assert warning.startswith(f'label "{key}" has no effect: Skep has no such label')
+
+
+def test_known_and_foreign_labels_pass_without_a_word() -> None:
+    labels = {
+        "skep.rollout.check.a.b": "x",
+        "skep.rebalance": "off",
+        "skeptic": "",
+        "skep-demo": "",
+    }
+
+    assert check_labels(labels, Place.SERVICE) == []
+
+
+def test_warnings_about_many_labels_are_few() -> None:
+    labels = {f"skep.team{number}": "" for number in range(10_000)}
+
+    warnings = check_labels(labels, Place.SERVICE)
+
+    assert warnings[20:] == ["9980 more labels of this kind have no effect"]
+
+
+def test_table_has_every_label_that_the_managers_read() -> None:
+    sources = "".join(path.read_text() for path in Path(manager.__file__).parent.rglob("*.py"))
+    names = set(re.findall(r'"(skep\.[a-z_.-]*[a-z])"', sources)) - {"skep.rollout"}
+    names |= {policy.PREFIX + key for key in policy._READERS}
+
+    assert names - LABELS.keys() == set()
+
+
+@given(
+    st.dictionaries(
+        st.builds(
+            lambda name, cut, text, count: name[:cut] + text * count + name[cut:],
+            st.sampled_from(sorted(LABELS)),
+            st.integers(0, 30),
+            st.text(max_size=3),
+            st.sampled_from([1, 2, 50_000]),
+        ),
+        st.text(max_size=4),
+        max_size=2,
+    ),
+    st.sampled_from(Place),
+)
+def test_any_labels_get_short_warnings_or_a_refusal(labels: dict[str, str], place: Place) -> None:
+    with allocates_at_most(), suppress(MistypedLabel):
+        assert all(len(warning) < 2000 for warning in check_labels(labels, place))
