@@ -158,7 +158,10 @@ class Node:
         if standing.role is None:
             fallback = "the node has no certificate yet"
         elif standing.is_manager and standing.manager is not ManagerPhase.SERVING:
-            fallback = "the local manager does not serve yet"
+            fallback = (
+                "the local manager does not serve yet; other managers must reach it at "
+                + self.state.advertise
+            )
         else:
             fallback = self.trouble or "no manager has answered yet"
         return standing.error or fallback

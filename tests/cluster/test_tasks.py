@@ -89,6 +89,15 @@ def test_placeholders_stand_for_the_task_and_its_node(swarm: Cluster) -> None:
     wait_until(lambda: output_of(swarm, task) == f"named-1 {where}\n", "its output")
 
 
+def test_task_that_mounts_dockers_socket_gets_that_of_its_node(swarm: Cluster) -> None:
+    mount = "type=bind,src=/var/run/docker.sock,dst=/docker.sock,readonly"
+    serve(swarm[0], "proxy", "--mode", "global", "--mount", mount, *SLEEP)
+
+    for task in until_running(swarm[0], "proxy", 3):
+        pid = task["Status"]["ContainerStatus"]["PID"]
+        assert Path(f"/proc/{pid}/root/docker.sock").samefile(host_of(swarm, task).socket)
+
+
 def test_a_secret_is_read_by_its_task_and_is_on_no_disk(swarm: Cluster) -> None:
     """Not on the workers' disks, not in inspect, and gone with the task."""
     manager, *workers = swarm

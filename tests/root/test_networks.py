@@ -19,9 +19,10 @@ from engine.networks.close_sandbox import close_sandbox
 from engine.networks.create import create
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.publish import PublishingFailed
+from engine.networks.remove import remove
 from tests import lane
 from tests.root.network_bed import Bed, new_bed, request, run
-from tests.root.node import PATIENCE
+from tests.root.node import PATIENCE, wait_until
 
 _PORT = lane.PORT
 _SERVER = """
@@ -169,6 +170,21 @@ async def test_published_port_is_reached_between_isolated_containers(bed: Bed) -
         assert await ask(endpoint.IPAddress, "80", namespace=client.netns_path) == ""
     inside = ("nsenter", f"--net={client.netns_path}")
     assert "lladdr" not in run(*inside, "ip", "neighbour", "show", endpoint.IPAddress).stdout
+
+
+async def test_isolation_table_is_restored_and_ends_with_the_last_network(bed: Bed) -> None:
+    options = {"com.docker.network.bridge.enable_icc": "false"}
+    await create(bed.env, NetworkCreateRequest(Name="apart", Options=options))
+    table = ("table", "bridge", f"{bed.settings.firewall_table}-icc")
+
+    def exists() -> bool:
+        return run("nft", "list", *table).returncode == 0
+
+    run("nft", "delete", *table).check_returncode()
+    await asyncio.to_thread(wait_until, exists, "the table to be back")
+    await remove(bed.env, "apart")
+
+    assert not exists()
 
 
 async def test_a_port_published_on_loopback_is_not_reached_over_other_addresses(bed: Bed) -> None:

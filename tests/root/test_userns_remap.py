@@ -94,6 +94,16 @@ def test_container_starts_while_the_daemon_has_many_open_files(node: Node) -> No
         assert "ok\n" == node.docker("run", "--rm", "busybox", "echo", "ok").stdout
 
 
+def test_mounted_api_socket_is_replaced_after_daemon_restart(node: Node) -> None:
+    node.docker("run", "-d", "--name", "proxy", "-v", f"{node.socket}:/api.sock:ro", *_SLEEP)
+    pid = node.docker("inspect", "-f", "{{.State.Pid}}", "proxy").stdout.strip()
+
+    node.stop()
+    node.start()
+
+    assert Path(f"/proc/{pid}/root/api.sock").samefile(node.socket)
+
+
 def test_info_tells_of_the_namespace_and_its_data_root(node: Node, ids: Subordinates) -> None:
     info = json.loads(node.docker("info", "-f", "{{json .}}").stdout)
 
