@@ -27,6 +27,8 @@ class BridgeRoutes:
         """Route only these addresses to the bridge; without any, its subnets. Errors: OSError."""
         own = map(ip_interface, order.addresses)
         subnets = [address.network for address in own if isinstance(address, IPv4Interface)]
+        if not subnets:
+            return  # the host has no IPv4 address on the bridge, and so no routes to it
         index = self._host.index_of(order.name)
         is_known = order in self._present
         present = self._present.pop(order) if is_known else self._read(order, index, subnets)
