@@ -185,7 +185,7 @@ class AllocateLoop:
     def _allocated(self, task: Task, service: Service) -> Task:
         if not self._given.is_complete(service):
             return _with_reason(task, self._refused.get(service.id, ""))
-        if not needs_addresses(service):
+        if not needs_addresses(task, service):
             return _with_reason(allocated(task, service), "")
         try:
             attachments = self._given.plan_task(task, service)

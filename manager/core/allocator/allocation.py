@@ -17,8 +17,8 @@ from manager.core.allocator.addresses import Addresses
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.allocator.ports import PublishedPorts
 from manager.core.allocator.services import endpoint_of, is_allocated
+from manager.core.allocator.tasks import attachments_of_task
 from manager.core.allocator.vips import (
-    attachments_of,
     has_virtual_addresses,
     is_on_ingress,
     networks_of,
@@ -136,7 +136,7 @@ class Allocation:
             for each in ingress
             if each
         ]
-        named = task.spec.Networks or attachments_of(service.spec)
+        named = attachments_of_task(task, service)
         return [*found, *(self._attachment(task, each) for each in named)]
 
     def plan_attachment(self, task: Task) -> list[TaskNetwork]:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from api.types.cluster_networks import NetworkAttachmentConfig
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.allocator.services import is_allocated
-from manager.core.allocator.vips import attachments_of, is_on_ingress
+from manager.core.allocator.vips import is_on_ingress
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 
@@ -26,7 +27,7 @@ def allocated(task: Task, service: Service, attachments: list[TaskNetwork] | Non
     """
     if not is_allocated(service) or task.endpoint.Spec != service.endpoint.Spec:
         return task
-    if attachments is None and needs_addresses(service):
+    if attachments is None and needs_addresses(task, service):
         return task
     return replace(
         task,
@@ -38,9 +39,14 @@ def allocated(task: Task, service: Service, attachments: list[TaskNetwork] | Non
     )
 
 
-def needs_addresses(service: Service) -> bool:
-    """Return whether the service's tasks are on networks of the cluster."""
-    named = (each.Target for each in attachments_of(service.spec))
+def attachments_of_task(task: Task, service: Service) -> list[NetworkAttachmentConfig]:
+    """Return a task's networks: those of its own spec, which may be older than the service's."""
+    return task.spec.Networks or service.spec.Networks
+
+
+def needs_addresses(task: Task, service: Service) -> bool:
+    """Return whether a task is on networks of the cluster."""
+    named = (each.Target for each in attachments_of_task(task, service))
     return is_on_ingress(service.spec) or any(each not in NODE_LOCAL for each in named)
 
 

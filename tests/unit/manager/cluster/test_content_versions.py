@@ -298,3 +298,18 @@ async def test_rollback_to_a_removed_network_is_refused() -> None:
 
         with pytest.raises(ReferencesMissing, match="network not found: net"):
             await roll_back(cluster, service_id)
+
+
+async def test_new_stable_task_does_not_join_the_network_that_the_canary_adds() -> None:
+    async with service_cluster() as cluster:
+        overlay = NetworkSpec(Name="net", DriverConfiguration=Driver(Name="overlay"))
+        await cluster.store.update(lambda tx: add_network(tx, Network(id="net", spec=overlay)))
+        service_id = await cluster.create(replace(spec(replicas(1)), Labels=CANARY))
+        await cluster.settle(lambda: len(cluster.running(service_id)) == 1)
+        attached = spec(replicas(2), "b", Networks=[NetworkAttachmentConfig(Target="net")])
+
+        await cluster.change(service_id, replace(attached, Labels=CANARY))
+
+        await cluster.settle(lambda: len(cluster.running(service_id)) == 3)
+        joined = [task for task in cluster.running(service_id) if task.networks]
+        assert [task.spec.ContainerSpec.Image for task in joined] == ["b"]

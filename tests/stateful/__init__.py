@@ -1,0 +1,1 @@
+"""A stateful property test of the manager, with simulated agents and virtual time."""

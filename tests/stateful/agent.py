@@ -1,0 +1,168 @@
+"""A simulated node: it keeps a session, and pretends to run its tasks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from api.errors import SkepError
+from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
+from api.types.cluster_networks import ClusterNetwork
+from api.types.nodes import NodeDescription
+from api.types.tasks import TaskState, TaskStatus
+from manager.core.dispatcher.arrival import Arrival
+from manager.core.dispatcher.assign import Item, Key
+from process.racing import first_to_end
+from tests.stateful.leader import Leader
+from tests.unit.manager.loops.test_overlays import Ear
+
+S = TaskState
+_START_S = 0.4
+_STOP_S = 0.2
+_CRASH_S = 1.0
+_JOB_S = 3.0
+
+
+@dataclass
+class Container:
+    """A task's state on its node. files: its secrets and configs by name, as of its start."""
+
+    state: TaskState = S.ASSIGNED
+    files: dict[str, bytes] = field(default_factory=dict)
+    timer: asyncio.TimerHandle | None = None
+
+
+class Agent:
+    """A node. Its containers outlive its session.
+
+    crashes: tells whether the tasks of an image fail. errors: what the manager did wrong.
+    """
+
+    def __init__(self, node_id: str, crashes: Callable[[str], bool]) -> None:
+        self.node_id = node_id
+        self.containers: dict[str, Container] = {}
+        self.overlays = Ear()
+        self.errors: list[str] = []
+        self.is_cut_off = False
+        self._crashes = crashes
+        self._assigned: dict[Key, Item] = {}
+        self._unreported: dict[str, None] = {}
+        self._has_reports = asyncio.Event()
+        self._session: asyncio.Task[None] | None = None
+
+    def connect(self, leader: Leader) -> None:
+        """Start a session, unless the node is cut off."""
+        self.disconnect()
+        if not self.is_cut_off:
+            self._session = leader.clock.create_task(self._run_session(leader))
+
+    def disconnect(self) -> None:
+        """Fall silent."""
+        self.check()
+        if self._session is not None:
+            self._session.cancel()
+        self._session, self.overlays = None, Ear()
+
+    def kill(self, task_id: str) -> None:
+        """Let a running container fail."""
+        if self.containers[task_id].state is S.RUNNING:
+            self._enter(task_id, S.FAILED)
+
+    def check(self) -> None:
+        """Raise the error of a session that has failed."""
+        if self._session is not None and self._session.done():
+            self._session.result()
+
+    async def _run_session(self, leader: Leader) -> None:
+        with suppress(SkepError):  # the term has ended
+            description = NodeDescription(Hostname=f"host-{self.node_id}")
+            arrival = Arrival(description=description, address=f"10.9.0.{self.node_id[1:]}")
+            session_id = await leader.sessions.register(self.node_id, arrival)
+            parts = self._beat, self._take_assignments, self._take_overlays, self._report
+            await first_to_end(*(part(leader, session_id) for part in parts))
+
+    async def _beat(self, leader: Leader, session_id: str) -> None:
+        while True:
+            await leader.clock.sleep(leader.sessions.beat(self.node_id, session_id))
+
+    async def _take_overlays(self, leader: Leader, session_id: str) -> None:
+        async for update in leader.overlays.changes(self.node_id, session_id):
+            if update.is_complete:
+                self.overlays = Ear()
+            for network in update.networks:
+                self.overlays.hear(network)
+
+    async def _take_assignments(self, leader: Leader, session_id: str) -> None:
+        async for change, is_complete in leader.dispatch.assignments(self.node_id, session_id):
+            if is_complete:
+                self._assigned.clear()
+                self._unreported = dict.fromkeys(self.containers)
+                self._has_reports.set()
+            for key in change.removed:
+                self._assigned.pop(key, None)
+            self._assigned.update({(type(item), item.ID): item for item in change.items})
+            for task_id in [*self.containers]:
+                if (AssignedTask, task_id) not in self._assigned:
+                    self._enter(task_id, S.SHUTDOWN)
+                    del self.containers[task_id]
+            for item in change.items:
+                if isinstance(item, AssignedTask):
+                    self._reconcile(item)
+
+    async def _report(self, leader: Leader, session_id: str) -> None:
+        while await self._has_reports.wait():
+            self._has_reports.clear()
+            task_ids, self._unreported = self._unreported, {}
+            states = [
+                (id_, self.containers[id_].state) for id_ in task_ids if id_ in self.containers
+            ]
+            reports = [(id_, TaskStatus(State=state)) for id_, state in states]
+            await leader.dispatch.report(self.node_id, session_id, reports)
+
+    def _reconcile(self, task: AssignedTask) -> None:
+        state = self.containers.setdefault(task.ID, Container(task.Status.State)).state
+        if state > S.RUNNING:
+            return
+        if task.DesiredState > S.COMPLETE:
+            self._enter(task.ID, max(state, S.ACCEPTED), then=(_STOP_S, S.SHUTDOWN))
+        elif task.DesiredState is S.READY:
+            self._enter(task.ID, S.READY)
+        elif state < S.STARTING:
+            self.containers[task.ID].files = self._read_files(task)
+            self._enter(task.ID, S.STARTING, then=(_START_S, S.RUNNING))
+
+    def _read_files(self, task: AssignedTask) -> dict[str, bytes]:
+        container = task.Spec.ContainerSpec
+        keys = {
+            **{r.SecretName: (AssignedSecret, r.SecretID) for r in container.Secrets},
+            **{r.ConfigName: (AssignedConfig, r.ConfigID) for r in container.Configs},
+        }
+        networks = [(ClusterNetwork, attachment.Target) for attachment in task.Spec.Networks]
+        if networks != [(ClusterNetwork, attachment.NetworkID) for attachment in task.Networks]:
+            self.errors.append(f"task {task.ID} of {task.ServiceName} is on other networks")
+        if missing := [key for key in (*keys.values(), *networks) if key not in self._assigned]:
+            self.errors.append(f"task {task.ID} of {task.ServiceName} starts without {missing}")
+        return {n: self._assigned[key].Data for n, key in keys.items() if key in self._assigned}
+
+    def _enter(
+        self, task_id: str, state: TaskState, then: tuple[float, TaskState] | None = None
+    ) -> None:
+        """Report a container's new state. then: the next state, and the seconds until it."""
+        container = self.containers[task_id]
+        if container.timer is not None:
+            container.timer.cancel()
+        container.state, container.timer = state, None
+        if state is S.RUNNING and then is None:
+            then = self._end_of(self._assigned[AssignedTask, task_id])
+        if then is not None:
+            loop = asyncio.get_running_loop()
+            container.timer = loop.call_later(then[0], self._enter, task_id, then[1])
+        self._unreported[task_id] = None
+        self._has_reports.set()
+
+    def _end_of(self, task: AssignedTask) -> tuple[float, TaskState] | None:
+        if self._crashes(task.Spec.ContainerSpec.Image):
+            return _CRASH_S, S.FAILED
+        return None if task.JobIteration is None else (_JOB_S, S.COMPLETE)

@@ -1,0 +1,128 @@
+"""Properties of the cluster's state. They read the objects, and avoid the manager's own logic."""
+
+from __future__ import annotations
+
+from api.types.tasks import TaskSpec, TaskState
+from manager.core.objects.rollout import Rollout, RolloutState
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.store.query import View
+from tests.stateful.cluster import NODES, Cluster
+from tests.stateful.specs import CONTENTS, content_ids, content_values
+
+S = TaskState
+
+
+def rollout_of(view: View, service: Service) -> Rollout | None:
+    """Return a service's rollout in progress."""
+    rollout = view.rollouts.get(service.id)
+    return None if rollout is None or rollout.is_over else rollout
+
+
+def stable_template(view: View, service: Service) -> TaskSpec | None:
+    """Return the template of the old side of a rollout in progress."""
+    rollout = rollout_of(view, service)
+    if rollout is None:
+        return None
+    return view.revisions.need(f"{service.id}.{rollout.stable}").spec.TaskTemplate
+
+
+def has_two_images(view: View, service: Service) -> bool:
+    """Return whether a service is in a rollout from one image to another."""
+    stable = stable_template(view, service)
+    return stable is not None and image_of(stable) != image_of(service.spec.TaskTemplate)
+
+
+def image_of(template: TaskSpec) -> str:
+    return template.ContainerSpec.Image
+
+
+def live_tasks(view: View, service: Service) -> list[Task]:
+    """Return the tasks that run or will start."""
+    tasks = view.tasks.by(service=service.id)
+    return [t for t in tasks if t.desired_state <= S.COMPLETE and t.status.State <= S.RUNNING]
+
+
+def check_references_exist(cluster: Cluster) -> None:
+    """Check that whatever a running task or a way back needs exists."""
+    view = cluster.view
+    for service in cluster.services:
+        templates = [service.spec.TaskTemplate, *(task.spec for task in live_tasks(view, service))]
+        templates += filter(None, [stable_template(view, service)])
+        for template in templates:
+            for name, content_id in content_ids(template).items():
+                rows = view.rows(CONTENTS[name].table)
+                assert content_id in rows, f"{service.spec.Name} needs a removed version of {name}"
+                assert rows.find(name=name), f"{service.spec.Name} uses {name}, which was removed"
+            for attachment in template.Networks:
+                assert attachment.Target in view.networks, f"{service.spec.Name} lost a network"
+    for agent in cluster.agents.values():
+        assert not agent.errors, agent.errors
+
+
+def check_traffic(cluster: Cluster) -> None:
+    """Check that no node sends traffic to a side with share 0, or to a task that should stop."""
+    view = cluster.view
+    for agent in cluster.agents.values():
+        for _, endpoints in agent.overlays.networks.values():
+            for service in cluster.services:
+                weights = endpoints[service.id].targets if service.id in endpoints else {}
+                tasks = [view.tasks.need(task_id) for task_id, weight in weights.items() if weight]
+                assert {task.desired_state for task in tasks} <= {S.RUNNING}
+                _check_shares(view, service, tasks)
+
+
+def _check_shares(view: View, service: Service, tasks: list[Task]) -> None:
+    rollout = rollout_of(view, service)
+    if rollout is None:
+        return
+    new, stable = service.spec.TaskTemplate, stable_template(view, service)
+    on_new_side = {_is_on_new_side(task.spec, new, stable) for task in tasks}
+    if rollout.share == 0:
+        assert True not in on_new_side, f"the new side of {service.spec.Name} has traffic at 0 %"
+    if rollout.share == 100:  # the old side stands in only while the new one has no task
+        assert len(on_new_side) < 2, f"the old side of {service.spec.Name} has traffic at 100 %"
+
+
+def _is_on_new_side(template: TaskSpec, new: TaskSpec, stable: TaskSpec) -> bool:
+    def release(of: TaskSpec) -> object:
+        return image_of(of), [*content_ids(of)], of.Networks
+
+    return template == new or release(template) == release(new) != release(stable)
+
+
+def check_converged(cluster: Cluster, service: Service) -> None:
+    """Check that a service has reached its spec, or a rollout's step that waits for a user."""
+    view, name = cluster.view, service.spec.Name
+    if service.job is not None:
+        _check_job_completed(view, service)
+        return
+    rollout, status = rollout_of(view, service), service.update_status
+    if rollout is not None:
+        assert rollout.state is RolloutState.PAUSED, f"the rollout of {name} is stuck"
+    elif status is not None:
+        assert status.CompletedAt, f"{name} is stuck: {status.Message}"
+    tasks = live_tasks(view, service)
+    new, stable = service.spec.TaskTemplate, stable_template(view, service)
+    for task in tasks:
+        assert task.status.State is S.RUNNING, f"{task.name} is {task.status.State.value}"
+        assert task.spec in (new, stable), f"{task.name} has an outdated spec"
+        files = cluster.agents[task.node_id].containers[task.id].files
+        assert {key: int(data) for key, data in files.items()} == content_values(view, task.spec)
+    mode = service.spec.Mode
+    wanted = len(NODES) if mode.Replicated is None else mode.Replicated.Replicas
+    places = [task.slot or task.node_id for task in tasks if task.spec == (stable or new)]
+    assert (len(places), len(set(places))) == (wanted, wanted), f"{name} has tasks in {places}"
+    assert len(tasks) <= 2 * wanted
+
+
+def _check_job_completed(view: View, service: Service) -> None:
+    mode = service.spec.Mode.ReplicatedJob
+    completed = {
+        task.slot or task.node_id
+        for task in view.tasks.by(service=service.id)
+        if task.job_iteration == service.job.iteration and task.status.State is S.COMPLETE
+    }
+    wanted = len(NODES) if mode is None else mode.TotalCompletions
+    assert len(completed) == wanted, f"{service.spec.Name} has completed only in {completed}"
+    assert live_tasks(view, service) == []

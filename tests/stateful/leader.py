@@ -1,0 +1,88 @@
+"""The leading manager: the real store and loops, over a log that commits after a short delay."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from collections.abc import Coroutine
+from dataclasses import replace
+from typing import Any
+
+from manager.loops.agent_sessions import AgentSessions
+from manager.loops.dispatch import DispatchLoop
+from manager.loops.overlays import OverlayLoop
+from manager.services_loops import services_loops
+from manager.store import Store
+from tests.fakes.measurements import FakeMeasurements
+from tests.fakes.proposer import FakeProposer
+from tests.fakes.small_cluster import SmallCluster
+from tests.stateful.virtual_time import VirtualLoop
+
+_COMMIT_S = 0.002
+
+
+class SlowLog(FakeProposer):
+    """Commits after a delay, so that loops, agents and clients act on outdated views."""
+
+    async def propose(self, data: bytes) -> int:
+        await asyncio.sleep(_COMMIT_S)
+        return await super().propose(data)
+
+
+class Leader(SmallCluster):
+    """A manager for one term of leadership. A loop that fails is not restarted: see `check`."""
+
+    def __init__(self, clock: VirtualLoop) -> None:
+        super().__init__()
+        self.clock = clock
+        self.store = Store(clock.now_ns)
+        self.log = SlowLog(self.store.apply)
+        self.env = replace(self.env, store=self.store)
+        self._snapshot: tuple[list[bytes], int] | None = None
+        self._tasks: list[asyncio.Task[None]] = []
+        self._spawn(self.store.run(self.log))
+
+    def lead(self) -> None:
+        """Start the loops."""
+        store, clock = self.store, self.clock
+        self.sessions = AgentSessions("m1", store, clock)
+        self.dispatch = DispatchLoop(store, clock, self.sessions)
+        self.overlays = OverlayLoop(store, clock, self.sessions)
+        reports = self.sessions.connections
+        loops = services_loops(store, clock, store.now_ns, FakeMeasurements(), reports)
+        for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):
+            self._spawn(loop())
+
+    async def stop(self) -> None:
+        """End the term; a change that is not committed yet is lost."""
+        self.check()
+        self.sessions.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._tasks = []
+
+    def take_snapshot(self) -> None:
+        """Compact the log, so that a successor starts from a snapshot."""
+        self._snapshot, self.log.entries = ([*self.store.dump()], self.log.index), []
+
+    def successor(self) -> Leader:
+        """Return a manager that has only what this one has replicated."""
+        other = Leader(self.clock)
+        other._snapshot = self._snapshot
+        if self._snapshot is not None:
+            pieces, other.log.index = self._snapshot
+            other.store.load(pieces)(other.log.index)
+            gc.unfreeze()  # the store expects to live as long as the process
+        for _, data in self.log.entries:
+            other.log.commit(data)
+        return other
+
+    def check(self) -> None:
+        """Raise the error of a loop that has failed."""
+        for task in self._tasks:
+            if task.done():
+                task.result()
+
+    def _spawn(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        self._tasks.append(self.clock.create_task(coroutine))

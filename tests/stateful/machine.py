@@ -1,0 +1,330 @@
+"""The state machine: what users do to a cluster, what happens to it, and what must hold.
+
+To add an operation, write a `@rule` that passes it to `self.attempt` with the errors that may
+refuse it. To add a property, write an `@invariant`. A kind of service is a row of `specs.KINDS`.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Coroutine
+from itertools import count
+from typing import Any
+
+from hypothesis import note
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+from msgspec.structs import replace
+
+from api.cluster_errors import (
+    InvalidSpec,
+    NetworkUsed,
+    NoPreviousSpec,
+    ReferencesMissing,
+    UsedByServices,
+)
+from api.errors import Conflict, NotFound, SkepError
+from api.types.networks import NetworkCreateRequest
+from api.types.services import ServiceSpec
+from api.types.tasks import TaskState
+from manager.cluster.content_versions import rotate_contents
+from manager.cluster.contents import create_contents, remove_contents
+from manager.cluster.networks.create import create_network
+from manager.cluster.networks.remove import remove_network
+from manager.cluster.nodes.update import update_node
+from manager.cluster.services.create import create_service
+from manager.cluster.services.remove import remove_service
+from manager.cluster.services.revisions import return_to_revision
+from manager.cluster.services.rollout import retry_rollout, steer_rollout
+from manager.cluster.services.update import roll_back_service, update_service
+from manager.core.objects.rollout import RolloutState
+from manager.core.objects.service import Service
+from manager.core.revisions import revisions_of
+from manager.core.rollout.machine import Verb
+from tests.stateful import invariants
+from tests.stateful.cluster import NODES, Cluster
+from tests.stateful.specs import (
+    CONTENTS,
+    KINDS,
+    NETWORKS,
+    REFERENCES,
+    content_values,
+    toggle_reference,
+    with_container,
+)
+from tests.unit.manager.core.orchestrator.world import replicas
+
+_MOST_SERVICES = 3
+_CONVERGE_S = 400
+_QUIET_S = 20
+
+kinds = st.sampled_from([*KINDS])
+nodes = st.sampled_from(NODES)
+# Services are drawn by position, so that the printed steps of a failing example can be run again.
+picks = st.integers(0, _MOST_SERVICES - 1)
+# The time after an operation: long enough to settle, within a task's start, or none.
+pauses = st.sampled_from([8, 0.3, 0])
+has_services = precondition(lambda self: self.cluster.services)
+
+
+class ClusterMachine(RuleBasedStateMachine):
+    """A cluster, and what its users were promised.
+
+    least_values: by service and name, the oldest value of a secret or config that it may still use.
+    completed: by job, the places with a completed task, and the tasks that they had at that time.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.cluster = Cluster()
+        self.least_values: dict[str, dict[str, int]] = {}
+        self.completed: dict[str, dict[int | str, set[str]]] = {}
+        self.earlier_runs: set[str] = set()
+        self.numbers = count(1)
+
+    def teardown(self) -> None:
+        try:
+            if sys.exception() is None:  # every example that has not failed ends by converging
+                self.converge(finishes_rollouts=True)
+        finally:
+            self.cluster.close()
+
+    def attempt(self, operation: Coroutine[Any, Any, Any], *refusals: type[SkepError]) -> bool:
+        """Run an operation; return False if it was refused with one of these errors."""
+        try:
+            self.cluster.call(operation)
+        except refusals as error:
+            note(f"# refused: {error.message}")
+            return False
+        return True
+
+    def pick(self, position: int) -> Service:
+        services = self.cluster.services
+        return services[position % len(services)]
+
+    def update(self, service: Service, spec: ServiceSpec, *refusals: type[SkepError]) -> None:
+        version = service.meta.version_index
+        if self.attempt(update_service(self.cluster.env, service.id, version, spec), *refusals):
+            self.expect_new_run(service)
+
+    def expect_new_run(self, service: Service) -> None:
+        """Record that a user changed a service: a job then runs again."""
+        self.completed.pop(service.id, None)
+        tasks = self.cluster.view.tasks.by(service=service.id)
+        if service.job is not None:
+            self.earlier_runs |= {t.id for t in tasks if t.job_iteration <= service.job.iteration}
+
+    # Services
+
+    @initialize(first=st.sampled_from(["canary", "blue-green", "auto-rollback"]), second=kinds)
+    def deploy(self, first: str, second: str) -> None:
+        """Start in the middle of an update, where most features meet."""
+        self.create_missing_references()
+        self.create(first, pause_s=2)
+        self.update_image(0, crashes=False, pause_s=0)
+        self.create(second, pause_s=2)
+
+    @precondition(lambda self: len(self.cluster.services) < _MOST_SERVICES)
+    @rule(kind=kinds, pause_s=pauses)
+    def create(self, kind: str, pause_s: float) -> None:
+        spec = replace(KINDS[kind], Name=f"{kind}-{next(self.numbers)}")
+        for name in ("password", "settings", "front"):
+            spec = toggle_reference(self.cluster.view, spec, name)
+        self.cluster.call(create_service(self.cluster.env, spec))
+        self.cluster.wait(pause_s)
+
+    @has_services
+    @rule(pick=picks, crashes=st.booleans(), pause_s=pauses)
+    def update_image(self, pick: int, crashes: bool, pause_s: float) -> None:
+        service, image = self.pick(pick), f"app:{next(self.numbers)}"
+        if crashes:
+            self.cluster.crashing_images.add(image)
+        self.update(service, with_container(service.spec, Image=image))
+        self.cluster.wait(pause_s)
+
+    @has_services
+    @rule(pick=picks, name=st.sampled_from(REFERENCES), pause_s=pauses)
+    def add_or_drop_reference(self, pick: int, name: str, pause_s: float) -> None:
+        service = self.pick(pick)
+        spec = toggle_reference(self.cluster.view, service.spec, name)
+        # A rollout cannot take a network from the old side.
+        self.update(service, spec, *([InvalidSpec] if name in NETWORKS else []))
+        self.cluster.wait(pause_s)
+
+    @has_services
+    @rule(pick=picks, number=st.integers(0, 4), pause_s=pauses)
+    def scale(self, pick: int, number: int, pause_s: float) -> None:
+        service = self.pick(pick)
+        if service.spec.Mode.Replicated is not None:
+            self.update(service, replace(service.spec, Mode=replicas(number)))
+        self.cluster.wait(pause_s)
+
+    @precondition(lambda self: any(not r.is_over for r in self.cluster.view.rollouts))
+    @rule(pick=picks, verb=st.sampled_from([Verb.PROMOTE, Verb.ABORT, *Verb]), pause_s=pauses)
+    def steer(self, pick: int, verb: Verb, pause_s: float) -> None:
+        rollouts = [rollout for rollout in self.cluster.view.rollouts if not rollout.is_over]
+        service_id = rollouts[pick % len(rollouts)].id
+        self.attempt(steer_rollout(self.cluster.env, service_id, verb), Conflict, NotFound)
+        self.cluster.wait(pause_s)
+
+    @precondition(lambda self: self.cluster.services and len(self.cluster.view.rollouts))
+    @rule(pick=picks, pause_s=pauses)
+    def retry(self, pick: int, pause_s: float) -> None:
+        operation = retry_rollout(self.cluster.env, self.pick(pick).id, "")
+        self.attempt(operation, Conflict, NotFound, ReferencesMissing)
+        self.cluster.wait(pause_s)
+
+    @has_services
+    @rule(pick=picks, pause_s=pauses)
+    def roll_back(self, pick: int, pause_s: float) -> None:
+        service = self.pick(pick)
+        is_abort = invariants.rollout_of(self.cluster.view, service) is not None
+        operation = roll_back_service(self.cluster.env, service.id, service.meta.version_index)
+        if self.attempt(operation, NoPreviousSpec, ReferencesMissing) and not is_abort:
+            self.least_values.pop(service.id, None)
+            self.expect_new_run(service)
+        self.cluster.wait(pause_s)
+
+    @has_services
+    @rule(pick=picks, back=st.integers(1, 4), pause_s=pauses)
+    def return_to_revision(self, pick: int, back: int, pause_s: float) -> None:
+        service = self.pick(pick)
+        revision = revisions_of(self.cluster.view, service.id)[-back - 1 :][0]
+        operation = return_to_revision(self.cluster.env, service.id, revision.number, "")
+        if self.attempt(operation, ReferencesMissing):
+            self.least_values.pop(service.id, None)
+            self.expect_new_run(service)
+        self.cluster.wait(pause_s)
+
+    @precondition(lambda self: len(self.cluster.services) > 1)
+    @rule(pick=picks, pause_s=pauses)
+    def remove_service(self, pick: int, pause_s: float) -> None:
+        self.cluster.call(remove_service(self.cluster.env, self.pick(pick).id))
+        self.cluster.wait(pause_s)
+
+    # Secrets, configs and networks
+
+    @rule(name=st.sampled_from([*CONTENTS]), pause_s=pauses)
+    def rotate(self, name: str, pause_s: float) -> None:
+        """Rotate a value; it must reach every user, and outlast the rollout of an image."""
+        self.create_missing_references()
+        cluster, value = self.cluster, next(self.numbers)
+        cluster.call(rotate_contents(cluster.env, CONTENTS[name], name, b"%d" % value, ""))
+        for service in cluster.services:
+            values = content_values(cluster.view, service.spec.TaskTemplate)
+            assert values.get(name, value) == value, f"the rotation missed {service.spec.Name}"
+            if invariants.has_two_images(cluster.view, service):
+                stable = invariants.stable_template(cluster.view, service)
+                values = content_values(cluster.view, stable)
+                assert values.get(name, value) == value, "the rotation missed the stable side"
+                self.least_values.setdefault(service.id, {})[name] = value
+        cluster.wait(pause_s)
+
+    @rule()
+    def prune(self) -> None:
+        """Remove every secret, config and network that the manager does not protect."""
+        cluster = self.cluster
+        for name, kind in CONTENTS.items():
+            for version in cluster.view.rows(kind.table):
+                if version.spec.Name.startswith(name):
+                    self.attempt(remove_contents(cluster.env, kind, version.id), UsedByServices)
+        for name in NETWORKS:
+            self.attempt(remove_network(cluster.env, name), NetworkUsed, NotFound)
+
+    @rule()
+    def create_missing_references(self) -> None:
+        cluster = self.cluster
+        for name, kind in CONTENTS.items():
+            if cluster.view.rows(kind.table).find(name=name) is None:
+                spec = kind.spec(Name=name, Data=b"%d" % next(self.numbers))
+                cluster.call(create_contents(cluster.env, kind, spec))
+        for name in NETWORKS:
+            if cluster.view.networks.find(name=name) is None:
+                cluster.call(create_network(cluster.env, NetworkCreateRequest(Name=name)))
+
+    # Nodes and managers
+
+    @rule(node_id=nodes, availability=st.sampled_from(["drain", "active", "pause"]), pause_s=pauses)
+    def set_availability(self, node_id: str, availability: str, pause_s: float) -> None:
+        node = self.cluster.view.nodes.need(node_id)
+        spec = replace(node.spec, Availability=availability)
+        self.cluster.call(update_node(self.cluster.env, node_id, node.meta.version_index, spec))
+        self.cluster.wait(pause_s)
+
+    @rule(node_id=nodes, loses_power=st.booleans(), pause_s=st.sampled_from([25, 1]))
+    def lose_or_regain_node(self, node_id: str, loses_power: bool, pause_s: float) -> None:
+        if self.cluster.agents[node_id].is_cut_off:
+            self.cluster.reconnect(node_id)
+        else:
+            self.cluster.cut_off(node_id, loses_power=loses_power)
+        self.cluster.wait(pause_s)
+
+    @rule(is_restart=st.booleans(), pause_s=pauses)
+    def replace_leader(self, is_restart: bool, pause_s: float) -> None:
+        self.cluster.replace_leader(20 if is_restart else 1, from_snapshot=is_restart)
+        self.cluster.wait(pause_s)
+
+    @rule(finishes_rollouts=st.booleans())
+    def converge(self, finishes_rollouts: bool) -> None:
+        """Once all faults are repaired, every service reaches its spec, and the cluster rests."""
+        cluster = self.cluster
+        cluster.crashing_images.clear()
+        for node_id in NODES:
+            cluster.reconnect(node_id)
+            self.set_availability(node_id, "active", pause_s=0.1)
+        quiet_s, deadline_s = 0, cluster.clock.now_s() + _CONVERGE_S
+        while quiet_s < _QUIET_S:
+            assert cluster.clock.now_s() < deadline_s, "the cluster does not come to rest"
+            version = cluster.view.version
+            cluster.wait(4)
+            self.check_all()
+            self._continue_paused(finishes_rollouts)
+            quiet_s = quiet_s + 4 if cluster.view.version == version else 0
+        assert [service.spec.Name for service in cluster.view.services if service.is_removed] == []
+        for service in cluster.services:
+            invariants.check_converged(cluster, service)
+            if service.job is None and invariants.rollout_of(cluster.view, service) is None:
+                values = content_values(cluster.view, service.spec.TaskTemplate)
+                self.least_values[service.id] = values
+
+    def _continue_paused(self, finishes_rollouts: bool) -> None:
+        """Act as the user that a paused update or rollout waits for."""
+        for service in self.cluster.services:
+            rollout = invariants.rollout_of(self.cluster.view, service)
+            status = service.update_status
+            if rollout is None:
+                if status is not None and "paused" in status.State and not status.CompletedAt:
+                    self.update(service, service.spec)
+            elif rollout.state is RolloutState.PAUSED and finishes_rollouts:
+                verb = Verb.PROMOTE if service.spec.Mode.Replicated.Replicas else Verb.ABORT
+                self.cluster.call(steer_rollout(self.cluster.env, service.id, verb))
+
+    # Properties
+
+    @invariant()
+    def check_all(self) -> None:
+        invariants.check_references_exist(self.cluster)
+        invariants.check_traffic(self.cluster)
+        self._check_rotations_last()
+        self._check_jobs_stay_completed()
+
+    def _check_rotations_last(self) -> None:
+        for service in self.cluster.services:
+            values = content_values(self.cluster.view, service.spec.TaskTemplate)
+            for name, least in self.least_values.get(service.id, {}).items():
+                assert values.get(name, least) >= least, f"{service.spec.Name} lost a rotation"
+
+    def _check_jobs_stay_completed(self) -> None:
+        for service in self.cluster.services:
+            places: dict[int | str, set[str]] = {}
+            tasks = self.cluster.view.tasks.by(service=service.id)
+            tasks = [task for task in tasks if task.id not in self.earlier_runs]
+            for task in tasks:
+                places.setdefault(task.slot or task.node_id, set()).add(task.id)
+            completed = self.completed.setdefault(service.id, {})
+            for task in tasks:
+                if task.status.State is task.desired_state is TaskState.COMPLETE:
+                    place = task.slot or task.node_id
+                    completed.setdefault(place, places[place])
+            for place, known in completed.items():
+                assert places.get(place, set()) <= known, f"{service.spec.Name} runs again"

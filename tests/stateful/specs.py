@@ -1,0 +1,87 @@
+"""The kinds of services that the test creates, and the changes that it makes to them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from api.types.cluster_networks import NetworkAttachmentConfig
+from api.types.configs import ConfigReference
+from api.types.secrets import FileTarget, SecretReference
+from api.types.services import ServiceSpec, UpdateConfig
+from api.types.tasks import TaskSpec
+from manager.cluster.configs import CONFIG
+from manager.cluster.secrets import SECRET
+from manager.core.store.query import View
+from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, replicas, spec
+
+CONTENTS = {"password": SECRET, "token": SECRET, "settings": CONFIG}
+NETWORKS = ("front", "back")
+REFERENCES = (*CONTENTS, *NETWORKS)
+
+
+def _rollout(**labels: str) -> ServiceSpec:
+    named = {f"skep.rollout.{key.replace('_', '-')}": value for key, value in labels.items()}
+    return replace(spec(replicas(2)), Labels={"skep.rollout.bake": "10s", **named})
+
+
+KINDS = {
+    "canary": _rollout(strategy="canary", steps="25:pause,50:5s,100"),
+    "blue-green": _rollout(strategy="blue-green", steps="0:pause,100", on_fail="pause"),
+    "plain": spec(replicas(2)),
+    "auto-rollback": spec(
+        replicas(2),
+        update=UpdateConfig(Parallelism=1, FailureAction="rollback", Order="start-first"),
+    ),
+    "job": spec(job(1, 2)),
+    "global": spec(GLOBAL),
+    "global-job": spec(GLOBAL_JOB),
+}
+
+
+def with_container(service: ServiceSpec, **changes: Any) -> ServiceSpec:
+    """Return a spec with changed fields of its container."""
+    template = service.TaskTemplate
+    container = replace(template.ContainerSpec, **changes)
+    return replace(service, TaskTemplate=replace(template, ContainerSpec=container))
+
+
+def toggle_reference(view: View, service: ServiceSpec, name: str) -> ServiceSpec:
+    """Return a spec without a secret, config or network that it has; else with it, if it exists."""
+    template = service.TaskTemplate
+    if name in NETWORKS:
+        network = view.networks.find(name=name)
+        if network is None:
+            return service
+        kept = [old for old in template.Networks if old.Target != network.id]
+        added = [NetworkAttachmentConfig(Target=network.id)] if kept == template.Networks else []
+        return replace(service, TaskTemplate=replace(template, Networks=[*kept, *added]))
+    container = template.ContainerSpec
+    secrets = [old for old in container.Secrets if old.SecretName != name]
+    configs = [old for old in container.Configs if old.ConfigName != name]
+    newest = view.rows(CONTENTS[name].table).find(name=name)
+    if newest is not None and name not in content_ids(template):
+        file = FileTarget(Name=name)
+        if CONTENTS[name] is SECRET:
+            secrets.append(SecretReference(SecretID=newest.id, SecretName=name, File=file))
+        else:
+            configs.append(ConfigReference(ConfigID=newest.id, ConfigName=name, File=file))
+    return with_container(service, Secrets=secrets, Configs=configs)
+
+
+def content_ids(template: TaskSpec) -> dict[str, str]:
+    """Return the ids of a template's secrets and configs by name."""
+    container = template.ContainerSpec
+    return {
+        **{reference.SecretName: reference.SecretID for reference in container.Secrets},
+        **{reference.ConfigName: reference.ConfigID for reference in container.Configs},
+    }
+
+
+def content_values(view: View, template: TaskSpec) -> dict[str, int]:
+    """Return the values of a template's secrets and configs; a rotation makes a value larger."""
+    return {
+        name: int(view.rows(CONTENTS[name].table).need(content_id).spec.Data)
+        for name, content_id in content_ids(template).items()
+    }
