@@ -9,9 +9,8 @@ from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.draft import Draft
 from manager.core.orchestrator.global_ import belongs
+from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import takes_tasks
-
-_BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
 def stop_old_runs(draft: Draft) -> None:
@@ -42,14 +41,13 @@ def run_replicated(draft: Draft) -> None:
 def run_global(draft: Draft) -> None:
     """Create a task on each suitable node without a finished one in this run.
 
-    A node that was down and lost its task starts again.
+    A node that was down, drained or paused starts again, unless the restart policy has given up.
     """
-    slots: dict[str, list[Task]] = {}
-    for task in _current(draft):
-        slots.setdefault(task.node_id, []).append(task)
+    assert draft.service.job is not None
+    iteration, slots = draft.service.job.iteration, draft.slots()
     for node in draft.nodes.values():
-        tasks = slots.get(node.id, [])
-        if any(draft.is_runnable(task) or task.status.State in _BY_ITSELF for task in tasks):
+        tasks = [task for task in slots.get(node.id, []) if task.job_iteration == iteration]
+        if any(draft.is_runnable(task) or is_finished(task, draft.now_ns) for task in tasks):
             continue
         if takes_tasks(node) and belongs(draft, node):
             draft.create(draft.first_state(tasks), node_id=node.id)

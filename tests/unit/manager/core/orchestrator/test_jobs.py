@@ -130,5 +130,19 @@ def test_a_global_job_begins_again_on_a_node_that_was_away() -> None:
     assert {"a", "b", "c"} == _completed_on(world)
 
 
+def test_global_job_retries_a_failed_task_once_its_drained_node_is_active() -> None:
+    world = World(spec(GLOBAL_JOB))
+    world.orchestrate()
+    world.schedule()
+    world.see(next(task.id for task in world.tasks.values() if task.node_id == "a"), S.FAILED)
+    world.set_node("a", availability="drain")
+    world.settle()
+
+    world.set_node("a")
+    world.settle()
+
+    assert _completed_on(world) == {"a", "b", "c"}
+
+
 def _completed_on(world: World) -> set[str]:
     return {t.node_id for t in world.tasks.values() if t.status.State is S.COMPLETE}
