@@ -1,0 +1,22 @@
+"""The numbers of tasks that `docker service ls` shows."""
+
+from __future__ import annotations
+
+from api.types.services import ServiceStatus
+from api.types.tasks import TaskState
+from manager.cluster.services.render import status_of
+from tests.fakes.service_cluster import service_cluster
+from tests.unit.manager.core.orchestrator.world import GLOBAL_JOB, spec
+
+
+async def test_global_job_does_not_count_completed_tasks_as_desired() -> None:
+    async with service_cluster(workers=2) as cluster:
+        cluster.agents["w1"].becomes = lambda _: TaskState.COMPLETE
+        service_id = await cluster.create(spec(GLOBAL_JOB))
+        states = {TaskState.RUNNING, TaskState.COMPLETE}
+        await cluster.settle(lambda: {t.status.State for t in cluster.tasks(service_id)} == states)
+
+        nodes = cluster.store.view().nodes
+        status = status_of(cluster.service(service_id), cluster.tasks(service_id), nodes)
+
+        assert status == ServiceStatus(RunningTasks=1, DesiredTasks=1, CompletedTasks=1)
