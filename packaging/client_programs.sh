@@ -24,20 +24,23 @@ conda_install() { # conda_install PREFIX PACKAGE...
         fail "cannot install ${*:2} from conda-forge."
 }
 
-need_go() { # the modules need Go 1.25
-    go version 2>/dev/null | grep -qE 'go1\.(2[5-9]|[3-9][0-9])' || conda_install "$top/tools" go-nocgo=1.26
+install_tool() { # install_tool NAME PACKAGE...
+    echo "$1 is missing; taking it from conda-forge." >&2
+    conda_install "$top/tools" "${@:2}"
     hash -r
 }
 
+need_go() {
+    go version 2>/dev/null | grep -qE 'go1\.(2[5-9]|[3-9][0-9])' || install_tool "Go 1.25 or newer" go-nocgo=1.26
+}
+
 need_maven() {
-    { command -v mvn && command -v javac; } >/dev/null || conda_install "$top/tools" maven openjdk=17
-    hash -r
+    { command -v mvn && command -v javac; } >/dev/null || install_tool "Maven with a JDK" maven openjdk=17
 }
 
 need_node() {
     { command -v npm && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; } >/dev/null 2>&1 ||
-        conda_install "$top/tools" nodejs=22
-    hash -r
+        install_tool "Node.js 20 or newer" nodejs=22
 }
 
 # Each install_PART runs in the part's folder, which has a copy of tests/clients/jobs/PART.
@@ -53,7 +56,7 @@ install_prometheus() { # the stable suite keeps this upstream version
 }
 
 install_python() {
-    "${PYTHON:-python3}" -m venv env
+    "$top/../../.venv/bin/python" -m venv env
     env/bin/pip install -q --disable-pip-version-check --no-compile \
         ansible==12.3.0 docker==7.1.0 jsondiff==2.2.1
 }

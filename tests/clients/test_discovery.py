@@ -111,7 +111,17 @@ def test_prometheus_discovers_each_target_once(machine: Machine) -> None:
         assert targets() == expected
 
 
-def test_cadvisor_lists_containers_with_names_and_stats(machine: Machine) -> None:
+def cadvisor_command(machine: Machine, place: str) -> tuple[str, ...]:
+    program = str(PROGRAMS / "cadvisor/program")
+    if place == "host":
+        return program, f"-docker={machine.host.url}"
+    mounts = ("/:/rootfs", "/sys:/sys", f"{machine.host.socket}:/var/run/docker.sock")
+    volumes = [f"-v{mount}:ro" for mount in mounts]
+    return "docker", "run", "--cgroupns=host", *volumes, IMAGE, f"/rootfs{program}"
+
+
+@pytest.mark.parametrize("place", ["host", "container"])
+def test_cadvisor_lists_containers_with_names_and_stats(machine: Machine, place: str) -> None:
     script = "dd if=/dev/zero of=/file bs=1M count=3; echo done; sleep 999"
     machine.docker(
         "run", "-d", "--name=box", "--label=team=web", "-m64m", IMAGE, "sh", "-c", script
@@ -127,9 +137,9 @@ def test_cadvisor_lists_containers_with_names_and_stats(machine: Machine) -> Non
         return any(disk["base_usage"] for disk in stats[-1].get("filesystem", []))
 
     # Without periodic searches, a new container must be recognized when its cgroup appears.
-    flags = (f"-docker={machine.host.url}", "-global_housekeeping_interval=1h")
+    command = (*cadvisor_command(machine, place), "-global_housekeeping_interval=1h")
 
-    with machine.serve(PROGRAMS / "cadvisor/program", *flags) as output:
+    with machine.serve(*command) as output:
         wait_until(lambda: has_disk_usage("box"), "statistics of the running container", 90)
         machine.docker("run", "-d", "--name=later", IMAGE, "sleep", "999")
         wait_until(lambda: has_disk_usage("later"), "statistics of a new container", 90)

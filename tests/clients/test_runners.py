@@ -74,6 +74,7 @@ def test_nomad_runs_updates_and_stops_a_job(machine: Machine) -> None:
           server_auto_join = false
         }}
         client {{
+          cgroup_parent = "/skep-{machine.host.name}/nomad"
           cpu_total_compute = 1000
           options = {{ "fingerprint.denylist" = "{clouds}", "driver.allowlist" = "docker" }}
         }}

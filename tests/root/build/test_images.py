@@ -81,6 +81,19 @@ def test_archive_can_be_loaded(every_client: Project) -> None:
     assert "packed\n" == every_client.run("packed:1", "cat /f")
 
 
+def test_archive_of_a_build_on_a_compressed_base_has_only_gzip_layers(project: Project) -> None:
+    project.write("FROM scratch\nCOPY base /\n", base="in a compressed layer")
+    project.build("-o", "type=docker,dest=base.tar,name=gzipped:1,compression=gzip")
+    project.docker("load", "-i", "base.tar")
+    project.write("FROM gzipped:1\nCOPY top /\n", top="in a new layer")
+
+    project.build("-o", "type=docker,dest=image.tar")
+
+    with tarfile.open(project.folder / "image.tar") as archive:
+        layers = json.load(archive.extractfile("manifest.json"))[0]["Layers"]
+        assert [archive.extractfile(name).read(2) for name in layers] == [b"\x1f\x8b"] * 2
+
+
 def test_one_build_has_several_results(every_client: Project) -> None:
     every_client.write("FROM busybox\nRUN echo seen >/f\n")
 

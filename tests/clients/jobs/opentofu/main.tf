@@ -25,7 +25,8 @@ resource "docker_image" "built" {
 resource "docker_network" "front" {
   name = "front"
   ipam_config {
-    subnet = "172.27.0.0/24"
+    subnet  = "172.27.0.0/24"
+    gateway = "172.27.0.1" # as with Docker 29, each plan replaces a network without it
   }
 }
 
