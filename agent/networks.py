@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from agent.core.standing import Standing, has_control, refusal
 from agent.ports.manager_api import ManagerApi, Outgoing, fetch
 from api.errors import Forbidden, NoSuchNetwork, SkepError
-from api.filters import Filters
+from api.filters import Filters, passes_label_filters
 from api.labels import check_network_labels
 from api.node_networks import NODE_NETWORKS
 from api.types.networks import (
@@ -25,7 +25,7 @@ from api.types.networks import (
     NetworkPruneResponse,
 )
 from api.versions import CURRENT, spell
-from engine.core.networks.network_filters import has_label, matches
+from engine.core.networks.network_filters import matches
 from engine.networks.create import NetworkExists, create
 from engine.networks.env import NetworksEnv
 from engine.networks.inspect import inspect
@@ -161,7 +161,7 @@ async def prune_all(env: NodeNetworks, wanted: Filters, in_use: set[str]) -> Net
     removed = (await prune(env.engine, wanted, in_use)).NetworksDeleted or []
     if has_control(env.standing()) and not wanted.get("until", ()):
         for network in await _ask(env, "GET", "/networks", kind=_NETWORKS):
-            if network.Ingress or not _is_wanted(network, wanted):
+            if network.Ingress or not passes_label_filters(network.Labels, wanted):
                 continue
             try:
                 await _ask(env, "DELETE", f"/networks/{network.Id}")
@@ -185,12 +185,6 @@ async def _has_cluster_name(env: NodeNetworks, name: str) -> bool:
     except (SkepError, TimeoutError):
         return False
     return found.Name == name
-
-
-def _is_wanted(network: Network, wanted: Filters) -> bool:
-    return all(has_label(network.Labels, each) for each in wanted.get("label", ())) and not any(
-        has_label(network.Labels, each) for each in wanted.get("label!", ())
-    )
 
 
 def _own(env: NodeNetworks, ref: str) -> NetworkRecord | None:

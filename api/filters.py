@@ -23,10 +23,16 @@ class InvalidFilter(InvalidArgument):
 class Filters(Mapping[str, tuple[str, ...]]):
     """Values by key, without missing keys. Values keep their order, without duplicates."""
 
-    __slots__ = ("_values",)
+    __slots__ = ("_disabled", "_values")
 
-    def __init__(self, values: Mapping[str, Collection[str]] | None = None) -> None:
+    def __init__(
+        self,
+        values: Mapping[str, Collection[str]] | None = None,
+        disabled: Collection[tuple[str, str]] = (),
+    ) -> None:
+        """Create filters. `disabled` are the keys and values that a client marked as false."""
         self._values = {key: tuple(dict.fromkeys(found)) for key, found in (values or {}).items()}
+        self._disabled = frozenset(disabled)
 
     def __getitem__(self, key: str) -> tuple[str, ...]:
         return self._values[key]
@@ -51,17 +57,17 @@ class Filters(Mapping[str, tuple[str, ...]]):
         values = frozenset(self._values.get(key, ()))
         if not values:
             return None
-        if values <= _TRUE:
-            return True
-        if values <= _FALSE:
-            return False
+        enabled = {value for value in values if (key, value) not in self._disabled}
+        if bool(enabled & _TRUE) != bool(enabled & _FALSE):
+            return bool(enabled & _TRUE)
         raise InvalidFilter(f"{key}=[{' '.join(sorted(values))}]")
 
 
 def parse_filters(text: str) -> Filters:
-    """Parse the filters of a query string: `{"k": ["v"]}` or the older `{"k": {"v": true}}`.
+    """Parse the filters of a query string: `{"k": {"v": true}}` or the older `{"k": ["v"]}`.
 
-    One object may mix both forms; false excludes a value. "" means no filters.
+    One object may mix both forms. As in Docker, a value that is marked as false still filters, so
+    that a prune never selects more because of it; only `flag` ignores it. "" means no filters.
     Errors:  InvalidArgument for other JSON, or none.
     """
     if not text:
@@ -76,17 +82,34 @@ def parse_filters(text: str) -> Filters:
     if not isinstance(decoded, dict):
         msg = "invalid filter: expected an object of lists"
         raise InvalidArgument(msg)
-    return Filters({key: _values(key, values) for key, values in decoded.items()})
+    marks = {key: _marks(key, values) for key, values in decoded.items()}
+    disabled = [(key, value) for key in marks for value, is_on in marks[key].items() if not is_on]
+    return Filters(marks, disabled)
 
 
-def _values(key: str, values: Any) -> list[str]:
+def has_labels(labels: Mapping[str, str], wanted: Collection[str]) -> bool:
+    """Return whether all wanted labels exist, each given as "key" or "key=value"."""
+    parts = (text.partition("=") for text in wanted)
+    return all(
+        key in labels and (not equals or labels[key] == value) for key, equals, value in parts
+    )
+
+
+def passes_label_filters(labels: Mapping[str, str], wanted: Mapping[str, Collection[str]]) -> bool:
+    """Return whether an object has all labels of `label`, and not all labels of `label!`."""
+    return has_labels(labels, wanted.get("label", ())) and not (
+        "label!" in wanted and has_labels(labels, wanted["label!"])
+    )
+
+
+def _marks(key: str, values: Any) -> dict[str, bool]:
     match values:
         case None:
-            return []
-        case list() if all(isinstance(value, str) for value in values):
-            return values
-        case dict() if all(isinstance(wanted, bool) for wanted in values.values()):
-            return [value for value, wanted in values.items() if wanted]
+            return {}
+        case list() if all(isinstance(value, str | None) for value in values):
+            return {value or "": True for value in values}
+        case dict() if all(isinstance(mark, bool | None) for mark in values.values()):
+            return {value: bool(mark) for value, mark in values.items()}
         case _:
             msg = f"invalid filter: '{key}' must be a list of strings"
             raise InvalidArgument(msg)

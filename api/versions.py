@@ -18,7 +18,7 @@ DOCKER_RELEASE = "29.8.0"
 # The component of /version that has Skep's own version.
 OWN_COMPONENT = "Skep"
 
-_PREFIX = re.compile(r"/v([0-9]{1,4})\.([0-9]{1,4})(?=/)")
+_PREFIX = re.compile(r"/v([0-9]{1,4})(?:\.([0-9]{1,4}))?(?:\.[0-9]{1,4})*(?=/)")
 
 _COMPOSE = "docker-compose/1."
 _COMPOSE_KNOWS = (1, 44)
@@ -57,7 +57,7 @@ def split_version(path: str) -> tuple[Version, str]:
     found = _PREFIX.match(path)
     if found is None:
         return CURRENT, path
-    version = (int(found[1]), int(found[2]))
+    version = (int(found[1]), int(found[2] or 0))
     if version < MINIMUM:
         raise VersionTooOld(version)
     if version > CURRENT:

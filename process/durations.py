@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 
-_DURATION = re.compile(r"(?:[0-9]+(?:\.[0-9]+)?(?:h|ms|us|ns|m|s))+")
-_PART = re.compile(r"([0-9]+(?:\.[0-9]+)?)(h|ms|us|ns|m|s)")
+_PART = re.compile(r"([0-9]{1,19}(?:\.[0-9]*)?|\.[0-9]+)(h|ms|us|µs|ns|m|s)")
+_DURATION = re.compile(f"(?:{_PART.pattern})+")
 _UNIT_NS = {
     "h": 3_600_000_000_000, "m": 60_000_000_000, "s": 1_000_000_000, "ms": 1_000_000, "us": 1_000,
-    "ns": 1,
+    "µs": 1_000, "ns": 1,
 }  # fmt: skip
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Annotated
 
 from fastapi import APIRouter, Depends, Request
@@ -16,9 +17,10 @@ from agent.networks import (
     prune_all,
     remove_any,
 )
+from api.errors import NotFound
 from api.http.bodies import Answer, Empty, body
-from api.http.query import Query
-from api.types.networks import NetworkCreateRequest
+from api.http.query import Form, Query
+from api.types.networks import Network, NetworkCreateRequest
 from api.versions import version_of
 from engine.containers.uses import networks_in_use
 from engine.overlay.examine import examine
@@ -26,6 +28,8 @@ from engine.routes.envs import Containers
 
 router = APIRouter()
 
+_LISTS_CONTAINERS_BEFORE = 1, 28
+_ENABLE_IPV4_SINCE = 1, 48
 _WITH_STATUS = 1, 52
 
 
@@ -39,21 +43,28 @@ Networks = Annotated[NodeNetworks, Depends(_from_app)]
 
 
 @router.get("/networks")
-async def get_networks(env: Networks, query: Query) -> Answer:
+async def get_networks(env: Networks, query: Query, request: Request) -> Answer:
     """List the node's networks and, on a manager, the cluster's."""
-    return Answer(await list_all(env, query.filters()))
+    networks = await list_all(env, query.filters())
+    if version_of(request) < _LISTS_CONTAINERS_BEFORE:
+        networks = [await _with_containers(env, network) for network in networks]
+    return Answer(networks)
 
 
 @router.post("/networks/create")
 async def create_network(
-    env: Networks, wanted: Annotated[NetworkCreateRequest, body(NetworkCreateRequest)]
+    env: Networks,
+    request: Request,
+    wanted: Annotated[NetworkCreateRequest, body(NetworkCreateRequest)],
 ) -> Answer:
     """Create a network of the node or, on a manager, of the cluster."""
+    if version_of(request) < _ENABLE_IPV4_SINCE:
+        wanted = replace(wanted, EnableIPv4=None)
     return Answer(await create_any(env, wanted), status=201)
 
 
 @router.post("/networks/prune")
-async def prune_networks(env: Networks, engine: Containers, query: Query) -> Answer:
+async def prune_networks(env: Networks, engine: Containers, query: Form) -> Answer:
     """Remove unused networks."""
     in_use = set(networks_in_use(engine.store))
     return Answer(await prune_all(env, query.filters(), in_use))
@@ -79,3 +90,10 @@ async def remove_network(ref: str, env: Networks) -> Empty:
     """Remove a network: 403 when predefined or in use."""
     await remove_any(env, ref)
     return Empty()
+
+
+async def _with_containers(env: NodeNetworks, network: Network) -> Network:
+    with suppress(NotFound):  # it may have been removed meanwhile
+        shown = await inspect_any(env, network.Id, scope="", is_verbose=False)
+        return replace(network, Containers=shown.Containers)
+    return network

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
+import structlog
 from fastapi import APIRouter, Depends, Request
 
 from agent.swarm.env import SwarmEnv
@@ -14,9 +15,15 @@ from agent.swarm.restore import RestoreRequest, restore
 from agent.swarm.unlock import unlock
 from api.http.bodies import Answer, Empty, body
 from api.http.query import Query
+from api.newer_fields import without_newer_fields
 from api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmUnlockRequest
+from api.versions import version_of
+
+log = structlog.get_logger(__name__)
 
 router = APIRouter()
+
+_ADDED_TO_INIT = {"DefaultAddrPool": (1, 39), "SubnetSize": (1, 39), "DataPathPort": (1, 40)}
 
 
 async def _from_app(request: Request) -> SwarmEnv:
@@ -29,9 +36,12 @@ Swarm = Annotated[SwarmEnv, Depends(_from_app)]
 
 @router.post("/swarm/init")
 async def init_swarm(
-    env: Swarm, order: Annotated[SwarmInitRequest, body(SwarmInitRequest)]
+    env: Swarm, request: Request, order: Annotated[SwarmInitRequest, body(SwarmInitRequest)]
 ) -> Answer:
     """Create a swarm with this node as its manager; return the node's id."""
+    order, warnings = without_newer_fields(order, version_of(request), _ADDED_TO_INIT)
+    for warning in warnings:
+        log.warning("swarm.option_ignored", reason=warning)
     return Answer(await init(env, order))
 
 

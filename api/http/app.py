@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import posixpath
 import re
 import socket
 from http import HTTPStatus
+from urllib.parse import quote
 
 import msgspec
 import structlog
@@ -19,6 +21,7 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.errors import Forbidden, InvalidArgument, SkepError
+from api.http.bodies import Empty, Whole
 from api.http.dispatch import Dispatcher
 from api.http.hijack import connection_of
 from api.versions import CURRENT, spell, split_version
@@ -26,6 +29,7 @@ from api.versions import CURRENT, spell, split_version
 log = structlog.get_logger(__name__)
 
 _SLASHES = re.compile(r"/{2,}")
+_DOT_SEGMENT = re.compile(r"/\.\.?(/|\Z)")
 _BODILESS = frozenset({204, 304})
 
 
@@ -92,8 +96,8 @@ class Gate:
             await send(message)
 
         try:
-            _admit(scope)
-            await self._app(scope, receive, watched_send)
+            app = _admit(scope) or self._app
+            await app(scope, receive, watched_send)
         except (ClientDisconnect, ConnectionError, asyncio.CancelledError):
             _cut(scope)
         except Exception as error:
@@ -107,16 +111,30 @@ class Gate:
                 await _send_error(send, failure)
 
 
-def _admit(scope: Scope) -> None:
+def _admit(scope: Scope) -> Whole | None:
+    """Prepare a request for the routes; return the response if it needs no route."""
     if scope["client"] is not None:
         _check_browser(scope)
     path: str = scope["path"]
+    if "/." in path and _DOT_SEGMENT.search(path):
+        return _redirect_to_clean_path(path, scope["query_string"])
     if "//" in path:
         path = _SLASHES.sub("/", path)
+    if path.endswith("\n"):
+        raise _PageNotFound  # the `$` of a route's pattern would match before it
     # All requests of a connection share its state, so give each a copy.
     version, path = split_version(path)
     scope["path"] = path.rstrip("/") or "/"
     scope["state"] = {**scope.get("state", {}), "api_version": version}
+    return Empty(200) if scope["method"] == "OPTIONS" else None
+
+
+def _redirect_to_clean_path(path: str, query: bytes) -> Whole:
+    """Redirect as Go does. Serving the path at once would bypass a proxy that filters by prefix."""
+    location = quote("/" + posixpath.normpath(path).lstrip("/"), safe="/:@").encode()
+    if query:
+        location += b"?" + query
+    return Whole(301, b"Location: %b\r\nContent-Length: 0\r\n" % location, b"")
 
 
 def _check_browser(scope: Scope) -> None:

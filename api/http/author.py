@@ -6,6 +6,7 @@ The daemon, or the front of a manager without one, puts it in a header before th
 from __future__ import annotations
 
 import pwd
+import re
 import socket
 import struct
 from pathlib import Path
@@ -15,6 +16,7 @@ from starlette.requests import Request
 
 HEADER: Final = b"Skep-Author"
 
+_UNPRINTABLE = re.compile(r"[^ -~]")
 _CREDENTIALS = struct.Struct("3i")
 
 
@@ -24,8 +26,8 @@ def author_of(request: Request) -> str:
 
 
 def header(author: str) -> tuple[bytes, bytes]:
-    """Return the header that names the sender."""
-    return HEADER, author.encode("ascii", "replace")
+    """Return the header that names the sender; "?" replaces all but printable ASCII."""
+    return HEADER, _UNPRINTABLE.sub("?", author).strip().encode()
 
 
 def with_author(request: bytes, author: str) -> bytes:

@@ -19,6 +19,7 @@ from starlette.types import Receive, Scope, Send
 from api.errors import InvalidArgument, SkepError
 from api.go_json import go_cleaner
 from api.http.hijack import connection_of
+from api.json_errors import describe_json_error
 from api.json_keys import KeyScanner
 from process.racing import race
 
@@ -32,13 +33,13 @@ _EMPTY_BODY = "invalid JSON: got EOF while reading request body"
 
 
 class BodyTooLarge(SkepError):
-    """The JSON body exceeds the limit: 413."""
+    """The body exceeds the limit: 413."""
 
     http = 413
     grpc = "RESOURCE_EXHAUSTED"
 
-    def __init__(self) -> None:
-        super().__init__(f"request body too large: the limit is {JSON_LIMIT_BYTES} bytes")
+    def __init__(self, limit_bytes: int = JSON_LIMIT_BYTES) -> None:
+        super().__init__(f"request body too large: the limit is {limit_bytes} bytes")
 
 
 def body(kind: type[Any], *, optional: bool = False) -> Any:
@@ -79,7 +80,7 @@ def json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
         except RecursionError as error:
             raise InvalidArgument("invalid JSON: exceeded max depth") from error
         except (msgspec.MsgspecError, ValueError) as error:
-            raise InvalidArgument(f"invalid JSON: {error}") from error
+            raise InvalidArgument(describe_json_error(raw, str(error))) from error
 
     return decode
 
@@ -113,19 +114,19 @@ async def read_json(request: Request) -> bytes:
     return raw
 
 
-async def read_body(request: Request) -> bytes:
+async def read_body(request: Request, limit_bytes: int = JSON_LIMIT_BYTES) -> bytes:
     """Return the body of a request, b"" when it has none. Errors: BodyTooLarge."""
     if request.headers.get("content-length", "") == "0":
         return b""
     chunks: list[bytes] = []
     size = 0
-    if int(request.headers.get("content-length", "0")) > JSON_LIMIT_BYTES:
-        raise BodyTooLarge
+    if int(request.headers.get("content-length", "0")) > limit_bytes:
+        raise BodyTooLarge(limit_bytes)
     with suppress(ClientDisconnect):
         async for chunk in request.stream():
             size += len(chunk)
-            if size > JSON_LIMIT_BYTES:
-                raise BodyTooLarge
+            if size > limit_bytes:
+                raise BodyTooLarge(limit_bytes)
             chunks.append(chunk)
     return b"".join(chunks)
 

@@ -86,7 +86,8 @@ class RawStream(asyncio.Protocol):
         data = self._take(limit)
         if self._reading_paused and self._unread < READ_AHEAD_BYTES // 2:
             self._reading_paused = False
-            self._transport.resume_reading()
+            if not self._transport.is_closing():
+                self._transport.resume_reading()
         return data
 
     def _take(self, limit: int) -> bytes:
@@ -111,19 +112,22 @@ class RawStream(asyncio.Protocol):
 
     async def flush(self) -> None:
         """Return when the kernel has all that was written, or the client is gone."""
+        if self._transport.is_closing():
+            return
         self._transport.set_write_buffer_limits(high=0)
         if self._transport.get_write_buffer_size():
             await self._writable.wait()
-        self._transport.set_write_buffer_limits(high=WRITE_AHEAD_BYTES)
+        if not self._transport.is_closing():
+            self._transport.set_write_buffer_limits(high=WRITE_AHEAD_BYTES)
 
     def write_eof(self) -> None:
         """End our direction; the client may go on sending."""
-        if not self._gone.is_set() and self._transport.can_write_eof():
+        if not self._transport.is_closing() and self._transport.can_write_eof():
             self._transport.write_eof()
 
     async def closed(self) -> None:
         """Return when the client is fully gone."""
-        if self._watch is None and not self._gone.is_set():
+        if self._watch is None and not self._transport.is_closing():
             self._watch = HangupWatch(self._transport, self._transport.abort)
         await self._gone.wait()
 
@@ -140,7 +144,7 @@ class RawStream(asyncio.Protocol):
         self._is_leaving = True
         self._droppable = drop_bytes
         self._stop_waiting()
-        if self._eof or not self._transport.can_write_eof():
+        if self._eof or self._transport.is_closing() or not self._transport.can_write_eof():
             self._transport.close()
             return
         self._chunks.clear()

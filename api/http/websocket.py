@@ -27,9 +27,10 @@ _GOING, _NORMAL = 1001, 1000
 
 
 class WebSocketStream:
-    """Fulfils Duplex over another: binary frames out, any data frames in."""
+    """Fulfils Duplex over another: frames of `opcode` out, any data frames in."""
 
-    def __init__(self, raw: Duplex) -> None:
+    def __init__(self, raw: Duplex, opcode: Opcode = Opcode.BINARY) -> None:
+        self._opcode = opcode
         self._raw = raw
         self._frames = FrameReader()
         self._ready: deque[bytes] = deque()
@@ -43,8 +44,8 @@ class WebSocketStream:
         return self._ready.popleft() if self._ready else b""
 
     async def write(self, data: bytes) -> None:
-        """Send one binary frame. Errors: ConnectionError when the client is gone."""
-        await self._raw.write(pack(Opcode.BINARY, data))
+        """Send one frame. Errors: ConnectionError when the client is gone."""
+        await self._raw.write(pack(self._opcode, data))
 
     async def flush(self) -> None:
         """Return when the kernel has all that was written."""
@@ -96,8 +97,11 @@ class WebSocketStream:
 class WebSocketUpgraded(Response):
     """Upgrades the connection to a websocket for `serve`, and closes it when that returns."""
 
-    def __init__(self, serve: Callable[[Duplex], Awaitable[None]], key: str) -> None:
+    def __init__(
+        self, serve: Callable[[Duplex], Awaitable[None]], key: str, opcode: Opcode = Opcode.BINARY
+    ) -> None:
         super().__init__()
+        self._opcode = opcode
         self._serve = serve
         self._key = key
 
@@ -110,7 +114,7 @@ class WebSocketUpgraded(Response):
             "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
             f"Sec-WebSocket-Accept: {accept_key(self._key)}\r\n"
         )
-        stream = WebSocketStream(await connection.hijack(head.encode()))
+        stream = WebSocketStream(await connection.hijack(head.encode()), self._opcode)
         try:
             await self._serve(stream)
             await stream.finish()

@@ -65,8 +65,8 @@ class KernelFacts:
         """Return the device specifications (CDI) in these directories, in rising precedence."""
         return await asyncio.to_thread(read_specs, directories)
 
-    async def propagation(self, path: str) -> str:
-        """Return the propagation of the mount that holds a path: shared, slave or private."""
+    async def propagation(self, path: str) -> tuple[str, str]:
+        """Return the mount point above a path, and its propagation: shared, slave or private."""
         return await asyncio.to_thread(_propagation, path)
 
     @cached_property
@@ -239,14 +239,15 @@ def _renamed(device: Device, path: str) -> Device:
     )
 
 
-def _propagation(path: str) -> str:
-    best, answer = -1, "private"
+def _propagation(path: str) -> tuple[str, str]:
+    path = os.path.realpath(path)
+    mount_point, answer = "/", "private"
     for line in _read("/proc/self/mountinfo").splitlines():
         fields = line.split()
-        place = fields[4].encode().decode("unicode_escape")
+        place = os.fsdecode(os.fsencode(fields[4]).decode("unicode_escape").encode("latin-1"))
         inside = place in {"/", path} or path.startswith(place + "/")
-        if inside and len(place) >= best:
-            best = len(place)
+        if inside and len(place) >= len(mount_point):
+            mount_point = place
             optional = fields[6 : fields.index("-")]
             answer = next(
                 (
@@ -256,4 +257,4 @@ def _propagation(path: str) -> str:
                 ),
                 "private",
             )
-    return "slave" if answer == "master" else answer
+    return mount_point, "slave" if answer == "master" else answer

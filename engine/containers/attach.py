@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import AsyncExitStack, aclosing
+from contextlib import AsyncExitStack, aclosing, suppress
 from typing import Any
 
 import structlog
@@ -22,8 +22,12 @@ from engine.core.containers.container_state import Status
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.logs.logline import LogQuery
 from engine.ports.runtime import MonitorStream
+from process.racing import first_to_end
 
 log = structlog.get_logger(__name__)
+
+# Longest time from the end of the output until the exit is recorded.
+_EXIT_TIMEOUT_S = 5.0
 
 
 class AttachQuery(Struct, frozen=True, kw_only=True):
@@ -85,6 +89,8 @@ async def _serve(
         stream: MonitorStream | None = None
         if query.stream:
             notify(env, record, "attach")
+            exited = env.live.of(record.id).exited.expect()
+            leaving.callback(exited.cancel)
             stream = await _join(env, record.id, client)
             if stream is None:
                 return
@@ -94,9 +100,30 @@ async def _serve(
             aclosing(_output(env, record, query, choice, stream))
         )
         ending = await carry(client, output, stream, choice)
+        if ending is Ending.OUTPUT_ENDED and query.stream and not exited.done():
+            # The client asks for the exit code as soon as the stream ends.
+            ends: list[Awaitable[object]] = [
+                exited,
+                client.closed(),
+                _until_stopped(env, record.id),
+            ]
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_EXIT_TIMEOUT_S):
+                    await first_to_end(*ends)
     if ending is Ending.DETACHED:
         notify(env, record, "detach")
     log.debug("container.attach_ended", container_id=record.id, ending=ending.name)
+
+
+async def _until_stopped(env: ContainersEnv, container_id: str) -> None:
+    """Return once the container has no process; a failed start ends a stream without an exit."""
+    live = env.live.of(container_id)
+    async with live.lock:
+        record = env.store.find(container_id)
+        if record is None or not record.state.has_process:
+            return
+        exited = live.exited.expect()
+    await exited
 
 
 async def _output(

@@ -19,9 +19,8 @@ from api.types.containers import (
     HostConfig,
     LogConfig,
 )
-from api.types.networks import EndpointSettings, NetworkingConfig
 from engine.containers.api_socket import redirect_docker_socket
-from engine.containers.endpoints import by_name
+from engine.containers.endpoints import names_only_none, requested_endpoints
 from engine.containers.env import ContainersEnv
 from engine.containers.host_checks import check_host, default_cgroupns_mode
 from engine.containers.links import check_links
@@ -35,6 +34,11 @@ from engine.core.containers.merge import command_line, merge
 from engine.core.containers.names import check_name, random_name
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import fits, parse_platform, write_platform
+from engine.core.runtime.bind_defaults import (
+    check_data_root_propagation,
+    with_data_root_propagation,
+    with_shallow_read_only,
+)
 from engine.core.runtime.docker_paths import data_root_hint
 from engine.core.runtime.mount_points import (
     MountRecord,
@@ -65,11 +69,13 @@ async def create(
     platform: str = "",
     *,
     is_task: bool = False,
+    shallow_read_only: bool = False,
 ) -> ContainerCreateResponse:
     """Create a container, completely or not at all.
 
     `files` maps paths in the container to files of the host, mounted read-only and not shown by
     inspect. An image for another platform gives a warning, unless `platform` requests it.
+    With `shallow_read_only`, the mounts inside read-only binds stay writable.
     `is_task`: the container belongs to a service; see `redirect_docker_socket`.
 
     The record is durable before anything else is created, and the writable tree comes last: a
@@ -89,7 +95,13 @@ async def create(
         )
         undo.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
         record, warnings = await _make_record(
-            env, request, image, container_id, taken, is_task=is_task
+            env,
+            request,
+            image,
+            container_id,
+            taken,
+            is_task=is_task,
+            shallow_read_only=shallow_read_only,
         )
         record = replace(record, mounts=with_hidden_files(record.mounts, files or {}))
         await _make(env, record, undo)
@@ -130,24 +142,26 @@ async def _make_record(
     name: str,
     *,
     is_task: bool,
+    shallow_read_only: bool,
 ) -> tuple[ContainerRecord, list[str]]:
     """Return the record for a request, its image and the settings; create nothing."""
     asked = convert(to_builtins(request), ContainerConfig)
     host_config = _with_defaults(env, request.HostConfig or HostConfig())
+    if host_config.NetworkMode == "bridge" and names_only_none(request.NetworkingConfig):
+        host_config = replace(host_config, NetworkMode="none")
     create_checks.check(asked, host_config)
     config = merge(asked, image.config)
     config = replace(config, WorkingDir=config.WorkingDir and check_cwd(config.WorkingDir))
     create_checks.check(replace(config, Hostname=""), host_config)
     host_config, warnings = check_host(env, host_config)
-    others = {ref: _other(env, ref).mounts for ref in volumes_from_names(host_config)}
-    mounts = _named(plan_mounts(host_config, config.Volumes, others))
-    mounts = [_with_image(env, mount) for mount in mounts]
+    mounts = _plan_mounts(
+        env, config, host_config, is_task=is_task, shallow_read_only=shallow_read_only
+    )
     mounts, socket_warnings = await redirect_docker_socket(env, mounts, is_task=is_task)
     warnings += [*socket_warnings, *await _check_sources(env, mounts)]
     host_config = _with_joined_ids(env, host_config)
     check_links(env, host_config)
-    wishes = _endpoints(host_config, request.NetworkingConfig, asked.MacAddress or "")
-    endpoints = by_name(env, host_config.NetworkMode, wishes)
+    endpoints = requested_endpoints(env, asked, host_config, request.NetworkingConfig)
     is_own = host_config.NetworkMode != "host"
     if host_config.PortBindings and is_own and not may_publish(env.networks, endpoints):
         warnings.append("Published ports are discarded: no network of the container publishes any")
@@ -173,6 +187,27 @@ async def _make_record(
     )
     render_tag(env, record)
     return record, warnings
+
+
+def _plan_mounts(
+    env: ContainersEnv,
+    config: ContainerConfig,
+    host_config: HostConfig,
+    *,
+    is_task: bool,
+    shallow_read_only: bool,
+) -> list[MountRecord]:
+    data_root = str(env.settings.current.data_root)
+
+    def adjust(mount: MountRecord) -> MountRecord:
+        mount = with_data_root_propagation(mount, data_root)
+        if not is_task:  # a stored service must keep running
+            check_data_root_propagation(mount, data_root)
+        return with_shallow_read_only(mount) if shallow_read_only else mount
+
+    others = {ref: _other(env, ref).mounts for ref in volumes_from_names(host_config)}
+    mounts = _named(plan_mounts(host_config, config.Volumes, others, adjust))
+    return [_with_image(env, mount) for mount in mounts]
 
 
 async def _make(env: ContainersEnv, record: ContainerRecord, undo: AsyncExitStack) -> None:
@@ -258,7 +293,7 @@ def _other(env: ContainersEnv, ref: str) -> ContainerRecord:
         return env.store.resolve(ref)
     except NoSuchContainer as error:
         # Not 404: clients would conclude that an image is missing, and pull it.
-        raise InvalidArgument(f"cannot use what it has: {error.message}") from error
+        raise InvalidArgument(error.message) from error
 
 
 def _with_joined_ids(env: ContainersEnv, host_config: HostConfig) -> HostConfig:
@@ -311,26 +346,3 @@ def _hostname(
     if create_checks.joined_container(host_config.NetworkMode):
         return ""
     return short_id(container_id)
-
-
-def _endpoints(
-    host_config: HostConfig, asked: NetworkingConfig | None, mac_address: str
-) -> dict[str, EndpointSettings]:
-    """Return the requested endpoints; the network mode names one, except for none and host."""
-    mode = host_config.NetworkMode
-    if create_checks.joined_container(mode) is not None:
-        return {}
-    given = {
-        ("bridge" if name == "default" else name): settings or EndpointSettings()
-        for name, settings in ((asked.EndpointsConfig if asked else None) or {}).items()
-    }
-    if mode in {"none", "host"}:
-        if set(given) - {mode}:
-            raise InvalidArgument(
-                f"conflicting options: cannot attach {mode} networking to other networks"
-            )
-        return {mode: given.get(mode, EndpointSettings())}
-    own = given.get(mode, EndpointSettings())
-    if mac_address and not own.MacAddress:
-        own = replace(own, MacAddress=mac_address)
-    return {**given, mode: own}

@@ -4,8 +4,53 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from api.types.networks import EndpointSettings
+from msgspec.structs import replace
+
+from api.errors import InvalidArgument, SkepError
+from api.types.containers import ContainerConfig, HostConfig
+from api.types.networks import EndpointSettings, NetworkingConfig
 from engine.containers.env import ContainersEnv
+from engine.core.containers.create_checks import joined_container
+from engine.networks.endpoint import check_wishes
+from engine.networks.record import LOCAL
+
+
+def requested_endpoints(
+    env: ContainersEnv,
+    config: ContainerConfig,
+    host_config: HostConfig,
+    networking: NetworkingConfig | None,
+) -> dict[str, EndpointSettings]:
+    """Return the endpoints of a new container: the requested ones, or else its network mode's.
+
+    Errors:  InvalidArgument for settings that no start could fulfil.
+    """
+    mode = host_config.NetworkMode
+    if joined_container(mode) is not None:
+        return {}
+    asked = {
+        ("bridge" if name == "default" else name): settings or EndpointSettings()
+        for name, settings in ((networking.EndpointsConfig if networking else None) or {}).items()
+    }
+    if mode in {"none", "host"}:
+        if set(asked) - {mode}:
+            raise InvalidArgument(
+                f"conflicting options: cannot attach {mode} networking to other networks"
+            )
+        return {mode: asked.get(mode, EndpointSettings())}
+    if config.NetworkDisabled:
+        return {}
+    endpoints = by_name(env, mode, asked or {mode: EndpointSettings()})
+    name, first = next(iter(endpoints.items()))
+    endpoints[name] = replace(first, MacAddress=first.MacAddress or config.MacAddress or "")
+    for name, settings in endpoints.items():
+        _check(env, name, settings)
+    return endpoints
+
+
+def names_only_none(networking: NetworkingConfig | None) -> bool:
+    """Return whether the only requested endpoint is on the network none."""
+    return networking is not None and set(networking.EndpointsConfig or {}) == {"none"}
 
 
 def by_name(
@@ -25,3 +70,14 @@ def by_name(
         if named.get(name, EndpointSettings()) == EndpointSettings():
             named[name] = asked[ref]
     return named
+
+
+def _check(env: ContainersEnv, name: str, settings: EndpointSettings) -> None:
+    """Refuse invalid settings on a local network; the start checks those of other networks."""
+    network = env.networks.store.find(name)
+    if network is None or network.scope != LOCAL or settings == EndpointSettings():
+        return
+    try:
+        check_wishes(env.networks, network, settings)
+    except SkepError as error:
+        raise InvalidArgument(f"invalid config for network {name}: {error.message}") from error

@@ -7,6 +7,7 @@ from api.ids import new_id
 from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import ExecInstance, put_instance
+from engine.containers.exec_process import find_exec_user
 from engine.containers.notify import notify
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import NotRunning, Status
@@ -16,8 +17,8 @@ from engine.core.containers.detach_keys import parse_detach_keys
 async def exec_create(env: ContainersEnv, ref: str, request: ExecCreateRequest) -> str:
     """Return the id of a new exec instance; nothing runs before it is started.
 
-    Errors:  NoSuchContainer, InvalidArgument (no command, variables, detach keys), NotRunning,
-    Conflict (paused, restarting).
+    Errors:  NoSuchContainer, InvalidArgument (no command, variables, detach keys, user),
+             NotRunning, Conflict (paused, restarting).
     """
     if not request.Cmd:
         raise InvalidArgument("No exec command specified")
@@ -25,6 +26,10 @@ async def exec_create(env: ContainersEnv, ref: str, request: ExecCreateRequest) 
     check_variables(request.Env or [])
     record = env.store.resolve(ref)
     check_exec_possible(record)
+    if request.User:
+        await find_exec_user(env, record, request.User)
+        record = env.store.get(record.id)
+        check_exec_possible(record)
     instance = put_instance(env, ExecInstance(id=new_id(), container_id=record.id, request=request))
     publish(env, record, instance, f"exec_create: {' '.join(instance.command)}")
     return instance.id

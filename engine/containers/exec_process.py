@@ -28,7 +28,7 @@ async def prepare_process(
     if env.live.of(record.id).monitored is None:
         raise NotRunning(record.id)
     request = instance.request
-    user = await _user_of(env, record, request.User or record.config.User)
+    user = await find_exec_user(env, record, request.User or record.config.User)
     process = build_exec_process(
         container=_container(env, record, user),
         command=instance.command,
@@ -50,7 +50,8 @@ async def prepare_process(
     )
 
 
-async def _user_of(env: ContainersEnv, record: ContainerRecord, spec: str) -> User:
+async def find_exec_user(env: ContainersEnv, record: ContainerRecord, spec: str) -> User:
+    """Look "user:group" up in a running container. Errors: InvalidArgument."""
     root = env.images.snapshotter.root(record.id)
     passwd, group = await asyncio.gather(
         env.host.rootfs.read(root, "/etc/passwd"), env.host.rootfs.read(root, "/etc/group")

@@ -31,15 +31,18 @@ def check_host(env: ContainersEnv, host: HostConfig) -> tuple[HostConfig, list[s
         check_remapped(host)
     host, warnings = check_limits(host, facts)
     options = parse_security_options(host.SecurityOpt, no_new_privileges=settings.no_new_privileges)
-    host = replace(
-        host,
-        MaskedPaths=masked_paths(host, options, facts),
-        ReadonlyPaths=readonly_paths(host, options),
-    )
+    if not host.Privileged:
+        host = replace(
+            host,
+            MaskedPaths=masked_paths(host, options, facts),
+            ReadonlyPaths=readonly_paths(host, options),
+        )
     warnings += profile_warnings(options, facts)
     capabilities.resolve(
         host.CapAdd, host.CapDrop, privileged=host.Privileged, available=facts.capabilities
     )
+    if not host.Privileged:
+        capabilities.check_available(host.CapAdd or [], facts.capabilities)
     cgroup_of(env, host, "x")
     wanted_ports(host.PortBindings or {}, frozenset(), publish_all=False)
     check_etc_entries(host.ExtraHosts or [], host.Dns or [])

@@ -63,6 +63,19 @@ def with_old_aliases(shown: ContainerInspectResponse) -> ContainerInspectRespons
     return replace(shown, NetworkSettings=replace(shown.NetworkSettings, Networks=networks))
 
 
+def with_old_config(
+    env: ContainersEnv, shown: ContainerInspectResponse
+) -> ContainerInspectResponse:
+    """Return the answer with the main network's requested MAC address and `OnBuild` in `Config`.
+
+    API 1.52 removed both.
+    """
+    record = env.store.find(shown.Id)
+    main = next(iter(record.asked_endpoints.values()), None) if record else None
+    address = shown.Config.MacAddress or (main.MacAddress if main else "")
+    return replace(shown, Config=replace(shown.Config, MacAddress=address or UNSET, OnBuild=None))
+
+
 async def sizes(env: ContainersEnv, record: ContainerRecord) -> tuple[int, int]:
     """Return the bytes of the writable tree and of the image under it."""
     writable = await env.images.snapshotter.usage(record.id)
@@ -88,7 +101,7 @@ def _show(env: ContainersEnv, record: ContainerRecord) -> ContainerInspectRespon
         LogPath=record.log_path,
         Name=f"/{record.name}",
         RestartCount=record.restart_count,
-        ExecIDs=list(live.execs) or None,
+        ExecIDs=[key for key, each in live.execs.items() if not each.ended.is_set()] or None,
         HostConfig=replace(record.host_config, Links=_links(env, record)),
         GraphDriver=DriverData("overlay2", {"ID": record.id, **driver_data}),
         Mounts=mount_points(env, record),

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import lru_cache
 
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from api.errors import SkepError
@@ -35,6 +35,7 @@ from engine.core.containers.links import links_of
 from engine.core.containers.status_text import status_text
 
 _SECOND_NS = 1_000_000_000
+_TASK_LABEL = "com.docker.swarm.task"
 
 Wanted = Mapping[str, Collection[str]]
 
@@ -69,6 +70,16 @@ async def list_containers(
     if size:
         rows = [await _with_size(env, *each) for each in zip(rows, records, strict=True)]
     return rows
+
+
+def without_annotations(rows: list[ContainerSummary]) -> list[ContainerSummary]:
+    """Return the rows as API versions before 1.46 have them."""
+    return [
+        replace(row, HostConfig=SummaryHostConfig(row.HostConfig.NetworkMode))
+        if row.HostConfig.Annotations
+        else row
+        for row in rows
+    ]
 
 
 def _link_names(env: ContainersEnv) -> dict[str, list[str]]:
@@ -135,9 +146,7 @@ def facet_of(env: ContainersEnv, record: ContainerRecord) -> Facet:
     volumes: set[str] = set()
     for mount in record.mounts:
         volumes.update(each for each in (mount.volume, mount.source, mount.destination) if each)
-    networks: set[str] = {network_mode_shown(record)}
-    for name, endpoint in record.endpoints.items():
-        networks.update(each for each in (name, endpoint.NetworkID) if each)
+    ports = port_rows(record)
     return Facet(
         id=record.id,
         name=record.name,
@@ -146,17 +155,13 @@ def facet_of(env: ContainersEnv, record: ContainerRecord) -> Facet:
         health=record.health.status if record.health else "none",
         labels=record.config.Labels or {},
         images=_made_from(env, record),
-        networks=networks,
+        networks=record.endpoints.keys(),
+        network_ids=[each.NetworkID for each in record.endpoints.values()],
         volumes=volumes,
-        exposed=_ports(record.config.ExposedPorts) | _ports(record.host_config.PortBindings),
-        published={
-            f"{each.PublicPort}/{each.Type}" for each in port_rows(record) if each.PublicPort
-        },
+        exposed={f"{each.PrivatePort}/{each.Type}" for each in ports},
+        published={f"{each.PublicPort}/{each.Type}" for each in ports if each.PublicPort},
+        is_task=_TASK_LABEL in (record.config.Labels or {}),
     )
-
-
-def _ports(ports: Mapping[str, object] | UnsetType | None) -> set[str]:
-    return {port if "/" in port else f"{port}/tcp" for port in ports or {}}
 
 
 def _made_from(env: ContainersEnv, record: ContainerRecord) -> set[str]:
@@ -170,14 +175,23 @@ def _made_from(env: ContainersEnv, record: ContainerRecord) -> set[str]:
 
 
 def _image_shown(env: ContainersEnv, record: ContainerRecord) -> str:
-    """Return the requested image reference, or the image's id if that names another image."""
+    """Return the requested image reference, or the image's id if that no longer names it."""
     name = _full_name(record.image_ref)
-    named, index = env.images.store.target(name), env.images.store.indexes.of(name)
-    if named not in {None, record.image_id} and record.image_id not in (
-        index.images if index else ()
-    ):
-        return record.image_id
-    return record.image_ref
+    index = env.images.store.indexes.of(name)
+    is_current = (
+        env.images.store.target(name) == record.image_id
+        or record.image_id in (index.images if index else ())
+        or _resolves_to_own_image(env, record)
+    )
+    return record.image_ref if is_current else record.image_id
+
+
+def _resolves_to_own_image(env: ContainersEnv, record: ContainerRecord) -> bool:
+    """Return whether a reference by id or digest still finds the container's image."""
+    try:
+        return env.images.store.resolve(record.image_ref).id == record.image_id
+    except SkepError:
+        return False
 
 
 @lru_cache(maxsize=1024)

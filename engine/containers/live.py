@@ -12,6 +12,7 @@ import structlog
 
 from api.types.containers import ContainerSummary
 from engine.containers.readings import Readings
+from engine.containers.recent_exits import RecentExits
 from engine.containers.record import ContainerRecord
 from engine.ports.runtime import Monitored, MonitorStream
 
@@ -52,6 +53,11 @@ class Signal:
         self._waiters.add(future)
         future.add_done_callback(self._waiters.discard)
         return future
+
+    @property
+    def has_waiters(self) -> bool:
+        """Whether a caller waits for the next event."""
+        return any(not future.done() for future in self._waiters)
 
     def fire(self, exit_code: int) -> None:
         """Wake all waiting callers."""
@@ -130,6 +136,7 @@ class LiveContainers:
         self._tasks: set[asyncio.Task[None]] = set()
         self.summaries: dict[str, CachedSummary] = {}
         self.readings = Readings()
+        self.recent_exits = RecentExits()
         self.is_closing = False
 
     def of(self, container_id: str) -> Live:
@@ -171,6 +178,7 @@ class LiveContainers:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+        self.recent_exits.clear()
 
 
 async def _logged(work: Coroutine[Any, Any, None], name: str) -> None:

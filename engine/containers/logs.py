@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument, Unsupported
 from engine.containers.env import ContainersEnv
+from engine.containers.live import Signal
 from engine.containers.log_source import tag_of
 from engine.containers.record import ContainerRecord
 from engine.core.logs.log_details import log_details
@@ -38,13 +39,19 @@ async def logs(
     `details` prefixes each line with the labels and variables chosen by the log options.
     Errors:  NoSuchContainer, InvalidArgument without a stream, LogsUnreadable.
     """
-    record = env.store.resolve(ref)
+    record = find_logged(env, ref)
     if not (query.stdout or query.stderr):
         raise InvalidArgument("Bad parameters: you must choose at least one stream")
     check_readable(env, record)
     if details:
         query = replace(query, details=details_of(env, record))
     return await open_log(env, record, replace(query, raw=record.config.Tty), follow=follow)
+
+
+def find_logged(env: ContainersEnv, ref: str) -> ContainerRecord:
+    """Return a container, also one that AutoRemove has just removed. Errors: NoSuchContainer."""
+    recent = env.live.recent_exits.find(ref)
+    return recent.record if recent and recent.log else env.store.resolve(ref)
 
 
 def details_of(env: ContainersEnv, record: ContainerRecord) -> bytes:
@@ -92,11 +99,11 @@ async def _read(
     if not record.log_path:
         return
     current = env.store.find(record.id)
-    exited = env.live.of(record.id).exited.expect()
+    exited = (env.live.of(record.id).exited if current else Signal()).expect()
     ends = asyncio.Event()
     if not (follow and current is not None and current.state.has_process):
         ends.set()
-    cursor = await env.host.insight.logs.open(Path(record.log_path), follow=not ends.is_set())
+    cursor = await _open_cursor(env, record, follow=not ends.is_set())
     try:
         exited.add_done_callback(partial(_end, ends, cursor))
         if query.tail is not None:
@@ -108,6 +115,14 @@ async def _read(
     finally:
         exited.cancel()
         cursor.close()
+
+
+async def _open_cursor(env: ContainersEnv, record: ContainerRecord, *, follow: bool) -> LogCursor:
+    recent = env.live.recent_exits.find(record.id)
+    if recent and recent.log:
+        cursor, recent.log = recent.log, None
+        return cursor
+    return await env.host.insight.logs.open(Path(record.log_path), follow=follow)
 
 
 def _end(ends: asyncio.Event, cursor: LogCursor, _: asyncio.Future[int]) -> None:

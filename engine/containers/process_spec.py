@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import structlog
+
 from api.errors import Conflict, InvalidArgument
 from api.types.containers import HostConfig
 from engine.containers.device_requests import add_requested_devices
@@ -32,6 +34,8 @@ from engine.core.runtime.oci_spec import (
 )
 from engine.core.runtime.users import User, resolve_user
 from engine.networks.sandbox import Sandbox
+
+log = structlog.get_logger(__name__)
 
 _SHARED = frozenset({"shared", "rshared"})
 _RECURSIVE_READ_ONLY_SINCE = (5, 12)
@@ -196,19 +200,26 @@ def _spec_mount(mount: MountRecord, found: Mapping[str, str], *, has_deep: bool)
         read_only=mount.read_only,
         is_deep=has_deep and not mount.shallow_read_only,
         non_recursive=mount.non_recursive,
-        propagation=mount.propagation or "rprivate",
+        propagation=mount.propagation or ("" if mount.kind == "volume" else "rprivate"),
         options=mount.options,
     )
 
 
 async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
-    now = await env.host.facts.propagation(mount.source)
+    mount_point, now = await env.host.facts.propagation(mount.source)
     if mount.propagation in _SHARED and now != "shared":
-        raise InvalidArgument(f"path {mount.source} is mounted on a mount that is not shared")
-    if mount.propagation in _SLAVE and now not in {"shared", "slave"}:
         raise InvalidArgument(
-            f"path {mount.source} is mounted on a mount that is not a shared or slave mount"
+            f"path {mount.source} is mounted on {mount_point} but it is not a shared mount"
         )
+    if mount.propagation in _SLAVE and now not in {"shared", "slave"}:
+        is_in_data_root = Path(mount.source).is_relative_to(env.settings.current.data_root)
+        if not (mount.default_propagation or is_in_data_root):
+            raise InvalidArgument(
+                f"path {mount.source} is mounted on {mount_point} "
+                "but it is not a shared or slave mount"
+            )
+        # Removing a mount point on the host also detaches its copies, so nothing is kept busy.
+        log.warning("container.bind_stays_private", source=mount.source)
 
 
 async def block_devices(env: ContainersEnv, host: HostConfig) -> dict[str, Device]:

@@ -7,14 +7,13 @@ from collections.abc import Collection, Mapping
 from msgspec import Struct
 
 from api.errors import SkepError
+from api.filters import passes_label_filters
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
 from engine.core.containers.container_filters import (
     check_prune,
-    fits_labels,
-    fits_no_label,
-    until_ns,
 )
+from engine.core.timestamps import parse_until
 
 
 class ContainersPruned(Struct, frozen=True):
@@ -34,7 +33,7 @@ async def prune(
     wanted = wanted or {}
     check_prune(wanted)
     now_ns = env.host.clock.now_ns()
-    before_ns = min((until_ns(text, now_ns) for text in wanted.get("until", ())), default=now_ns)
+    before_ns = min((parse_until(text, now_ns) for text in wanted.get("until", ())), default=now_ns)
     gone: list[str] = []
     freed = 0
     for record in env.store.all():
@@ -42,8 +41,7 @@ async def prune(
         if (
             record.state.is_running
             or record.created_ns > before_ns
-            or not fits_labels(labels, wanted.get("label", ()))
-            or (wanted.get("label!") and not fits_no_label(labels, wanted["label!"]))
+            or not passes_label_filters(labels, wanted)
         ):
             continue
         try:

@@ -8,13 +8,13 @@ from api.types.containers import MountPoint, Port
 from api.types.networks import PortBinding
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.runtime.mount_points import MountRecord
+from engine.core.runtime.mount_points import MountRecord, clean_path
 from engine.volumes.env import mountpoint
 
 
 def mount_points(env: ContainersEnv, record: ContainerRecord) -> list[MountPoint]:
     """Return the mounts, except those of --tmpfs, as in Docker, and Skep's own ones."""
-    tmpfs = record.host_config.Tmpfs or {}
+    tmpfs = {clean_path(path) for path in record.host_config.Tmpfs or {}}
     return [
         _mount_point(env, mount)
         for mount in record.mounts
@@ -51,11 +51,7 @@ def ports_shown(record: ContainerRecord) -> dict[str, list[PortBinding] | None]:
 def port_rows(record: ContainerRecord) -> list[Port]:
     """Return the published and exposed ports in the order of a listing."""
     rows: list[Port] = []
-    ports = dict(ports_shown(record))
-    if record.state.has_process:
-        for exposed in record.config.ExposedPorts or {}:
-            ports.setdefault(exposed if "/" in exposed else f"{exposed}/tcp", None)
-    for port, bindings in ports.items():
+    for port, bindings in ports_shown(record).items():
         number, _, protocol = port.partition("/")
         private = int(number)
         for each in bindings or []:

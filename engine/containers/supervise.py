@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
+from pathlib import Path
 
 import structlog
 from msgspec.structs import replace
@@ -15,6 +17,7 @@ from engine.containers.launch import launch
 from engine.containers.log_delivery import deliver
 from engine.containers.log_rotation import rotating
 from engine.containers.notify import notify
+from engine.containers.recent_exits import RETENTION_S
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of, teardown
 from engine.core.containers.container_state import Event, Status, moved
@@ -56,6 +59,11 @@ async def ended(env: ContainersEnv, record: ContainerRecord, seen: MonitorExit) 
     if seen.exit_code is None:
         await _kill_unwatched(env, record)
     record, again = _after_exit(env, record, seen)
+    ran_s = max(record.state.finished_ns - record.state.started_ns, 0) // _SECOND_NS
+    is_removed = record.host_config.AutoRemove and not live.keep and not again
+    if is_removed and ran_s < RETENTION_S and not live.removed.has_waiters:
+        # Before the exit is published: from then on, clients expect the name to be free.
+        await _keep_for_late_clients(env, record)
     env.store.set(record)
     live.monitored = None
     if live.health is not None:
@@ -63,14 +71,13 @@ async def ended(env: ContainersEnv, record: ContainerRecord, seen: MonitorExit) 
         live.health = None
     if record.state.oom_killed:
         notify(env, record, "oom")
-    ran_s = max(record.state.finished_ns - record.state.started_ns, 0) // _SECOND_NS
     notify(env, record, "die", exitCode=str(record.state.exit_code), execDuration=str(ran_s))
     leave_networks(env.networks, record.id)
     noted = asyncio.Event()
     live.teardown = env.live.spawn(teardown(env, record, noted), f"teardown:{record.id}")
     live.exited.fire(record.state.exit_code)
     try:
-        if record.host_config.AutoRemove and not live.keep and not again:
+        if is_removed:
             await auto_remove(env, record, durable=False)
         else:
             await env.store.save(record.id)
@@ -78,6 +85,14 @@ async def ended(env: ContainersEnv, record: ContainerRecord, seen: MonitorExit) 
         noted.set()
     if again:
         schedule_restart(env, record)
+
+
+async def _keep_for_late_clients(env: ContainersEnv, record: ContainerRecord) -> None:
+    cursor = None
+    if record.log_path:
+        with suppress(SkepError, OSError):  # an unreadable log must not prevent the removal
+            cursor = await env.host.insight.logs.open(Path(record.log_path), follow=False)
+    env.live.recent_exits.add(record, cursor)
 
 
 async def _kill_unwatched(env: ContainersEnv, record: ContainerRecord) -> None:

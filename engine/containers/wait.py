@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from api.errors import InvalidArgument
 from api.types.containers import ContainerWaitExitError, ContainerWaitResponse
@@ -23,11 +24,13 @@ def wait(
     output before the exit code, since a client with the exit code expects to have all output, even
     if the daemon is killed in between.
     Conditions: not-running (the default; also met if the container does not run), next-exit,
-                removed.
+                removed. A container that AutoRemove has just removed meets all of them.
     Errors:  NoSuchContainer, InvalidArgument.
     """
     if condition not in _CONDITIONS:
         raise InvalidArgument(f'invalid condition: "{condition}"')
+    if env.store.find(ref) is None and (recent := env.live.recent_exits.find(ref)):
+        return partial(_report, recent.record.state.exit_code)
     record = env.store.resolve(ref)
     live = env.live.of(record.id)
     future: asyncio.Future[int]
@@ -52,3 +55,7 @@ def wait(
         return ContainerWaitResponse(code)
 
     return answer
+
+
+async def _report(exit_code: int) -> ContainerWaitResponse:
+    return ContainerWaitResponse(exit_code)

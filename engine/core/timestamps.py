@@ -9,31 +9,43 @@ import re
 from datetime import UTC, datetime, timedelta, timezone
 
 from api.errors import InvalidArgument
+from process.durations import duration_ns
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _NS = 1_000_000_000
 _LAST_NS = int((datetime.max.replace(tzinfo=UTC) - _EPOCH).total_seconds()) * _NS - 1
 
-_SECONDS = re.compile(r"(-?)([0-9]{1,18})(?:\.([0-9]{0,9})[0-9]*)?")
+_SECONDS = re.compile(r"([+-]?)([0-9]{1,18})(?:\.([0-9]{0,9})[0-9]*)?")
 _RFC3339 = re.compile(
-    r"([0-9]{4})-([0-9]{2})-([0-9]{2})(?:T([0-9]{2}):([0-9]{2})(?::([0-9]{2})(?:\.([0-9]{1,9})"
-    r"[0-9]*)?)?(Z|[+-][0-9]{2}:[0-9]{2})?)?"
+    r"([0-9]{4})-([0-9]{2})-([0-9]{2})(?:T([0-9]{2})(?::([0-9]{2})(?::([0-9]{2})(?:\.([0-9]{1,9})"
+    r"[0-9]*)?)?)?)?(Z|[+-][0-9]{2}:[0-9]{2})?"
 )
 
 
 def parse_moment(text: str) -> int:
     """Return the nanoseconds of `since` and `until`: unix seconds with fraction, or RFC 3339.
 
-    A date without zone is UTC; the time of day, or its seconds, may be left out.
+    A date without zone is UTC; the time of day, or its minutes or seconds, may be left out.
     Errors:  InvalidArgument.
     """
     if found := _SECONDS.fullmatch(text):
         sign, seconds, fraction = found.groups()
         value = int(seconds) * _NS + int((fraction or "").ljust(9, "0"))
-        return max(min(-value if sign else value, _LAST_NS), -_LAST_NS)
+        return max(min(-value if sign == "-" else value, _LAST_NS), -_LAST_NS)
     if found := _RFC3339.fullmatch(text):
         return _from_parts(text, found)
     raise InvalidArgument(f'failed to parse value as time or duration: "{text}"')
+
+
+def parse_until(text: str, now_ns: int) -> int:
+    """Return the time of the filter `until`: a timestamp, or a duration before now ("1h30m").
+
+    Errors:  InvalidArgument.
+    """
+    age_ns = duration_ns(text[1:] if text.startswith(("+", "-")) else text)
+    if age_ns is None:
+        return parse_moment(text)
+    return now_ns + age_ns if text.startswith("-") else now_ns - age_ns
 
 
 def _from_parts(text: str, found: re.Match[str]) -> int:

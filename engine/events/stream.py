@@ -25,6 +25,7 @@ class EventQuery:
 
     `legacy` repeats action and actor as `status`, `id` and `from` (API before 1.52).
     `is_sequence` puts a record separator in front of each line (RFC 7464).
+    `hides_image_create` leaves out the events that API 1.46 added.
     """
 
     since_ns: int | None = None
@@ -32,6 +33,7 @@ class EventQuery:
     wanted: Wanted
     legacy: bool = False
     is_sequence: bool = False
+    hides_image_create: bool = False
 
 
 class EventStream:
@@ -48,7 +50,7 @@ class EventStream:
         _check(query)
         self._clock = clock
         self._query = query
-        self._passes = select(query.wanted)
+        self._matches = select(query.wanted)
         self._past: list[EventMessage] = []
         if query.since_ns is not None:
             self._past = bus.past(query.since_ns, query.until_ns)
@@ -69,6 +71,10 @@ class EventStream:
     async def aclose(self) -> None:
         """Stop listening, unless closed."""
         self._listener.close()
+
+    def _passes(self, message: EventMessage) -> bool:
+        is_image_create = (message.Type, message.Action) == ("image", "create")
+        return self._matches(message) and not (is_image_create and self._query.hides_image_create)
 
 
 def _check(query: EventQuery) -> None:

@@ -9,7 +9,6 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.errors import InvalidArgument
 from api.references import Reference, parse_normalized
 from api.types.images import ImageSummary
 from engine.core.images.image_filters import (
@@ -25,6 +24,7 @@ from engine.images.inspect import parent_of
 from engine.images.manifests import summaries
 from engine.images.record import ImageRecord
 
+COUNTS_CONTAINERS_SINCE = (1, 51)
 _NONE_BEFORE = (1, 43)
 _VIRTUAL_BEFORE = (1, 44)
 _SECOND_NS = 1_000_000_000
@@ -38,6 +38,7 @@ def list_images(
     *,
     shared_size: bool = False,
     manifests: bool = False,
+    counts_containers: bool = True,
     version: tuple[int, int],
 ) -> list[ImageSummary]:
     """Return the images that the filters select, the newest first; read from memory.
@@ -49,8 +50,8 @@ def list_images(
     """
     check_keys(wanted)
     dangling = wants_dangling(wanted)
-    before = _moment(env, wanted, "before")
-    since = _moment(env, wanted, "since")
+    before = min(_moments(env, wanted, "before"), default=None)
+    since = max(_moments(env, wanted, "since"), default=None)
     until_ns = read_until(wanted, env.clock.now_ns())
     counts = Counter(use.image_id for use in env.uses())
     shared = _shared(env) if shared_size else None
@@ -74,7 +75,7 @@ def list_images(
         size = -1 if shared is None else sum(shared.get(chain, 0) for chain in image.chain_ids)
         index = next(filter(None, map(env.store.indexes.of, references)), None)
         containers = sum(counts[each] for each in {image.id, *(index.images if index else ())})
-        row = _row(image, kept, created, containers, size, version)
+        row = _row(image, kept, created, containers if counts_containers else -1, size, version)
         if image.parent:
             row = replace(row, ParentId=parent_of(env, image))
         if manifests:
@@ -86,11 +87,15 @@ def list_images(
 
 def listing(env: ImagesEnv, version: tuple[int, int]) -> bytes:
     """Return the list without filters as a line of JSON, cached until something changes."""
-    key = ("listing", version < _NONE_BEFORE, version < _VIRTUAL_BEFORE)
+    counts = version >= COUNTS_CONTAINERS_SINCE
+    key = ("listing", version < _NONE_BEFORE, version < _VIRTUAL_BEFORE, counts)
     uses = env.uses()
     made_for, content = env.store.derived.get(key, (None, b""))
     if made_for is not uses:
-        content = msgspec.json.encode(list_images(env, {}, version=version)) + b"\n"
+        content = (
+            msgspec.json.encode(list_images(env, {}, counts_containers=counts, version=version))
+            + b"\n"
+        )
         env.store.derived[key] = (uses, content)
     return bytes(content)
 
@@ -120,11 +125,10 @@ def _row(
     )
 
 
-def _moment(env: ImagesEnv, wanted: Wanted, key: str) -> int | None:
-    values = list(wanted.get(key, ()))
-    if len(values) > 1:
-        raise InvalidArgument(f"invalid filter '{key}': expected one image")
-    return ImageFacts(env.store.resolve(values[0]).created, {}).created_ns if values else None
+def _moments(env: ImagesEnv, wanted: Wanted, key: str) -> list[int]:
+    return [
+        ImageFacts(env.store.resolve(ref).created, {}).created_ns for ref in wanted.get(key, ())
+    ]
 
 
 def _shared(env: ImagesEnv) -> dict[str, int]:

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from api.filters import Filters
+from api.filters import Filters, passes_label_filters
 from api.types.networks import NetworkPruneResponse
-from engine.core.containers.container_filters import until_ns as parse_until
-from engine.core.networks.network_filters import has_label
+from engine.core.timestamps import parse_until
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import NAMES
 from engine.networks.record import LOCAL, NetworkRecord
@@ -46,6 +45,5 @@ def _is_wanted(record: NetworkRecord, wanted: Filters, until_ns: int | None) -> 
         and record.scope == LOCAL
         and record.configuration is None
         and (until_ns is None or record.created_ns < until_ns)
-        and all(has_label(record.labels, each) for each in wanted.get("label", ()))
-        and not any(has_label(record.labels, each) for each in wanted.get("label!", ()))
+        and passes_label_filters(record.labels, wanted)
     )

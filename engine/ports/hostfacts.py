@@ -37,5 +37,5 @@ class HostFacts(Protocol):
     async def handlers(self) -> Sequence[str]:
         """Return the files of the kernel's handlers for foreign programs (binfmt_misc)."""
 
-    async def propagation(self, path: str) -> str:
-        """Return the propagation of the mount that holds a path: shared, slave or private."""
+    async def propagation(self, path: str) -> tuple[str, str]:
+        """Return the mount point above a path, and its propagation: shared, slave or private."""

@@ -10,20 +10,20 @@ from fastapi import APIRouter, Request
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from api.http.bodies import Answer, Empty, StreamAnswer, body
-from api.http.query import Arguments, Query
+from api.errors import InvalidArgument
+from api.http.bodies import Answer, Empty, StreamAnswer, body, while_connected
+from api.http.query import Arguments, Form, Query
 from api.labels import Place, check_labels
 from api.types.containers import (
     ContainerCreateRequest,
     ContainerSummary,
     ContainerWaitResponse,
-    HostConfig,
 )
 from api.versions import understood, version_of
 from engine.containers.create import create
-from engine.containers.inspect import inspect, with_old_aliases
+from engine.containers.inspect import inspect, with_old_aliases, with_old_config
 from engine.containers.kill import kill
-from engine.containers.list import list_containers
+from engine.containers.list import list_containers, without_annotations
 from engine.containers.pause import pause
 from engine.containers.prune import ContainersPruned, prune
 from engine.containers.remove import remove
@@ -34,12 +34,22 @@ from engine.containers.stop import stop
 from engine.containers.unlink import unlink
 from engine.containers.unpause import unpause
 from engine.containers.wait import wait
-from engine.core.containers.create_versions import translated
+from engine.core.containers.create_versions import (
+    PLATFORM_SINCE,
+    RECURSIVE_READ_ONLY_SINCE,
+    translated,
+)
 from engine.routes.envs import Containers
 
 router = APIRouter()
 
+_WAIT_CONDITION_SINCE = (1, 30)
+_SIGNAL_SINCE = (1, 42)
+_ANNOTATIONS_IN_LIST = (1, 46)
 _HEALTH_IN_LIST = (1, 52)
+_LEAN_CONFIG_SINCE = (1, 52)
+# The length of "null" or "{}" with some white space.
+_EMPTY_BODY_BYTES = 7
 _OWN_ALIASES_ONLY_SINCE = (1, 45)
 
 
@@ -54,6 +64,8 @@ async def list_all(request: Request, query: Query, env: Containers) -> Response:
         wanted=query.filters(),
         health=version_of(request) >= _HEALTH_IN_LIST,
     )
+    if version_of(request) < _ANNOTATIONS_IN_LIST:
+        rows = without_annotations(rows)
     return Answer(rows)
 
 
@@ -65,17 +77,23 @@ async def create_container(
     wanted: Annotated[ContainerCreateRequest, body(ContainerCreateRequest)],
 ) -> Response:
     """Create a container: 400, 404 (image, also one for another platform), 409 (name)."""
-    host, warnings = translated(wanted.HostConfig or HostConfig(), version_of(request))
-    wanted = replace(wanted, HostConfig=host)
+    version = version_of(request)
+    wanted, warnings = translated(wanted, version)
     # Only warnings: one compose file may serve both as a stack and for plain containers.
     labels = wanted.Labels or {}
     warnings = [*warnings, *check_labels(labels, Place.CONTAINER, [labels])]
-    made = await create(env, wanted, query.text("name"), platform=query.text("platform"))
+    made = await create(
+        env,
+        wanted,
+        query.text("name"),
+        platform=query.text("platform") if version >= PLATFORM_SINCE else "",
+        shallow_read_only=version < RECURSIVE_READ_ONLY_SINCE,
+    )
     return Answer(replace(made, Warnings=[*made.Warnings, *warnings]), status=201)
 
 
 @router.post("/containers/prune", response_model=None)
-async def prune_containers(query: Query, env: Containers) -> Response:
+async def prune_containers(query: Form, env: Containers) -> Response:
     """Remove all stopped containers."""
     pruned: ContainersPruned = await prune(env, query.filters())
     return Answer(pruned)
@@ -86,32 +104,41 @@ async def inspect_container(ref: str, request: Request, query: Query, env: Conta
     """Show a container: 404."""
     shown = await inspect(env, ref, size=query.boolean("size"))
     version = understood(version_of(request), request.headers.get("user-agent", ""))
+    if version < _LEAN_CONFIG_SINCE:
+        shown = with_old_config(env, shown)
     return Answer(shown if version >= _OWN_ALIASES_ONLY_SINCE else with_old_aliases(shown))
 
 
 @router.post("/containers/{ref:path}/start", response_model=None)
-async def start_container(ref: str, env: Containers) -> Response:
+async def start_container(ref: str, request: Request, query: Query, env: Containers) -> Response:
     """Start a container: 304 if it runs already, 404 if there is none, 409 during removal."""
+    if int(request.headers.get("content-length", "0")) > _EMPTY_BODY_BYTES:
+        raise InvalidArgument(
+            "starting container with non-empty request body was deprecated since API v1.22 and "
+            "removed in v1.24"
+        )
+    if query.text("checkpoint"):
+        raise InvalidArgument("checkpoints are not supported: start the container without one")
     await start(env, ref)
     return Empty()
 
 
 @router.post("/containers/{ref:path}/stop", response_model=None)
-async def stop_container(ref: str, query: Query, env: Containers) -> Response:
+async def stop_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Stop a container: 304 if it does not run, 404."""
-    await stop(env, ref, timeout_s=_timeout(query), signal=query.text("signal"))
+    await stop(env, ref, timeout_s=_timeout(query), signal=_signal(request, query))
     return Empty()
 
 
 @router.post("/containers/{ref:path}/restart", response_model=None)
-async def restart_container(ref: str, query: Query, env: Containers) -> Response:
+async def restart_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Stop and start a container: 404."""
-    await restart(env, ref, timeout_s=_timeout(query), signal=query.text("signal"))
+    await restart(env, ref, timeout_s=_timeout(query), signal=_signal(request, query))
     return Empty()
 
 
 @router.post("/containers/{ref:path}/kill", response_model=None)
-async def kill_container(ref: str, query: Query, env: Containers) -> Response:
+async def kill_container(ref: str, query: Form, env: Containers) -> Response:
     """Signal a container: 404, 409 if it does not run."""
     await kill(env, ref, query.text("signal"))
     return Empty()
@@ -132,15 +159,18 @@ async def unpause_container(ref: str, env: Containers) -> Response:
 
 
 @router.post("/containers/{ref:path}/rename", response_model=None)
-async def rename_container(ref: str, query: Query, env: Containers) -> Response:
+async def rename_container(ref: str, query: Form, env: Containers) -> Response:
     """Rename a container: 404, 409 if the name is taken."""
     await rename(env, ref, query.text("name"))
     return Empty()
 
 
 @router.post("/containers/{ref:path}/wait", response_model=None)
-async def wait_for_container(ref: str, query: Query, env: Containers) -> Response:
+async def wait_for_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Wait for an exit: send the header at once, and the body once the condition is met."""
+    if version_of(request) < _WAIT_CONDITION_SINCE:
+        # These clients take the header for the exit.
+        return Answer(await while_connected(request, wait(env, ref)()))
     return StreamAnswer(_when_met(wait(env, ref, query.text("condition"))))
 
 
@@ -152,6 +182,10 @@ async def remove_container(ref: str, query: Query, env: Containers) -> Response:
         return Empty()
     await remove(env, ref, force=query.boolean("force"), volumes=query.boolean("v"))
     return Empty()
+
+
+def _signal(request: Request, query: Arguments) -> str:
+    return query.text("signal") if version_of(request) >= _SIGNAL_SINCE else ""
 
 
 def _timeout(query: Arguments) -> int | None:

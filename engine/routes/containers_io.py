@@ -10,13 +10,14 @@ from starlette.responses import Response
 from api.errors import InvalidArgument
 from api.http.bodies import Answer, Empty, StreamAnswer
 from api.http.hijack import Upgraded
-from api.http.query import Arguments, Query
+from api.http.query import Arguments, Form, Query
 from api.http.stream_type import stream_media_type
 from api.http.websocket import WebSocketUpgraded, handshake_key
+from api.http.websocket_frames import Opcode
 from api.types.containers import ContainerTopResponse
 from api.versions import version_of
 from engine.containers.attach import AttachQuery, attach
-from engine.containers.logs import logs
+from engine.containers.logs import find_logged, logs
 from engine.containers.resize import resize
 from engine.containers.top import top
 from engine.core.logs.logline import LogQuery
@@ -27,14 +28,15 @@ router = APIRouter()
 
 # Until this version a websocket always had all three streams.
 _STREAMS_CHOSEN = (1, 42)
+_BINARY_FRAMES_SINCE = (1, 28)
 
-_COUNT = re.compile(r"[0-9]{1,18}")
+_COUNT = re.compile(r"\+?[0-9]{1,18}")
 
 
 @router.get("/containers/{ref:path}/logs")
 async def container_logs(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Stream a container's log: 400 without a stream, 501 if the log driver cannot be read."""
-    tty = env.store.resolve(ref).config.Tty
+    tty = find_logged(env, ref).config.Tty
     chunks = await logs(
         env,
         ref,
@@ -92,11 +94,12 @@ async def attach_websocket(request: Request, ref: str, query: Query, env: Contai
         framed=False,
     )
     key = handshake_key(request)
-    return WebSocketUpgraded((await attach(env, ref, wanted)).serve, key)
+    opcode = Opcode.BINARY if version_of(request) >= _BINARY_FRAMES_SINCE else Opcode.TEXT
+    return WebSocketUpgraded((await attach(env, ref, wanted)).serve, key, opcode)
 
 
 @router.post("/containers/{ref:path}/resize")
-async def resize_container(ref: str, query: Query, env: Containers) -> Response:
+async def resize_container(ref: str, query: Form, env: Containers) -> Response:
     """Set the size of a container's terminal: 409 if it does not run."""
     await resize(env, ref, *terminal_size(query))
     return Empty(200)

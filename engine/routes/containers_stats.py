@@ -23,14 +23,15 @@ from engine.routes.envs import Containers
 
 router = APIRouter()
 
+_ONE_SHOT_SINCE = (1, 41)
 _OS_TYPE_SINCE = (1, 52)
 
 
 @router.get("/containers/{ref:path}/stats", response_model=None)
 async def container_stats(ref: str, request: Request, query: Query, env: Containers) -> Response:
     """Send a container's resource usage: one line a second, or once with stream=0. 404."""
-    is_stream = query.boolean("stream") if query.text("stream") else True
-    one_shot = query.boolean("one-shot")
+    is_stream = query.boolean("stream", default=True)
+    one_shot = query.boolean("one-shot") and version_of(request) >= _ONE_SHOT_SINCE
     if is_stream and one_shot:
         raise InvalidArgument("cannot have stream=true and one-shot=true")
     os_type = version_of(request) >= _OS_TYPE_SINCE
@@ -44,7 +45,7 @@ async def update_container(
     ref: str,
     request: Request,
     env: Containers,
-    asked: Annotated[ContainerUpdateRequest, body(ContainerUpdateRequest)],
+    asked: Annotated[ContainerUpdateRequest, body(ContainerUpdateRequest, optional=True)],
 ) -> Response:
     """Change limits and restart policy: 400, 404, 409 during removal."""
     warnings = await update(env, ref, understood(asked, version_of(request)))

@@ -9,8 +9,9 @@ from starlette.responses import Response
 
 from api.http.bodies import Answer, Empty, body
 from api.http.hijack import Upgraded
-from api.http.query import Query
+from api.http.query import Form
 from api.http.stream_type import stream_media_type
+from api.newer_fields import without_newer_fields
 from api.types.exec import ExecCreateRequest, ExecStartRequest, IDResponse
 from api.versions import version_of
 from engine.containers.exec_create import exec_create
@@ -22,19 +23,23 @@ from engine.routes.envs import Containers
 
 router = APIRouter()
 
+_ADDED = {"ConsoleSize": (1, 42)}
+
 CreateBody = Annotated[ExecCreateRequest, body(ExecCreateRequest)]
 StartBody = Annotated[ExecStartRequest, body(ExecStartRequest, optional=True)]
 
 
 @router.post("/containers/{ref:path}/exec")
-async def create_exec(ref: str, request: CreateBody, env: Containers) -> Response:
+async def create_exec(http: Request, ref: str, request: CreateBody, env: Containers) -> Response:
     """Prepare a command: 400 without one, 409 if the container does not run or is paused."""
+    request, _ = without_newer_fields(request, version_of(http), _ADDED)
     return Answer(IDResponse(Id=await exec_create(env, ref, request)), status=201)
 
 
 @router.post("/exec/{exec_id}/start")
 async def start_exec(http: Request, exec_id: str, request: StartBody, env: Containers) -> Response:
     """Run a command, detached or on this connection: 409 if it was started before."""
+    request, _ = without_newer_fields(request, version_of(http), _ADDED)
     session = await exec_start(env, exec_id, request)
     if session is None:
         return Empty(200)
@@ -43,7 +48,7 @@ async def start_exec(http: Request, exec_id: str, request: StartBody, env: Conta
 
 
 @router.post("/exec/{exec_id}/resize")
-async def resize_exec(exec_id: str, query: Query, env: Containers) -> Response:
+async def resize_exec(exec_id: str, query: Form, env: Containers) -> Response:
     """Set the size of a command's terminal."""
     await exec_resize(env, exec_id, *terminal_size(query))
     return Empty(200)

@@ -7,9 +7,11 @@ from collections.abc import AsyncIterator
 import msgspec
 from fastapi import APIRouter, Request, Response
 
-from api.errors import InvalidArgument
+from api.errors import InvalidArgument, SkepError
+from api.filters import Filters
 from api.http.bodies import Answer, Empty, Encoded, StreamAnswer, while_connected
-from api.http.query import Query
+from api.http.query import Form, Query
+from api.progress import error_line
 from api.references import parse_normalized
 from api.types.registry import AuthConfig
 from api.versions import understood, version_of
@@ -20,7 +22,7 @@ from engine.images.env import ImagesEnv
 from engine.images.history import history
 from engine.images.import_ import ImportOrder, check_source, import_image
 from engine.images.inspect import inspect
-from engine.images.list import list_images, listing
+from engine.images.list import COUNTS_CONTAINERS_SINCE, list_images, listing
 from engine.images.load import load
 from engine.images.progress import SILENCE
 from engine.images.prune import prune
@@ -36,24 +38,39 @@ from engine.routes.progress import ProgressFeed, streamed
 router = APIRouter()
 
 _TAR = "application/x-tar"
+_FILTER_ARGUMENT_BEFORE = (1, 41)
+_SEVERAL_PLATFORMS_SINCE = (1, 52)
 
 
 @router.get("/images/json")
 async def get_images(request: Request, env: Images, query: Query) -> Response:
     """List images."""
-    shared = query.boolean("shared-size")
     version = version_of(request)
+    query = query.in_version(version, {"shared-size": (1, 42), "manifests": (1, 47)})
+    shared = query.boolean("shared-size")
     wanted = query.filters()
+    if version < _FILTER_ARGUMENT_BEFORE and query.text("filter"):
+        wanted = Filters(
+            {**wanted, "reference": [*wanted.get("reference", ()), query.text("filter")]}
+        )
     manifests = query.boolean("manifests")
     if not (wanted or shared or manifests):
         return Encoded(listing(env, version))
-    found = list_images(env, wanted, shared_size=shared, manifests=manifests, version=version)
+    found = list_images(
+        env,
+        wanted,
+        shared_size=shared,
+        manifests=manifests,
+        counts_containers=version >= COUNTS_CONTAINERS_SINCE,
+        version=version,
+    )
     return Answer(found)
 
 
 @router.post("/images/create")
 async def create_image(request: Request, env: Images, query: Query) -> Response:
     """Pull an image, or import one from a tar."""
+    query = query.in_version(version_of(request), {"platform": (1, 32)})
     if query.text("fromImage"):
         auth = credentials(request.headers.get("x-registry-auth", ""))
         name, tag_, platform = map(query.text, ("fromImage", "tag", "platform"))
@@ -97,10 +114,15 @@ def _order(env: Images, query: Query) -> ImportOrder:
 
 
 @router.post("/images/load")
-async def load_images(request: Request, env: Images, query: Query) -> StreamAnswer:
+async def load_images(request: Request, env: Images, query: Query) -> Response:
     """Load the images of an archive."""
-    quiet = query.boolean("quiet")
-    return StreamAnswer(await load_lines(env, request.stream(), _platform(query), quiet=quiet))
+    quiet = query.boolean("quiet", default=True)
+    platform = next(iter(_archive_platforms(request, query)), None)
+    try:
+        return StreamAnswer(await load_lines(env, request.stream(), platform, quiet=quiet))
+    except SkepError as error:
+        # Clients look for this route's errors in the stream.
+        return Encoded(error_line(error.message))
 
 
 async def load_lines(
@@ -118,9 +140,9 @@ async def load_lines(
 
 
 @router.get("/images/get")
-async def save_images(env: Images, query: Query) -> StreamAnswer:
+async def save_images(request: Request, env: Images, query: Query) -> StreamAnswer:
     """Save several images as an archive."""
-    return StreamAnswer(save(env, query.texts("names"), _platforms(query)), _TAR)
+    return StreamAnswer(save(env, query.texts("names"), _archive_platforms(request, query)), _TAR)
 
 
 @router.get("/images/search")
@@ -132,20 +154,21 @@ async def search_images(request: Request, env: Images, query: Query) -> Answer:
 
 
 @router.post("/images/prune")
-async def prune_images(env: Images, query: Query) -> Answer:
+async def prune_images(env: Images, query: Form) -> Answer:
     """Remove unused images."""
     return Answer(await prune(env, query.filters()))
 
 
 @router.get("/images/{name:path}/get")
-async def save_image(name: str, env: Images, query: Query) -> StreamAnswer:
+async def save_image(name: str, request: Request, env: Images, query: Query) -> StreamAnswer:
     """Save one image as an archive."""
-    return StreamAnswer(save(env, [name], _platforms(query)), _TAR)
+    return StreamAnswer(save(env, [name], _archive_platforms(request, query)), _TAR)
 
 
 @router.get("/images/{name:path}/json")
 async def get_image(name: str, request: Request, env: Images, query: Query) -> Answer:
     """Show one image."""
+    query = query.in_version(version_of(request), {"manifests": (1, 48), "platform": (1, 49)})
     platform, manifests = _platform(query), query.boolean("manifests")
     if manifests and platform:
         raise InvalidArgument("conflicting options: manifests and platform options cannot both be "
@@ -155,13 +178,14 @@ async def get_image(name: str, request: Request, env: Images, query: Query) -> A
 
 
 @router.get("/images/{name:path}/history")
-async def get_history(name: str, env: Images, query: Query) -> Answer:
+async def get_history(name: str, request: Request, env: Images, query: Query) -> Answer:
     """Show an image's history."""
+    query = query.in_version(version_of(request), {"platform": (1, 48)})
     return Answer(history(env, name, _platform(query)))
 
 
 @router.post("/images/{name:path}/tag")
-async def tag_image(name: str, env: Images, query: Query) -> Empty:
+async def tag_image(name: str, env: Images, query: Form) -> Empty:
     """Give an image another name."""
     await tag(env, name, query.text("repo"), query.text("tag"))
     return Empty(201)
@@ -171,6 +195,7 @@ async def tag_image(name: str, env: Images, query: Query) -> Empty:
 async def push_image(name: str, request: Request, env: Images, query: Query) -> StreamAnswer:
     """Push an image, or every tag of a repository."""
     auth = credentials(request.headers.get("x-registry-auth", ""))
+    query = query.in_version(version_of(request), {"platform": (1, 46)})
     lines = push_lines(env, name, query.text("tag"), _platform(query), auth)
     return StreamAnswer(await lines)
 
@@ -187,8 +212,9 @@ async def push_lines(
 
 
 @router.delete("/images/{name:path}")
-async def remove_image(name: str, env: Images, query: Query) -> Answer:
+async def remove_image(name: str, request: Request, env: Images, query: Query) -> Answer:
     """Remove an image, or one of its names."""
+    query = query.in_version(version_of(request), {"platforms": (1, 50)})
     platforms = _platforms(query, "platforms")
     return Answer(await remove(env, name, force=query.boolean("force"), platforms=platforms))
 
@@ -197,6 +223,18 @@ def _platform(query: Query) -> Platform | None:
     """Return the `platform` argument. Errors: InvalidArgument."""
     found = _platforms(query)
     return found[0] if found else None
+
+
+def _archive_platforms(request: Request, query: Query) -> list[Platform]:
+    """Return the platforms to save or load. Errors: InvalidArgument."""
+    version = version_of(request)
+    platforms = _platforms(query.in_version(version, {"platform": (1, 48)}))
+    if len(platforms) > 1 and version < _SEVERAL_PLATFORMS_SINCE:
+        raise InvalidArgument(
+            "multiple platform parameters are not supported in this API version; "
+            "use API version 1.52 or later"
+        )
+    return platforms
 
 
 def _platforms(query: Query, name: str = "platform") -> list[Platform]:

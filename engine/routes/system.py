@@ -11,12 +11,7 @@ from engine.events.stream import EventQuery, EventStream
 from engine.routes.buildx import is_from_buildx
 from engine.routes.envs import System
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
-from engine.system.info import (
-    for_builder,
-    info,
-    with_old_fields,
-    without_runtime_status,
-)
+from engine.system.info import for_builder, in_version, info
 from engine.system.version import version
 
 router = APIRouter()
@@ -29,8 +24,7 @@ _PING_HEADERS = (
     b"Pragma: no-cache\r\n"
     b"Swarm: %b\r\n"
 )
-_RUNTIME_STATUS_SINCE = (1, 44)
-_LEAN_INFO_SINCE = (1, 50)
+_IMAGE_CREATE_SINCE = (1, 46)
 _LEGACY_UNTIL = (1, 52)
 _SEQUENCE = "application/json-seq"
 _STREAM_TYPES = ("application/jsonl", "application/x-ndjson", _SEQUENCE)
@@ -59,9 +53,7 @@ async def get_info(request: Request, env: System) -> Answer:
     shown = await info(env)
     if is_from_buildx(request):
         shown = for_builder(shown)
-    if version_of(request) < _RUNTIME_STATUS_SINCE:
-        shown = without_runtime_status(shown)
-    return Answer(shown if version_of(request) >= _LEAN_INFO_SINCE else with_old_fields(shown))
+    return Answer(in_version(shown, version_of(request)))
 
 
 @router.get("/events")
@@ -77,6 +69,7 @@ async def get_events(request: Request, env: System, query: Query) -> StreamAnswe
         wanted=query.filters(),
         legacy=is_old,
         is_sequence=media_type == _SEQUENCE,
+        hides_image_create=version_of(request) < _IMAGE_CREATE_SINCE,
     )
     return StreamAnswer(EventStream(env.events, env.clock, wanted), media_type)
 

@@ -8,7 +8,7 @@ from fastapi import APIRouter, Request
 
 from api.errors import Unavailable
 from api.http.bodies import Answer, Empty, body
-from api.http.query import Query
+from api.http.query import Form, Query
 from api.label_log import check_and_log_labels
 from api.labels import Place
 from api.types.volumes import VolumeCreateRequest
@@ -43,7 +43,7 @@ async def get_volumes(env: Volumes, query: Query) -> Answer:
 
 @router.post("/volumes/create")
 async def create_volume(
-    env: Volumes, wanted: Annotated[VolumeCreateRequest, body(VolumeCreateRequest)]
+    env: Volumes, wanted: Annotated[VolumeCreateRequest, body(VolumeCreateRequest, optional=True)]
 ) -> Answer:
     """Create a volume, or return the existing one of that name."""
     if wanted.ClusterVolumeSpec is not None:
@@ -60,7 +60,7 @@ async def create_volume(
 
 
 @router.post("/volumes/prune")
-async def prune_volumes(request: Request, env: Volumes, query: Query) -> Answer:
+async def prune_volumes(request: Request, env: Volumes, query: Form) -> Answer:
     """Remove unused volumes: all of them before API 1.42, only anonymous ones from there on."""
     is_all = version_of(request) < _ANONYMOUS_SINCE
     return Answer(await prune(env, query.filters(), is_all=is_all))

@@ -12,13 +12,14 @@ from api.types.system import LegacyDataUsage, SystemDataUsage, UsageGroup
 from engine.system.env import SystemEnv, Usage, UsageKind, Version
 
 _BUILDER_SIZE_UNTIL = (1, 42)
+_TYPES_SINCE = (1, 42)
 _KINDS: tuple[UsageKind, ...] = ("container", "image", "volume", "build-cache")
 
 
 async def disk_usage(
     env: SystemEnv, kinds: Collection[str], version: Version, *, is_verbose: bool = False
 ) -> SystemDataUsage:
-    """Return totals by kind, all kinds when none is named; their items in new fields when verbose.
+    """Return totals and items by kind, all kinds when none is named; older fields unless verbose.
 
     Errors:  InvalidArgument on an unknown kind.
     """
@@ -33,7 +34,7 @@ async def disk_usage(
             TotalCount=len(usage.items),
             Reclaimable=usage.reclaimable,
             TotalSize=usage.size,
-            Items=list(usage.items) if is_verbose and usage.items else UNSET,
+            Items=list(usage.items) if usage.items else UNSET,
         )
 
     old = LegacyDataUsage() if is_verbose else _legacy(found, version)
@@ -50,7 +51,7 @@ async def legacy_disk_usage(
     env: SystemEnv, kinds: Collection[str], version: Version
 ) -> LegacyDataUsage:
     """Return the objects with their sizes, in the form of API versions before 1.52."""
-    return _legacy(await _gather(env, kinds, version), version)
+    return _legacy(await _gather(env, kinds if version >= _TYPES_SINCE else (), version), version)
 
 
 def _legacy(found: Mapping[UsageKind, Usage], version: Version) -> LegacyDataUsage:

@@ -21,7 +21,7 @@ from api.types.system import (
     Runtime,
     SystemInfo,
 )
-from api.versions import DOCKER_RELEASE
+from api.versions import DOCKER_RELEASE, Version
 from engine.core.images.registry_endpoints import is_range
 from engine.core.logs.log_options import DRIVERS as LOG_DRIVERS
 from engine.core.networks.network_options import DRIVERS as NETWORK_DRIVERS
@@ -40,7 +40,25 @@ _PLUGINS = PluginsInfo(
 )
 
 
-def with_old_fields(shown: SystemInfo) -> SystemInfo:
+_SECURITY_OPTION_PAIRS_SINCE = (1, 25)
+_RUNTIME_STATUS_SINCE = (1, 44)
+_FIREWALL_SINCE = (1, 49)
+_LEAN_SINCE = (1, 50)
+
+
+def in_version(shown: SystemInfo, version: Version) -> SystemInfo:
+    """Return the description in the form of an API version."""
+    if version < _SECURITY_OPTION_PAIRS_SINCE:
+        names = [text.partition(",")[0].removeprefix("name=") for text in shown.SecurityOptions]
+        shown = replace(shown, SecurityOptions=names)
+    if version < _RUNTIME_STATUS_SINCE:
+        shown = without_runtime_status(shown)
+    if version < _FIREWALL_SINCE:
+        shown = replace(shown, FirewallBackend=UNSET)
+    return _with_old_fields(shown) if version < _LEAN_SINCE else shown
+
+
+def _with_old_fields(shown: SystemInfo) -> SystemInfo:
     """Return the description with the fields that API 1.50 removed."""
     commits = {
         name: replace(commit, Expected=commit.ID)

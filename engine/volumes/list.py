@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.filters import Filters
+from api.filters import Filters, passes_label_filters
 from api.types.volumes import VolumeListResponse
 from engine.core.volume import DRIVER
-from engine.core.volume_filters import LIST_KEYS, labelled, names
+from engine.core.volume_filters import LIST_KEYS, names
 from engine.volumes.env import VolumesEnv
 from engine.volumes.inspect import to_api
 
@@ -22,7 +22,7 @@ def list_volumes(env: VolumesEnv, wanted: Filters) -> VolumeListResponse:
             to_api(env, record)
             for record in env.store.all()
             if names(wanted, record.name)
-            and labelled(wanted, record.labels)
+            and passes_label_filters(record.labels or {}, wanted)
             and (dangling is None or dangling != bool(env.store.holders(record.name)))
         ]
     )

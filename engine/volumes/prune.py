@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from api.errors import Conflict, NotFound
-from api.filters import Filters
+from api.filters import Filters, passes_label_filters
 from api.types.volumes import VolumesPruneResponse
 from engine.core.volume import ANONYMOUS_LABEL
-from engine.core.volume_filters import PRUNE_KEYS, labelled
+from engine.core.volume_filters import PRUNE_KEYS
 from engine.volumes.env import VolumesEnv
 from engine.volumes.remove import remove
 
@@ -23,7 +23,7 @@ async def prune(env: VolumesEnv, wanted: Filters, *, is_all: bool = False) -> Vo
     freed = 0
     for record in env.store.all():
         is_anonymous = ANONYMOUS_LABEL in (record.labels or {})
-        if not (every or is_anonymous) or not labelled(wanted, record.labels):
+        if not (every or is_anonymous) or not passes_label_filters(record.labels or {}, wanted):
             continue
         if env.store.holders(record.name):
             continue

@@ -6,12 +6,14 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Request
 
+from api.errors import InvalidArgument
 from api.http.author import author_of
 from api.http.bodies import Answer, Empty, body
 from api.http.query import Query
 from api.label_log import check_and_log_labels
 from api.labels import Place
 from api.types.contents import ContentVersion
+from api.versions import spell, version_of
 from manager.cluster.configs import CONFIG
 from manager.cluster.content_versions import rotate_contents
 from manager.cluster.contents import (
@@ -27,6 +29,8 @@ from manager.core.content_names import ROTATE
 from manager.routes.envs import Cluster
 from manager.routes.versions import version_argument
 
+_TEMPLATING_SINCE = (1, 37)
+
 router = APIRouter()
 
 
@@ -41,9 +45,14 @@ def _serve(kind: Kind[Any]) -> None:
         return Answer(await list_contents(env, kind, query.filters()))
 
     @router.post(f"{nouns}/create")
-    async def post(env: Cluster, spec: Any = sent_spec) -> Answer:
+    async def post(env: Cluster, request: Request, spec: Any = sent_spec) -> Answer:
         """Create an object: 409 if its name is taken."""
         check_and_log_labels(spec.Labels, Place.SECRET)
+        if spec.Templating is not None and version_of(request) < _TEMPLATING_SINCE:
+            raise InvalidArgument(
+                f"{noun} templating is not supported on the specified API version: "
+                f"{spell(version_of(request))}"
+            )
         return Answer(await create_contents(env, kind, spec), status=201)
 
     @router.get(f"{nouns}/{{ref}}")

@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import Annotated
 
 from fastapi import APIRouter, Request
+from msgspec.structs import replace
 
 from api.errors import InvalidArgument
 from api.http.author import author_of
 from api.http.bodies import Answer, Empty, body
 from api.http.query import Arguments, Query
-from api.types.services import ServiceSpec
+from api.types.services import ServiceCreateResponse, ServiceSpec, ServiceUpdateResponse
+from api.versions import version_of
 from manager.cluster.services.create import create_service
 from manager.cluster.services.inspect import inspect_service
 from manager.cluster.services.list import list_services
@@ -18,15 +20,17 @@ from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import list_revisions, return_to_revision
 from manager.cluster.services.update import AuthSource, roll_back_service, update_service
 from manager.routes.envs import Cluster
+from manager.routes.service_versions import STATUS_SINCE, translate_spec
 from manager.routes.versions import version_argument
 
 router = APIRouter()
 
 
 @router.get("/services")
-async def get_services(env: Cluster, query: Query) -> Answer:
+async def get_services(env: Cluster, query: Query, request: Request) -> Answer:
     """List services."""
-    found = await list_services(env, query.filters(), with_status=query.boolean("status"))
+    with_status = query.boolean("status") and version_of(request) >= STATUS_SINCE
+    found = await list_services(env, query.filters(), with_status=with_status)
     return Answer(found)
 
 
@@ -36,7 +40,9 @@ async def post_service(
 ) -> Answer:
     """Create a service: 409 if its name is taken."""
     auth = request.headers.get("x-registry-auth", "")
-    return Answer(await create_service(env, spec, auth, author_of(request)), status=201)
+    spec, warnings = translate_spec(spec, version_of(request))
+    created = await create_service(env, spec, auth, author_of(request))
+    return Answer(_with_warnings(created, warnings), status=201)
 
 
 @router.get("/services/{ref}")
@@ -66,7 +72,9 @@ async def post_service_update(
     match query.text("rollback"):
         case "" | "none":
             auth = _registry_auth(request, query)
-            return Answer(await update_service(env, ref, version, spec, auth, author_of(request)))
+            spec, warnings = translate_spec(spec, version_of(request))
+            updated = await update_service(env, ref, version, spec, auth, author_of(request))
+            return Answer(_with_warnings(updated, warnings))
         case "previous":
             return Answer(await roll_back_service(env, ref, version, author_of(request)))
         case other:
@@ -83,6 +91,14 @@ async def get_revisions(ref: str, env: Cluster) -> Answer:
 async def post_revision(ref: str, number: int, env: Cluster, request: Request) -> Answer:
     """Return a service to an earlier revision."""
     return Answer(await return_to_revision(env, ref, number, author_of(request)))
+
+
+def _with_warnings(
+    response: ServiceCreateResponse | ServiceUpdateResponse, warnings: list[str]
+) -> ServiceCreateResponse | ServiceUpdateResponse:
+    if not warnings:
+        return response
+    return replace(response, Warnings=[*(response.Warnings or []), *warnings])
 
 
 def _registry_auth(request: Request, query: Arguments) -> str | AuthSource:

@@ -10,7 +10,12 @@ from tests.api.served import Client
 
 @pytest.mark.parametrize(
     ("path", "version"),
-    [("/version", [1, 56]), ("/v1.24/version", [1, 24]), ("/v1.56/version", [1, 56])],
+    [
+        ("/version", [1, 56]),
+        ("/v1.24/version", [1, 24]),
+        ("/v1.56/version", [1, 56]),
+        ("/v1.41.0/version", [1, 41]),
+    ],
 )
 async def test_path_names_the_version(client: Client, path: str, version: list[int]) -> None:
     reply = await client.request("GET", path)
@@ -132,7 +137,10 @@ async def test_null_means_absent(client: Client) -> None:
         (b'{"Limits":{"Memory":"x"}}', "$.Limits.Memory"),
         (b'{"Names":null,"Limits":{"Memory":"x"}}', "$.Limits.Memory"),
         (b"{", "invalid JSON"),
-        (b"{} {}", "invalid JSON"),
+        (b"{} {}", "unexpected content after JSON"),
+        (b"{x", "invalid character 'x' looking for beginning of object key string"),
+        (b'{"Names":x}', "invalid character 'x' looking for beginning of value"),
+        (b'{"Names":[]', "invalid JSON: unexpected EOF"),
         (b"[" * 100_000, "invalid JSON"),
         (b'{"Names":["\xff"]}', "invalid JSON"),
         (b"[1]", "invalid JSON"),
@@ -211,3 +219,19 @@ async def test_thousand_silent_connections_hinder_nobody(client: Client) -> None
     assert 200 == reply.status
     for _, writer in silent:
         writer.close()
+
+
+async def test_path_with_dot_segments_is_redirected(client: Client) -> None:
+    reply = await client.request("GET", "/v1.44/images/./%2E%2E/version?a=b")
+
+    assert (reply.status, reply.headers["location"]) == (301, "/v1.44/version?a=b")
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "status"),
+    [("OPTIONS", "/anything", 200), ("GET", "/version%0A", 404), ("GET", "/v2/version", 400)],
+)
+async def test_unusual_request_gets_dockers_status(
+    client: Client, method: str, path: str, status: int
+) -> None:
+    assert (await client.request(method, path)).status == status

@@ -144,6 +144,7 @@ async def test_attach_carries_both_directions_and_half_close(world: World, clien
 
     stream.output(1, b"answer")
     stream.end()
+    world.exit()
 
     assert raw.head.startswith(b"HTTP/1.1 101 UPGRADED\r\n")
     assert b"application/vnd.docker.multiplexed-stream" in raw.head
@@ -156,6 +157,7 @@ async def test_attach_without_upgrade_is_200_and_raw(world: World, client: Clien
     raw = await Raw.post(client, "/containers/web/attach?stream=1&stdout=1", headers=b"")
 
     world.monitor.streams[world.bundle][0].end()
+    world.exit()
 
     assert raw.head.startswith(b"HTTP/1.1 200 OK\r\n")
     assert await raw.rest() == b""

@@ -76,6 +76,7 @@ async def test_output_comes_in_binary_frames_without_headers(world: World, clien
     stream.output(2, b"hello")
     frame = await socket.take(7)
     stream.end()
+    world.exit()
     last = await socket.take(4)
 
     assert b"101 Switching Protocols" in socket.head

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, NoReturn, cast
 
 from api.errors import Internal
 from api.types.containers import ContainerConfig
@@ -327,8 +327,8 @@ class _Facts:
     async def device_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
         return []
 
-    async def propagation(self, path: str) -> str:
-        return "private"
+    async def propagation(self, path: str) -> tuple[str, str]:
+        return "/", "private"
 
 
 class _Links:
@@ -526,7 +526,7 @@ class Daemon:
             files=cast("Any", self.files),
             clock=machine.clock,
             facts=_Facts(),
-            insight=cast("InsightPorts", _Namespace()),
+            insight=cast("InsightPorts", _Namespace(logs=_NoLogs())),
         )
         volumes = VolumesEnv(
             VolumeStore(machine.records), machine.disk, self.events, machine.clock, machine.pins
@@ -561,6 +561,11 @@ class Daemon:
     def actions(self) -> list[str]:
         """Return the container events so far, without the names of signals."""
         return [each.Action for each in self.events.past(None, None) if each.Type == "container"]
+
+
+class _NoLogs:
+    async def open(self, path: Path, *, follow: bool) -> NoReturn:
+        raise FileNotFoundError(path)
 
 
 class _Namespace:

@@ -62,14 +62,15 @@ async def test_load_list_inspect_tag_save_remove(client: Client, images: Images)
     assert images.on_disk() == NOTHING
 
 
-async def test_a_refused_upload_is_a_status(client: Client, images: Images) -> None:
-    """Nothing was said yet, so the error is the answer itself, for load and import."""
+async def test_refused_upload_leaves_nothing(client: Client, images: Images) -> None:
+    """As in Docker, load reports its errors in the stream, and import by the status."""
     load = await client.request("POST", "/images/load", b"rubbish" * 100)
     made = await client.request("POST", "/images/create?fromSrc=-&repo=a", b"rubbish" * 100)
     change = await client.request("POST", "/images/create?fromSrc=-&changes=RUN%20x", b"")
     url = await client.request("POST", "/images/create?fromSrc=http://x/y.tar")
 
-    assert (load.status, made.status, change.status, url.status) == (400, 400, 400, 501)
+    assert (load.status, made.status, change.status, url.status) == (200, 400, 400, 501)
+    assert [sorted(line) for line in decoded(load.body)] == [["error", "errorDetail"]]
     assert change.json() == {"message": "RUN is not a valid change command"}
     assert images.on_disk() == NOTHING
 

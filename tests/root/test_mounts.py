@@ -215,3 +215,31 @@ def test_mounted_api_socket_works_after_daemon_restart(
     table = node.docker("exec", "proxy", "awk", "/\\.sock / {print $2, $4}", "/proc/mounts").stdout
     modes = sorted(line.partition(",")[0] for line in table.splitlines())
     assert modes == ["/link/ro.sock ro", "/rw.sock rw"]
+
+
+def test_objects_can_be_removed_while_a_container_mounts_the_data_root(daemon: Node) -> None:
+    volume = ("--opt", "type=tmpfs", "--opt", "device=tmpfs", "m-held")
+    daemon.docker("volume", "create", *volume)
+    daemon.docker("run", "-d", "--name", "m-other", "-v", "m-held:/v", "busybox", "sleep", "1000")
+    bind = f"{daemon.root}:/host:ro"
+    daemon.docker("run", "-d", "--name", "m-monitor", "-v", bind, "busybox", "sleep", "1000")
+
+    daemon.docker("restart", "-t", "0", "m-other")
+    daemon.docker("rm", "-f", "m-other")
+    daemon.docker("volume", "rm", "m-held")
+
+    shown = daemon.docker("inspect", "-f", "{{(index .Mounts 0).Propagation}}", "m-monitor")
+    own_id = str(daemon.inspect("m-monitor")["Id"])
+
+    def holds_only_its_own_mounts() -> bool:
+        mounts = daemon.docker("exec", "m-monitor", "cut", "-d ", "-f5", "/proc/1/mountinfo").stdout
+        return all(own_id in line for line in mounts.split() if line.startswith("/host/"))
+
+    assert shown.stdout == "rslave\n"
+    wait_until(holds_only_its_own_mounts, "the other container's mounts to be released")
+
+
+def test_private_bind_of_the_data_root_is_refused(daemon: Node) -> None:
+    done = daemon.docker("create", "-v", f"{daemon.root}:/host:rprivate", "busybox", check=False)
+
+    assert 'must use either propagation mode "rslave" or "rshared"' in done.stderr

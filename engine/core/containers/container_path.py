@@ -80,7 +80,7 @@ def absolute(path: str) -> str:
     if "\0" in path:
         raise InvalidArgument("a path cannot contain a NUL character")
     cleaned = "/" + posixpath.normpath("/" + path).lstrip("/")
-    if path == "." or path.endswith("/."):
+    if path.rstrip("/").rpartition("/")[2] == ".":
         return posixpath.join(cleaned, ".")
     if path.endswith("/"):
         return posixpath.join(cleaned, "")

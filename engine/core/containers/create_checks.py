@@ -34,6 +34,11 @@ def check(config: ContainerConfig, host_config: HostConfig) -> None:
     _check_network(config, host_config)
     _check_namespaces(config, host_config)
     _check_missing_parts(host_config)
+    _check_links(host_config)
+    if "" in (host_config.Annotations or {}):
+        raise InvalidArgument(
+            "invalid Annotations: the empty string is not permitted as an annotation key"
+        )
     check_log(host_config.LogConfig)
 
 
@@ -128,10 +133,20 @@ def _check_network(config: ContainerConfig, host_config: HostConfig) -> None:
             raise InvalidArgument("conflicting options: hostname and the network mode")
 
 
+def _check_links(host_config: HostConfig) -> None:
+    mode = host_config.NetworkMode
+    if host_config.Links and (mode == "host" or joined_container(mode)):
+        kind = "host type networking" if mode == "host" else "container type network"
+        raise InvalidArgument(
+            f"conflicting options: {kind} can't be used with links. "
+            "This would result in undefined behavior"
+        )
+
+
 def _check_namespaces(config: ContainerConfig, host_config: HostConfig) -> None:
     if host_config.UTSMode not in {"", "host"}:
         raise InvalidArgument(f"invalid UTS mode: {host_config.UTSMode}")
-    if host_config.UTSMode == "host" and (config.Hostname or config.Domainname):
+    if host_config.UTSMode == "host" and config.Hostname:
         raise InvalidArgument("conflicting options: hostname and the UTS mode")
     pid = host_config.PidMode
     if pid not in {"", "host"} and not joined_container(pid):
@@ -143,7 +158,7 @@ def _check_namespaces(config: ContainerConfig, host_config: HostConfig) -> None:
         raise InvalidArgument(f"invalid cgroup namespace mode: {host_config.CgroupnsMode}")
     if host_config.UsernsMode not in {"", "host"}:
         raise InvalidArgument(f"invalid USER mode: {host_config.UsernsMode}")
-    if host_config.Isolation not in {"", "default"}:
+    if host_config.Isolation.lower() not in {"", "default"}:
         raise InvalidArgument(
             f"invalid isolation ({host_config.Isolation}): linux only supports 'default'"
         )

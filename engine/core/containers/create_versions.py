@@ -8,22 +8,114 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from api.types.containers import HostConfig, Mount
+from api.errors import InvalidArgument
+from api.newer_fields import without_newer_fields
+from api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from api.types.networks import PortBinding
-from api.versions import Version
+from api.versions import Version, spell
+from engine.core.containers.create_checks import joined_container, network_mode
 
+PLATFORM_SINCE = (1, 41)
+RECURSIVE_READ_ONLY_SINCE = (1, 44)
 _PRIVATE_IPC_SINCE = (1, 40)
 _STRICT_MOUNTS_SINCE = (1, 42)
+_CONSOLE_SIZE_SINCE = (1, 42)
+_ENDPOINTS_SINCE = (1, 44)
+_SUBPATH_SINCE = (1, 45)
+_IMAGE_MOUNTS_SINCE = (1, 48)
+_WARNS_OF_VOLUME_DRIVER_SINCE = (1, 48)
 _WARNS_OF_EMPTY_BINDINGS_SINCE = (1, 52)
+_ADDED = {
+    "HostConfig.AutoRemove": (1, 25),
+    "HostConfig.Mounts.BindOptions.NonRecursive": (1, 40),
+    "HostConfig.Mounts.BindOptions.CreateMountpoint": (1, 42),
+    "HostConfig.Annotations": (1, 43),
+    "Healthcheck.StartInterval": (1, 44),
+    "NetworkingConfig.EndpointsConfig.MacAddress": (1, 44),
+    "NetworkingConfig.EndpointsConfig.GwPriority": (1, 48),
+}
 
 
-def translated(host: HostConfig, version: Version) -> tuple[HostConfig, list[str]]:
-    """Return the host configuration in the form of the newest version, and warnings."""
+def translated(
+    request: ContainerCreateRequest, version: Version
+) -> tuple[ContainerCreateRequest, list[str]]:
+    """Return the request in the form of the newest version, and warnings.
+
+    Errors:  InvalidArgument for newer features that cannot be ignored safely.
+    """
+    _check_endpoints(request, version)
+    request, warnings = without_newer_fields(request, version, _ADDED)
+    host = request.HostConfig or HostConfig()
     if version < _PRIVATE_IPC_SINCE:
         host = replace(host, IpcMode=host.IpcMode or "shareable")
+    if version < _CONSOLE_SIZE_SINCE:
+        host = replace(host, ConsoleSize=HostConfig().ConsoleSize)
     if version < _STRICT_MOUNTS_SINCE and host.Mounts:
         host = replace(host, Mounts=[_with_own_options(each) for each in host.Mounts])
-    return _with_bindings(host, version)
+    for mount in host.Mounts or []:
+        _check_mount(mount, version)
+    host, binding_warnings = _with_bindings(host, version)
+    warnings += [*_deprecations(request, host, version), *binding_warnings]
+    return replace(request, HostConfig=host), warnings
+
+
+def _check_endpoints(request: ContainerCreateRequest, version: Version) -> None:
+    networking, host = request.NetworkingConfig, request.HostConfig or HostConfig()
+    endpoints = (networking.EndpointsConfig if networking else None) or {}
+    mode = network_mode(host)
+    if version >= _ENDPOINTS_SINCE:
+        own = endpoints.get(mode)
+        addresses = {request.MacAddress or "", own.MacAddress if own else ""} - {""}
+        if len({address.lower() for address in addresses}) > 1:
+            raise InvalidArgument(
+                "the container-wide MAC address must match the endpoint-specific MAC address for "
+                "the main network, or be left empty"
+            )
+    elif len(endpoints) > 1:
+        raise InvalidArgument(
+            f"Container cannot be created with multiple network endpoints: {', '.join(endpoints)}"
+        )
+    elif request.MacAddress and (mode in {"host", "none"} or joined_container(mode)):
+        raise InvalidArgument("conflicting options: mac-address and the network mode")
+
+
+def _check_mount(mount: Mount, version: Version) -> None:
+    bind, volume = mount.BindOptions, mount.VolumeOptions
+    for is_used, feature, since in (
+        (
+            bind and bind.ReadOnlyForceRecursive,
+            "BindOptions.ReadOnlyForceRecursive",
+            RECURSIVE_READ_ONLY_SINCE,
+        ),
+        (volume and volume.Subpath, "VolumeOptions.Subpath", _SUBPATH_SINCE),
+        (mount.Type == "image", 'Mount type "Image"', _IMAGE_MOUNTS_SINCE),
+    ):
+        if is_used and version < since:
+            raise InvalidArgument(f"{feature} needs API v{spell(since)} or newer")
+
+
+def _deprecations(request: ContainerCreateRequest, host: HostConfig, version: Version) -> list[str]:
+    warnings = []
+    if request.MacAddress and version >= _ENDPOINTS_SINCE:
+        warnings.append(
+            "The container-wide MacAddress field is now deprecated. "
+            "It should be specified in EndpointsConfig instead."
+        )
+    if (
+        version >= _WARNS_OF_VOLUME_DRIVER_SINCE
+        and host.VolumeDriver
+        and any(map(_is_volume_without_driver, host.Mounts or []))
+    ):
+        warnings.append(
+            "WARNING: the container-wide volume-driver configuration is ignored for volumes "
+            "specified via 'mount'. Use '--mount type=volume,volume-driver=...' instead"
+        )
+    return warnings
+
+
+def _is_volume_without_driver(mount: Mount) -> bool:
+    driver = mount.VolumeOptions.DriverConfig if mount.VolumeOptions else None
+    return mount.Type == "volume" and not (driver and driver.Name)
 
 
 def _with_own_options(mount: Mount) -> Mount:

@@ -10,9 +10,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from api.errors import InvalidArgument
+from api.filters import Filters, passes_label_filters
 from api.references import Reference
-from engine.core.timestamps import parse_moment
-from process.durations import duration_ns
+from engine.core.timestamps import parse_moment, parse_until
 
 LIST_FILTERS = frozenset({"dangling", "label", "label!", "before", "since", "reference", "until"})
 
@@ -44,27 +44,12 @@ def check_keys(
 
 def wants_dangling(wanted: Mapping[str, Collection[str]]) -> bool | None:
     """Return the value of the filter `dangling`, None without it. Errors: InvalidArgument."""
-    values = {value.lower() for value in wanted.get("dangling", ())}
-    if not values:
-        return None
-    if len(values) == 1 and values <= {"1", "true", "t"}:
-        return True
-    if len(values) == 1 and values <= {"0", "false", "f"}:
-        return False
-    shown = ", ".join(f'"{value}"' for value in sorted(values))
-    raise InvalidArgument(f"invalid filter 'dangling=[{shown}]'")
+    return (wanted if isinstance(wanted, Filters) else Filters(wanted)).flag("dangling")
 
 
 def matches_labels(facts: ImageFacts, wanted: Mapping[str, Collection[str]]) -> bool:
-    """Return whether an image has all labels of `label` and none of `label!`."""
-    return all(_has(facts.labels, each) for each in wanted.get("label", ())) and not any(
-        _has(facts.labels, each) for each in wanted.get("label!", ())
-    )
-
-
-def _has(labels: Mapping[str, str], text: str) -> bool:
-    key, equals, value = text.partition("=")
-    return key in labels and (not equals or labels[key] == value)
+    """Return whether an image passes the filters `label` and `label!`."""
+    return passes_label_filters(facts.labels, wanted)
 
 
 def read_until(wanted: Mapping[str, Collection[str]], now_ns: int) -> int | None:
@@ -72,13 +57,7 @@ def read_until(wanted: Mapping[str, Collection[str]], now_ns: int) -> int | None
     moments = list(wanted.get("until", ()))
     if len(moments) > 1:
         raise InvalidArgument("more than one until filter specified")
-    return moment_or_age(moments[0], now_ns) if moments else None
-
-
-def moment_or_age(text: str, now_ns: int) -> int:
-    """Return nanoseconds since the epoch of a time, or of a Go duration ago (`1h30m`)."""
-    age_ns = duration_ns(text)
-    return parse_moment(text) if age_ns is None else now_ns - age_ns
+    return parse_until(moments[0], now_ns) if moments else None
 
 
 def matches_reference(reference: Reference, patterns: Collection[str]) -> bool:

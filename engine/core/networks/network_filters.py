@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable
 
-from api.filters import Filters
+from api.filters import Filters, has_labels
 from api.name_patterns import fits_any
 from api.types.networks import Network
 
@@ -18,14 +18,8 @@ def matches(network: Network, wanted: Filters) -> bool:
         and _fits(network.Id, wanted.get("id", ()))
         and _fits(network.Name, wanted.get("name", ()))
         and _any(network.Scope == each for each in wanted.get("scope", ()))
-        and all(has_label(network.Labels, each) for each in wanted.get("label", ()))
+        and has_labels(network.Labels, wanted.get("label", ()))
     )
-
-
-def has_label(labels: Mapping[str, str], wish: str) -> bool:
-    """Return whether a network has a label: "key", or "key=value" with that value."""
-    key, has_value, value = wish.partition("=")
-    return key in labels and (not has_value or labels[key] == value)
 
 
 def _fits(text: str, patterns: Collection[str]) -> bool:

@@ -37,6 +37,16 @@ def normalize(names: Iterable[str], field: str) -> list[str]:
     return full
 
 
+def check_available(add: Iterable[str], available: frozenset[str]) -> None:
+    """Refuse capabilities that this process cannot pass on. Errors: InvalidArgument."""
+    for name in normalize(add, "CapAdd"):
+        if name != "ALL" and name not in available:
+            raise InvalidArgument(
+                "invalid CapAdd: capability not supported by your kernel or not available in the "
+                f'current environment: "{name}"'
+            )
+
+
 def resolve(
     add: Sequence[str] | None,
     drop: Sequence[str] | None,
@@ -48,16 +58,17 @@ def resolve(
 
     `available` are the capabilities that this process may pass on: ALL and privileged mean these. A
     capability requested by name stays in the set even if unavailable, so that the runtime reports
-    it.
+    it. A name in both lists is added, unless ALL is added.
     Errors:  InvalidArgument for an unknown name.
     """
     added = normalize(add or [], "CapAdd")
     dropped = normalize(drop or [], "CapDrop")
     if privileged:
         return [name for name in ALL if name in available]
-    chosen = set(available) if "ALL" in added else set(DEFAULT)
-    if "ALL" in dropped:
-        chosen = set(available) if "ALL" in added else set()
-    chosen = (chosen - set(dropped)) | {name for name in added if name not in {"ALL", *dropped}}
+    if "ALL" in added:
+        chosen = set(available) - set(dropped)
+    else:
+        kept = set() if "ALL" in dropped else set(DEFAULT) - set(dropped)
+        chosen = kept | set(added)
     # Unavailable defaults are left out, not refused.
     return [name for name in ALL if name in chosen and (name in available or name in added)]

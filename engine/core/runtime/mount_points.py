@@ -7,7 +7,7 @@ containers' mounts. Rules and messages are those of Engine API 1.56 and of Docke
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from msgspec import Struct, field
@@ -18,6 +18,8 @@ from api.types.containers import HostConfig, Mount, TmpfsOptions
 from engine.core.volume import check_name
 
 _PROPAGATION = frozenset({"private", "rprivate", "shared", "rshared", "slave", "rslave"})
+# Go's FileMode has its own bits for a directory, setuid, setgid and sticky; Docker ignores them.
+_GO_MODE_FLAGS = 1 << 31 | 1 << 23 | 1 << 22 | 1 << 20
 _MODES: Mapping[str, str] = {
     "rw": "access",
     "ro": "access",
@@ -42,6 +44,7 @@ class MountRecord(Struct, frozen=True, kw_only=True):
     kernel can (5.12): `shallow_read_only` excludes them, `deep_read_only` requires them.
     `copy_up`: an empty volume gets the image's files. `make_source`: a missing host directory is
     created, as for -v. `hidden`: Skep's own mount, which inspect does not show.
+    `default_propagation`: the request named no propagation.
     """
 
     kind: str
@@ -65,6 +68,7 @@ class MountRecord(Struct, frozen=True, kw_only=True):
     volume_labels: dict[str, str] | None = None
     volume_options: dict[str, str] | None = None
     hidden: bool = False
+    default_propagation: bool = False
 
 
 class DuplicateMount(InvalidArgument):
@@ -78,12 +82,14 @@ def plan_mounts(
     host_config: HostConfig,
     volumes: Mapping[str, Any] | None,
     others: Mapping[str, Sequence[MountRecord]],
+    adjust: Callable[[MountRecord], MountRecord] = lambda mount: mount,
 ) -> list[MountRecord]:
     """Return the mounts of a container, outer before inner.
 
     `volumes` are those of the merged configuration; `others` are the mounts of the containers in
     VolumesFrom, by the name used there. The container's own mounts override those of other
-    containers; the image's volumes only fill paths that are still free.
+    containers; the image's volumes only fill paths that are still free. `adjust` changes or refuses
+    each of the container's own mounts.
     Errors:  InvalidArgument, DuplicateMount.
     """
     places: dict[str, MountRecord] = {}
@@ -94,9 +100,11 @@ def plan_mounts(
         *(parse_mount(mount) for mount in host_config.Mounts or []),
         *(parse_tmpfs(where, how) for where, how in (host_config.Tmpfs or {}).items()),
     ]
-    places.update(_without_duplicates(asked))
+    places.update(_without_duplicates(map(adjust, asked)))
     for destination in volumes or {}:
-        fresh = _anonymous(_absolute(destination, destination), host_config.VolumeDriver)
+        # Images may name a volume by a relative path, which starts at the root.
+        path = _absolute(posixpath.join("/", destination), destination)
+        fresh = _anonymous(path, host_config.VolumeDriver)
         places.setdefault(fresh.destination, fresh)
     return sorted(places.values(), key=lambda each: each.destination.count("/"))
 
@@ -130,7 +138,7 @@ def parse_bind(text: str, volume_driver: str = "") -> MountRecord:
         raise InvalidArgument(f"invalid volume specification: '{text}'")
     match parts:
         case [destination] if destination:
-            return _anonymous(_absolute(destination, text), volume_driver)
+            return replace(_anonymous(_absolute(destination, text), volume_driver), mode="z")
         case [source, destination] if source and destination:
             mode = ""
         case [source, destination, mode] if source and destination:
@@ -146,7 +154,7 @@ def parse_mount(mount: Mount) -> MountRecord:
         raise _bad_mount(mount, "field Target must not be empty")
     if not mount.Target.startswith("/"):
         raise _bad_mount(mount, f"invalid mount path: '{mount.Target}' mount path must be absolute")
-    target = _clean(mount.Target)
+    target = clean_path(mount.Target)
     if target == "/":
         raise _bad_mount(mount, "invalid specification: destination can't be '/'")
     _check_options(mount)
@@ -173,8 +181,10 @@ def parse_mount(mount: Mount) -> MountRecord:
 def parse_tmpfs(destination: str, options: str) -> MountRecord:
     """Return the mount of one `Tmpfs` entry; options are words of mount(8), separated by commas."""
     place = _absolute(destination, destination)
-    words = [word for word in options.split(",") if word]
-    return MountRecord(kind="tmpfs", destination=place, options=words, read_only="ro" in words)
+    words = [word for word in options.split(",") if word not in {"", "defaults"}]
+    access = [word for word in words if word in {"ro", "rw"}]
+    is_read_only = access[-1:] == ["ro"]
+    return MountRecord(kind="tmpfs", destination=place, options=words, read_only=is_read_only)
 
 
 def _parse_bind_mount(mount: Mount, target: str) -> MountRecord:
@@ -189,15 +199,16 @@ def _parse_bind_mount(mount: Mount, target: str) -> MountRecord:
         raise _bad_mount(mount, f"invalid propagation mode: {propagation}")
     shallow = bool(options and options.ReadOnlyNonRecursive)
     deep = bool(options and options.ReadOnlyForceRecursive)
-    _check_depth(mount, propagation, shallow=shallow, deep=deep)
+    _check_depth(mount, shallow=shallow, deep=deep)
     return MountRecord(
         kind="bind",
         destination=target,
-        source=_clean(source),
+        source=clean_path(source),
         read_only=bool(mount.ReadOnly),
         shallow_read_only=shallow,
         deep_read_only=deep,
         propagation=propagation or "rprivate",
+        default_propagation=not propagation,
         non_recursive=bool(options and options.NonRecursive),
         make_source=bool(options and options.CreateMountpoint),
     )
@@ -206,12 +217,11 @@ def _parse_bind_mount(mount: Mount, target: str) -> MountRecord:
 def _parse_volume_mount(mount: Mount, target: str) -> MountRecord:
     options = mount.VolumeOptions or None
     name = mount.Source or ""
-    subpath = (options.Subpath if options else "") or ""
+    subpath = _parse_subpath(mount, (options.Subpath if options else "") or "")
     if name:
         _check_volume_name(name)
     if subpath and not name:
         raise _bad_mount(mount, "must not set Subpath when using anonymous volumes")
-    _check_subpath(mount, subpath)
     driver = (options.DriverConfig if options else None) or None
     return MountRecord(
         kind="volume",
@@ -239,8 +249,7 @@ def _parse_image_mount(mount: Mount, target: str) -> MountRecord:
     if not mount.Source:
         raise _bad_mount(mount, "field Source must not be empty")
     options = mount.ImageOptions or None
-    subpath = (options.Subpath if options else "") or ""
-    _check_subpath(mount, subpath)
+    subpath = _parse_subpath(mount, (options.Subpath if options else "") or "")
     return MountRecord(
         kind="image",
         destination=target,
@@ -250,7 +259,7 @@ def _parse_image_mount(mount: Mount, target: str) -> MountRecord:
     )
 
 
-def _check_depth(mount: Mount, propagation: str, *, shallow: bool, deep: bool) -> None:
+def _check_depth(mount: Mount, *, shallow: bool, deep: bool) -> None:
     if not (shallow or deep):
         return
     if shallow and deep:
@@ -260,22 +269,22 @@ def _check_depth(mount: Mount, propagation: str, *, shallow: bool, deep: bool) -
     if not mount.ReadOnly:
         name = "ReadOnlyNonRecursive" if shallow else "ReadOnlyForceRecursive"
         raise _bad_mount(mount, f"{name} needs ReadOnly")
-    if deep and propagation not in {"", "rprivate"}:
-        raise _bad_mount(mount, "ReadOnlyForceRecursive needs the propagation to be rprivate")
 
 
-def _check_subpath(mount: Mount, subpath: str) -> None:
+def _parse_subpath(mount: Mount, text: str) -> str:
+    subpath = text and posixpath.normpath(text)
     if subpath.startswith("/") or ".." in subpath.split("/"):
         raise _bad_mount(mount, f"subpath must be a relative path within the {mount.Type}")
-    if "\0" in subpath:
+    if "\0" in text:
         raise _bad_mount(mount, "a path cannot contain a NUL character")
+    return subpath
 
 
 def _from_other(text: str, others: Mapping[str, Sequence[MountRecord]]) -> list[MountRecord]:
     name, _, mode = text.partition(":")
     if not name:
         raise InvalidArgument("volumes-from specification cannot be an empty string")
-    if mode and (not _is_mode(mode) or mode not in {"ro", "rw", "z", "Z", "ro,z", "ro,Z"}):
+    if mode and not (_is_mode(mode) and {*mode.split(",")} <= {"ro", "rw", "z", "Z"}):
         raise InvalidArgument(f"invalid mode: {mode}")
     read_only = "ro" in mode.split(",")
     return [
@@ -287,7 +296,7 @@ def _from_other(text: str, others: Mapping[str, Sequence[MountRecord]]) -> list[
 
 def volumes_from_names(host_config: HostConfig) -> list[str]:
     """Return the references of the containers in VolumesFrom."""
-    return [text.partition(":")[0] for text in host_config.VolumesFrom or []]
+    return [name for text in host_config.VolumesFrom or [] if (name := text.partition(":")[0])]
 
 
 def _with_mode(source: str, target: str, mode: str, driver: str, text: str) -> MountRecord:
@@ -303,9 +312,10 @@ def _with_mode(source: str, target: str, mode: str, driver: str, text: str) -> M
         return MountRecord(
             kind="bind",
             destination=destination,
-            source=_clean(source),
+            source=clean_path(source),
             read_only="ro" in words,
             propagation=propagation or "rprivate",
+            default_propagation=not propagation,
             mode=mode,
             make_source=True,
         )
@@ -358,7 +368,7 @@ def _absolute(path: str, text: str, why: str = "") -> str:
         )
     if "\0" in path:
         raise InvalidArgument("invalid mount path: a path cannot contain a NUL character")
-    clean = _clean(path)
+    clean = clean_path(path)
     if clean == "/":
         raise InvalidArgument(
             f"invalid volume specification: '{text}': {why}invalid specification: "
@@ -367,9 +377,10 @@ def _absolute(path: str, text: str, why: str = "") -> str:
     return clean
 
 
-def _clean(path: str) -> str:
+def clean_path(path: str) -> str:
+    """Return a path from the root without `.`, `..` and needless slashes."""
     # normpath keeps a leading "//", which POSIX allows and the kernel reads as "/".
-    return "/" + posixpath.normpath(path).lstrip("/")
+    return "/" + posixpath.normpath(f"/{path}").lstrip("/")
 
 
 def _without_duplicates(mounts: Iterable[MountRecord]) -> dict[str, MountRecord]:
@@ -401,13 +412,13 @@ def _tmpfs_words(mount: Mount) -> list[str]:
     options = mount.TmpfsOptions or TmpfsOptions()
     if (options.SizeBytes or 0) < 0:
         raise _bad_mount(mount, "size must not be negative")
-    if not 0 <= (options.Mode or 0) <= 0o7777:
+    if not 0 <= (options.Mode or 0) & ~_GO_MODE_FLAGS <= 0o7777:
         raise _bad_mount(mount, f"invalid mode: {options.Mode}")
     words = []
     if options.SizeBytes:
         words.append(f"size={options.SizeBytes}")
     if options.Mode:
-        words.append(f"mode={options.Mode:o}")
+        words.append(f"mode={options.Mode & 0o7777:o}")
     words.extend("=".join(pair) for pair in options.Options or [])
     return words
 

@@ -51,6 +51,11 @@ def check_limits(host: HostConfig, facts: Facts) -> tuple[HostConfig, list[str]]
     Errors:  InvalidArgument with Docker's message.
     """
     warnings: list[str] = []
+    if host.CpuShares < 0:
+        raise InvalidArgument(
+            f"invalid CPU shares ({host.CpuShares}): value must be a positive integer"
+        )
+    host = _check_windows_limits(host, warnings)
     host = _check_memory(host, facts, warnings)
     host = _check_swap(host, facts, warnings)
     host = _check_cpu(host, facts, warnings)
@@ -70,6 +75,18 @@ def check_ulimits(limits: Sequence[Ulimit]) -> None:
                 "ulimit soft limit must be less than or equal to hard limit: "
                 f"{limit.Soft} > {limit.Hard}"
             )
+
+
+def _check_windows_limits(host: HostConfig, warnings: list[str]) -> HostConfig:
+    if host.IOMaximumIOps > 0 or host.IOMaximumBandwidth > 0:
+        raise InvalidArgument(
+            "Invalid QoS settings: linux does not support configuration of maximum IOPs "
+            "or bandwidth"
+        )
+    if host.CpuPercent > 0:
+        warnings.append("linux does not support CPU percent. Percent discarded.")
+        return replace(host, CpuPercent=0)
+    return host
 
 
 def _check_memory(host: HostConfig, facts: Facts, warnings: list[str]) -> HostConfig:

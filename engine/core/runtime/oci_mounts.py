@@ -12,7 +12,7 @@ class SpecMount:
     """A requested mount. `source` "" is a tmpfs with `options` (words of mount(8)).
 
     `is_deep` makes mounts inside a read-only one read-only too (kernel 5.12).
-    `propagation` is one of mount(8)'s words, rprivate by default.
+    `propagation` is one of mount(8)'s words; with "" the mount receives the host's mounts.
     """
 
     destination: str
@@ -124,7 +124,8 @@ def _asked(mount: SpecMount) -> dict[str, Any]:
         return _mount(mount.destination, "tmpfs", "tmpfs", _tmpfs_options(mount))
     options = ["bind" if mount.non_recursive else "rbind"]
     options.append(("rro" if mount.is_deep else "ro") if mount.read_only else "rw")
-    options.append(mount.propagation or "rprivate")
+    if mount.propagation:
+        options.append(mount.propagation)
     return _mount(mount.destination, "bind", mount.source, options)
 
 

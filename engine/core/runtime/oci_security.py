@@ -98,16 +98,18 @@ def _boolean(value: str, option: str) -> bool:
 
 def masked_paths(host: HostConfig, options: SecurityOptions, facts: Facts) -> list[str]:
     """Return the paths that are masked in the container; a requested empty list is kept."""
-    if host.Privileged or options.unmasked:
+    if options.unmasked:
         return []
-    if host.MaskedPaths is not None:
-        return list(host.MaskedPaths)
+    if host.MaskedPaths is not None or host.Privileged:
+        return list(host.MaskedPaths or [])
     throttles = [f"/sys/devices/system/cpu/cpu{cpu}/thermal_throttle" for cpu in facts.thermal_cpus]
     return [*MASKED_PATHS, *throttles]
 
 
 def readonly_paths(host: HostConfig, options: SecurityOptions) -> list[str]:
     """Return the read-only paths of the container; a requested empty list is kept."""
-    if host.Privileged or options.unmasked:
+    if options.unmasked:
         return []
-    return list(READONLY_PATHS if host.ReadonlyPaths is None else host.ReadonlyPaths)
+    if host.ReadonlyPaths is not None or host.Privileged:
+        return list(host.ReadonlyPaths or [])
+    return list(READONLY_PATHS)

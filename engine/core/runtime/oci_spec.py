@@ -159,7 +159,7 @@ def build_exec_process(
         "args": list(command),
         "env": merge_env(base, env or []),
         "cwd": check_cwd(cwd or config.WorkingDir or "/"),
-        "capabilities": _capability_sets(bounding, user),
+        "capabilities": _capability_sets(bounding),
         "noNewPrivileges": options.no_new_privileges,
         "rlimits": _rlimits(host.Ulimits, container.default_ulimits),
     }
@@ -179,7 +179,7 @@ def _process(given: SpecInput, options: SecurityOptions, bounding: list[str]) ->
         "args": args,
         "env": build_env(config.Env, hostname=given.hostname, tty=config.Tty),
         "cwd": check_cwd(config.WorkingDir or "/"),
-        "capabilities": _capability_sets(bounding, given.user),
+        "capabilities": _capability_sets(bounding),
         "noNewPrivileges": options.no_new_privileges,
         "rlimits": _rlimits(host.Ulimits, given.default_ulimits),
     }
@@ -363,12 +363,13 @@ def _user(user: User) -> dict[str, Any]:
     return {"uid": user.uid, "gid": user.gid, "additionalGids": list(user.groups)}
 
 
-def _capability_sets(bounding: list[str], user: User) -> dict[str, list[str]]:
-    # Inheritable and ambient stay empty (CVE-2022-24769); execve gives a non-root user none.
-    sets = {"bounding": bounding}
-    if user.uid == 0:
-        sets |= {"effective": bounding, "permitted": bounding}
-    return sets
+def _capability_sets(bounding: list[str]) -> dict[str, list[str]]:
+    """Return the sets before execve, which clears them for users other than root.
+
+    Those users need them too: under no-new-privileges, a program gets its file capabilities only if
+    the process had them before. Inheritable and ambient stay empty (CVE-2022-24769).
+    """
+    return {"bounding": bounding, "effective": bounding, "permitted": bounding}
 
 
 def _rlimits(

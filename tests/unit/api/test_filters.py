@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api.errors import InvalidArgument
-from api.filters import Filters, InvalidFilter, parse_filters
+from api.filters import Filters, InvalidFilter, parse_filters, passes_label_filters
 
 _VALUES = st.dictionaries(st.text(), st.lists(st.text()), max_size=4)
 
@@ -43,8 +43,29 @@ def test_other_forms_are_refused(text: str) -> None:
         parse_filters(text)
 
 
-def test_value_set_to_false_is_not_wanted() -> None:
-    assert {"a": ("x",)} == dict(parse_filters('{"a":{"x":true,"y":false}}'))
+def test_value_marked_false_still_filters() -> None:
+    """Otherwise a prune with such a label would remove everything."""
+    assert dict(parse_filters('{"a":{"x":true,"y":false,"z":null}}')) == {"a": ("x", "y", "z")}
+
+
+def test_flag_ignores_values_marked_false() -> None:
+    assert parse_filters('{"dangling":{"true":true,"false":false}}').flag("dangling") is True
+
+
+@pytest.mark.parametrize(
+    ("wanted", "passes"),
+    [
+        ({"label": ["a", "b="]}, True),
+        ({"label": ["a=2"]}, False),
+        ({"label!": ["a"]}, False),
+        ({"label!": ["a=2"]}, True),
+        ({"label!": ["a", "b"]}, False),
+        ({"label!": ["a", "c"]}, True),
+        ({"label!": []}, False),
+    ],
+)
+def test_label_filters_need_all_of_their_values(wanted: dict[str, list[str]], passes: bool) -> None:
+    assert passes_label_filters({"a": "1", "b": ""}, wanted) == passes
 
 
 def test_unknown_key_is_refused_by_name() -> None:

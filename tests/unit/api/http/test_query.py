@@ -53,3 +53,20 @@ def test_time_is_read_to_the_nanosecond(value: str, expected: int | None) -> Non
 def test_what_is_no_time_is_refused_naming_the_argument(value: str) -> None:
     with pytest.raises(InvalidArgument, match="since"):
         _arguments(f"since={value}").timestamp_ns("since")
+
+
+def test_first_value_of_a_repeated_argument_counts() -> None:
+    arguments = _arguments("name=a&name=b&all=0&all=1&t=1&t=2")
+
+    assert (arguments.text("name"), arguments.boolean("all"), arguments.integer("t")) == (
+        "a",
+        False,
+        1,
+    )
+    assert arguments.texts("name") == ["a", "b"]
+
+
+def test_arguments_of_newer_versions_are_ignored() -> None:
+    arguments = _arguments("old=1&new=1").in_version((1, 41), {"old": (1, 41), "new": (1, 42)})
+
+    assert ("old" in arguments, "new" in arguments) == (True, False)

@@ -15,6 +15,7 @@ from engine.core.containers.container_state import Status
 from tests.fakes.client import FakeClient
 from tests.fakes.container_io import CONTAINER_ID, World
 from tests.fakes.monitor_stream import FakeMonitorStream
+from tests.fakes.node import settled
 
 ALL = AttachQuery(stream=True, stdin=True, stdout=True, stderr=True)
 INTERACTIVE = ContainerConfig(Tty=True, OpenStdin=True)
@@ -46,6 +47,7 @@ async def test_output_and_input_of_a_running_container(world: World) -> None:
 
     stream.output(1, b"bin\r\n")
     stream.end()
+    world.exit()
     await serving
 
     assert client.received == b"bin\r\n"
@@ -87,6 +89,7 @@ async def test_attach_before_start_gets_the_first_byte(world: World) -> None:
     await attacher.connected(open_stream)
     stream.output(1, b"hello")
     stream.end()
+    world.exit()
     await serving
 
     assert client.received == b"hello"
@@ -106,6 +109,7 @@ async def test_attach_during_a_start_is_not_forgotten(world: World) -> None:
 
     stream.output(1, b"x")
     stream.end()
+    world.exit()
     await serving
 
     assert client.received == b"x"
@@ -153,6 +157,7 @@ async def test_input_is_dropped_when_the_container_has_no_stdin(world: World) ->
     client.send(b"x")
     client.end_input()
     stream.end()
+    world.exit()
 
     await serving
 
@@ -181,3 +186,16 @@ async def test_bad_detach_keys_are_refused_before_the_upgrade(world: World) -> N
 
     with pytest.raises(InvalidArgument, match="Invalid detach keys"):
         await attach(world.env, "web", AttachQuery(stream=True, detach_keys="ctrl-!"))
+
+
+async def test_stream_ends_only_after_the_exit_is_recorded(world: World) -> None:
+    world.add()
+    serving = await begin(world, ALL, FakeClient())
+
+    world.monitor.streams[world.bundle][0].end()
+    await settled()
+    has_ended_early = serving.done()
+    world.exit()
+    await serving
+
+    assert not has_ended_early

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api.errors import InvalidArgument
-from engine.core.timestamps import format_utc, parse_moment
+from engine.core.timestamps import format_utc, parse_moment, parse_until
 
 
 @pytest.mark.parametrize(
@@ -46,3 +46,14 @@ def test_any_text_gives_a_moment_or_an_error(text: str) -> None:
         return
 
     assert len(format_utc(moment_ns)) == 29
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"),
+    [
+        ("10s", 90), ("1m30s", 10), ("-1m", 160), (".5m", 70), ("1000000µs", 99), ("42", 42),
+        ("+42", 42), ("1970-01-01T01", 3600), ("1970-01-02Z", 86400), ("1970-01-01T03+02:00", 3600),
+    ],
+)  # fmt: skip
+def test_until_is_a_time_or_a_duration_before_now(text: str, seconds: int) -> None:
+    assert parse_until(text, 100 * 10**9) == seconds * 10**9

@@ -48,6 +48,7 @@ async def test_totals_by_kind() -> None:
         "TotalCount": 2,
         "Reclaimable": 30,
         "TotalSize": 130,
+        "Items": msgspec.to_builtins(VOLUMES),
     } == found["VolumeUsage"]
     assert 0 == found["BuildCacheUsage"]["TotalSize"]
 

@@ -10,9 +10,7 @@ from engine.core.containers.container_filters import (
     Resolved,
     check_list,
     check_prune,
-    fits_no_label,
     matches,
-    until_ns,
 )
 from engine.core.containers.container_state import Status
 
@@ -28,6 +26,8 @@ WEB = Facet(
     ("key", "values", "fits"),
     [
         ("id", ["abc"], True), ("id", ["^bc"], False), ("id", ["^[a-f0-9]+$"], True),
+        ("id", ["bc1"], False), ("id", [""], False), ("exited", ["+3"], True),
+        ("is-task", ["false", "0"], True),
         ("name", ["web"], True), ("name", ["/web"], True), ("name", ["^/web-1$"], True),
         ("name", ["^eb"], False), ("name", ["1$"], True), ("name", ["db", "web"], True),
         ("name", ["^(web|db)-[0-9]+$"], True), ("name", ["^/?w.b"], True), ("name", ["x|y"], False),
@@ -74,15 +74,3 @@ def test_prune_knows_fewer_filters() -> None:
 
     with pytest.raises(InvalidArgument):
         check_prune({"name": ["a"]})
-
-
-@pytest.mark.parametrize(("text", "moment"), [("10s", 90), ("1m30s", 10), ("42", 42)])
-def test_until_is_a_moment_or_a_span_ago(text: str, moment: int) -> None:
-    """At second one hundred."""
-    assert moment * 10**9 == until_ns(text, 100 * 10**9)
-
-
-def test_unwanted_labels_keep_a_container() -> None:
-    """label!=keep protects what has it."""
-    assert not fits_no_label({"keep": ""}, ["keep"])
-    assert fits_no_label({"keep": "a"}, ["keep=b"])

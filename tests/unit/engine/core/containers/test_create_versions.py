@@ -3,12 +3,74 @@
 from __future__ import annotations
 
 import pytest
-from msgspec import UNSET
+from msgspec import UNSET, convert, json
 
-from api.types.containers import BindOptions, HostConfig, Mount, TmpfsOptions, VolumeOptions
+from api.errors import InvalidArgument
+from api.types.containers import (
+    BindOptions,
+    ContainerCreateRequest,
+    HostConfig,
+    Mount,
+    TmpfsOptions,
+    VolumeOptions,
+)
 from api.types.networks import PortBinding
 from api.versions import CURRENT, Version
 from engine.core.containers.create_versions import translated
+
+
+def _translate_host(host: HostConfig, version: Version) -> tuple[HostConfig, list[str]]:
+    request, warnings = translated(ContainerCreateRequest(HostConfig=host), version)
+    assert request.HostConfig is not None
+    return request.HostConfig, warnings
+
+
+def _decode(body: object) -> ContainerCreateRequest:
+    return convert(body, ContainerCreateRequest)
+
+
+def _mount(kind: str, **options: object) -> dict[str, object]:
+    return {"HostConfig": {"Mounts": [{"Type": kind, "Target": "/x", **options}]}}
+
+
+def _endpoints(**endpoints: object) -> dict[str, object]:
+    return {"NetworkingConfig": {"EndpointsConfig": endpoints}}
+
+
+@pytest.mark.parametrize(
+    ("body", "minor", "field"),
+    [
+        ({"HostConfig": {"AutoRemove": True}}, 25, '"AutoRemove":true'),
+        (_mount("bind", BindOptions={"NonRecursive": True}), 40, "NonRecursive"),
+        (_mount("bind", BindOptions={"CreateMountpoint": True}), 42, "CreateMountpoint"),
+        ({"HostConfig": {"Annotations": {"a": "b"}}}, 43, "Annotations"),
+        ({"Healthcheck": {"StartInterval": 5}}, 44, "StartInterval"),
+        (_endpoints(net={"MacAddress": "02:00:00:00:00:01"}), 44, "02:00"),
+        (_endpoints(net={"GwPriority": 7}), 48, '"GwPriority":7'),
+    ],
+)
+def test_newer_field_is_ignored_with_a_warning(body: object, minor: int, field: str) -> None:
+    old, old_warnings = translated(_decode(body), (1, minor - 1))
+    new, new_warnings = translated(_decode(body), (1, minor))
+
+    assert [field.encode() in json.encode(request) for request in (old, new)] == [False, True]
+    assert (len(old_warnings), new_warnings) == (1, [])
+
+
+@pytest.mark.parametrize(
+    ("body", "minor", "message"),
+    [
+        (_mount("bind", BindOptions={"ReadOnlyForceRecursive": True}), 44, "needs API v1.44"),
+        (_endpoints(one={}, two={}), 44, "multiple network endpoints: one, two"),
+        (_mount("volume", VolumeOptions={"Subpath": "a"}), 45, "Subpath needs API v1.45"),
+        (_mount("image"), 48, "needs API v1.48"),
+    ],
+)
+def test_newer_feature_is_refused(body: object, minor: int, message: str) -> None:
+    translated(_decode(body), (1, minor))
+
+    with pytest.raises(InvalidArgument, match=message):
+        translated(_decode(body), (1, minor - 1))
 
 
 @pytest.mark.parametrize(
@@ -17,7 +79,7 @@ from engine.core.containers.create_versions import translated
 )
 def test_ipc_was_shareable_before_1_40(version: Version, asked: str, mode: str) -> None:
     """Clients of that time join such a container with `--ipc container:`."""
-    host, _ = translated(HostConfig(IpcMode=asked), version)
+    host, _ = _translate_host(HostConfig(IpcMode=asked), version)
 
     assert mode == host.IpcMode
 
@@ -32,8 +94,8 @@ def test_options_of_another_type_of_mount_were_ignored_before_1_42() -> None:
         TmpfsOptions=TmpfsOptions(Mode=1),
     )
 
-    old, _ = translated(HostConfig(Mounts=[mount]), (1, 41))
-    new, _ = translated(HostConfig(Mounts=[mount]), (1, 42))
+    old, _ = _translate_host(HostConfig(Mounts=[mount]), (1, 41))
+    new, _ = _translate_host(HostConfig(Mounts=[mount]), (1, 42))
 
     expected = Mount(Type="volume", Target="/x", VolumeOptions=VolumeOptions(NoCopy=True))
     assert ([expected], [mount]) == (old.Mounts, new.Mounts)
@@ -45,7 +107,7 @@ def test_a_port_without_bindings_gets_any_free_host_port(version: Version, *, wa
     """SDKs send an empty list, or null, for "whatever port"."""
     bindings = {"80/tcp": [], "53/udp": None, "81/tcp": [PortBinding(HostPort="9")]}
 
-    host, warnings = translated(HostConfig(PortBindings=bindings), version)
+    host, warnings = _translate_host(HostConfig(PortBindings=bindings), version)
 
     assert host.PortBindings == {
         "80/tcp": [PortBinding()], "53/udp": [PortBinding()], "81/tcp": [PortBinding(HostPort="9")],

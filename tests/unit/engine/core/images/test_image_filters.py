@@ -13,9 +13,9 @@ from engine.core.images.image_filters import (
     ImageFacts,
     matches_labels,
     matches_reference,
-    moment_or_age,
     read_until,
 )
+from engine.core.timestamps import parse_until
 
 
 def test_references_match_as_in_a_shell() -> None:
@@ -44,4 +44,4 @@ def test_labels_and_ages_select() -> None:
     assert not matches_labels(facts, {"label": ["k=w"]})
     assert created == read_until({"until": ["1h"]}, created + 3600 * 10**9)
     assert read_until({}, created) is None
-    assert moment_or_age("1h30m", 5400 * 10**9) == 0
+    assert parse_until("1h30m", 5400 * 10**9) == 0

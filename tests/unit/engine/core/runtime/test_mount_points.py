@@ -22,6 +22,7 @@ from engine.core.runtime.mount_points import (
     MountRecord,
     parse_bind,
     parse_mount,
+    parse_tmpfs,
     plan_mounts,
 )
 
@@ -108,10 +109,6 @@ def test_any_bind_is_parsed_or_refused(text: str) -> None:
         (
             Mount(Type="bind", Target="/b", Source="/a", BindOptions=SHALLOW),
             "ReadOnlyNonRecursive needs ReadOnly",
-        ),
-        (
-            Mount(Type="bind", Target="/b", Source="/a", ReadOnly=True, BindOptions=DEEP_SLAVE),
-            "ReadOnlyForceRecursive needs the propagation to be rprivate",
         ),
         (Mount(Type="image", Target="/b"), "field Source must not be empty"),
         (
@@ -213,3 +210,32 @@ def test_volumes_from_may_only_take_rights_away(
     mounts = plan_mounts(HostConfig(VolumesFrom=[text]), {}, {"o": [mount()]})
 
     assert [read_only] == [m.read_only for m in mounts]
+
+
+def test_forced_recursive_read_only_goes_with_any_propagation() -> None:
+    mount = parse_mount(
+        Mount(Type="bind", Target="/b", Source="/a", ReadOnly=True, BindOptions=DEEP_SLAVE)
+    )
+
+    assert (mount.deep_read_only, mount.propagation) == (True, "rslave")
+
+
+@pytest.mark.parametrize("path", ["data", "./data/", "/data/", "//data/.", "/a/../data"])
+def test_volume_of_an_image_may_have_any_spelling(path: str) -> None:
+    assert [each.destination for each in plan_mounts(HostConfig(), {path: {}}, {})] == ["/data"]
+
+
+@pytest.mark.parametrize("subpath", ["b/", "./b", "a/../b"])
+def test_subpath_is_cleaned(subpath: str) -> None:
+    options = VolumeOptions(Subpath=subpath)
+
+    assert (
+        parse_mount(Mount(Type="volume", Source="vv", Target="/x", VolumeOptions=options)).subpath
+        == "b"
+    )
+
+
+def test_last_access_option_of_a_tmpfs_counts() -> None:
+    mount = parse_tmpfs("/x/", "defaults,ro,rw")
+
+    assert (mount.destination, mount.options, mount.read_only) == ("/x", ["ro", "rw"], False)

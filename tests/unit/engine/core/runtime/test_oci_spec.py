@@ -68,10 +68,10 @@ def test_process_gets_fourteen_capabilities_and_none_to_inherit() -> None:
     assert sorted(capabilities.DEFAULT) == sets["bounding"] == sets["effective"]
 
 
-def test_user_other_than_root_has_only_a_bounding_set() -> None:
+def test_user_other_than_root_has_the_same_sets_before_execve() -> None:
     spec = build_spec(given_input(user=User(5, 6, (6,))))
 
-    assert list(spec["process"]["capabilities"]) == ["bounding"]
+    assert list(spec["process"]["capabilities"]) == ["bounding", "effective", "permitted"]
     assert spec["process"]["user"] == {"uid": 5, "gid": 6, "additionalGids": [6]}
 
 

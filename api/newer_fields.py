@@ -1,0 +1,48 @@
+"""Remove the fields of a request that its API version does not have, as Docker does."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, TypeVar
+
+from msgspec import NODEFAULT, Struct
+from msgspec.structs import fields, replace
+
+from api.versions import Version, spell
+
+T = TypeVar("T", bound=Struct)
+
+
+def without_newer_fields(
+    request: T, version: Version, added: Mapping[str, Version]
+) -> tuple[T, list[str]]:
+    """Return the request with newer fields reset, and a warning for each of them that was set.
+
+    `added` has the first version of each field by its path. A path passes through lists and maps:
+    "HostConfig.Mounts.BindOptions.NonRecursive".
+    """
+    warnings = []
+    for path, since in added.items():
+        if version < since and (changed := _reset(request, path.split("."))) != request:
+            request = changed
+            warnings.append(f"{path} is ignored: it needs API v{spell(since)} or newer")
+    return request, warnings
+
+
+def _reset(value: Any, path: Sequence[str]) -> Any:
+    if isinstance(value, list):
+        return [_reset(item, path) for item in value]
+    if isinstance(value, dict):
+        return {key: _reset(item, path) for key, item in value.items()}
+    if not isinstance(value, Struct):
+        return value
+    name, *rest = path
+    present = getattr(value, name)
+    if not present:
+        return value
+    return replace(value, **{name: _reset(present, rest) if rest else _default(value, name)})
+
+
+def _default(value: Struct, name: str) -> Any:
+    field = next(field for field in fields(value) if field.name == name)
+    return field.default if field.default_factory is NODEFAULT else field.default_factory()

@@ -1,0 +1,44 @@
+"""Fields of services that older API versions do not have.
+
+Source:  the version history of the Engine API.
+"""
+
+from __future__ import annotations
+
+from api.errors import InvalidArgument
+from api.newer_fields import without_newer_fields
+from api.types.services import ServiceSpec
+from api.versions import Version, spell
+
+STATUS_SINCE = (1, 41)
+_JOBS_SINCE = (1, 41)
+_CONTAINER = "TaskTemplate.ContainerSpec"
+_ADDED = {
+    f"{_CONTAINER}.Sysctls": (1, 40),
+    f"{_CONTAINER}.Privileges.CredentialSpec.Config": (1, 40),
+    f"{_CONTAINER}.Configs.Runtime": (1, 40),
+    "TaskTemplate.Placement.MaxReplicas": (1, 40),
+    f"{_CONTAINER}.CapabilityAdd": (1, 41),
+    f"{_CONTAINER}.CapabilityDrop": (1, 41),
+    f"{_CONTAINER}.Ulimits": (1, 41),
+    "TaskTemplate.Resources.Limits.Pids": (1, 41),
+    f"{_CONTAINER}.Privileges.Seccomp": (1, 44),
+    f"{_CONTAINER}.Privileges.AppArmor": (1, 44),
+    f"{_CONTAINER}.Privileges.NoNewPrivileges": (1, 44),
+    f"{_CONTAINER}.Healthcheck.StartInterval": (1, 44),
+    f"{_CONTAINER}.Mounts.TmpfsOptions.Options": (1, 46),
+    f"{_CONTAINER}.OomScoreAdj": (1, 46),
+    "TaskTemplate.Resources.SwapBytes": (1, 52),
+    "TaskTemplate.Resources.MemorySwappiness": (1, 52),
+}
+
+
+def translate_spec(spec: ServiceSpec, version: Version) -> tuple[ServiceSpec, list[str]]:
+    """Return a spec without the fields of newer versions, and a warning for each.
+
+    Errors:  InvalidArgument for a job, which would become a service that never completes.
+    """
+    is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
+    if is_job and version < _JOBS_SINCE:
+        raise InvalidArgument(f"jobs need API v{spell(_JOBS_SINCE)} or newer")
+    return without_newer_fields(spec, version, _ADDED)
