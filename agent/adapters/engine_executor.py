@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 import structlog
 
-from agent.core.connections import incoming
+from agent.core.connections import exposed_tcp_ports, incoming, listening_ports
 from agent.core.task_files import PlacedFile
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import Exit, Running
@@ -38,6 +38,7 @@ _STARTS_AT_ONCE = 8
 # Accepted connections may last for ever, so wait only 0.2 s for short requests.
 _LOOK_AGAIN_S = 0.02
 _LOOKS, _LOOKS_AT_ACCEPTED = 50, 10
+_PORT_POLL_S = 0.1
 
 
 class EngineExecutor:
@@ -102,6 +103,20 @@ class EngineExecutor:
             lambda each: _health(each) is not HealthStatus.STARTING or not each.state.is_running,
         )
         return _health(record) is not HealthStatus.UNHEALTHY or not record.state.is_running
+
+    async def listening(self, container_id: str, ports: Collection[int], timeout_s: float) -> None:
+        """Wait, for a limited time, until a container without a health check listens."""
+        config = self._record(container_id).config
+        exposed = exposed_tcp_ports(config.ExposedPorts or {})
+        if probe_of(config) is not None or not (ports or exposed):
+            return
+        with suppress(TimeoutError, OSError):
+            async with asyncio.timeout(timeout_s):
+                while pid := self._record(container_id).state.pid:
+                    found = listening_ports(*await asyncio.to_thread(_connections, pid))
+                    if found.issuperset(ports) if ports else found & exposed:
+                        return
+                    await asyncio.sleep(_PORT_POLL_S)
 
     async def unhealthy(self, container_id: str) -> None:
         """Wait until the container becomes unhealthy."""

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import argparse
 import sys
-import time
 from pathlib import Path
 from urllib.parse import quote
 
 import msgspec
 
 from agent.cli.host_flag import add_host_flag, socket_of
+from agent.cli.rollout_watch import EXIT_CODES, Watch, format_status
 from agent.cli.service_command import show_history
 from agent.cli.table import table
 from agent.cli.unix_http import ask
 from api.errors import SkepError
 from api.types.rollouts import RolloutStatus
+from process.durations import duration_ns
 
 _VERBS = {
     "promote": "go on to the next step",
@@ -27,16 +28,21 @@ _VERBS = {
     "retry": "repeat an aborted rollout from the first step",
 }
 _HEADINGS = ("SERVICE", "STRATEGY", "STATE", "STEP", "SHARE", "OLD", "NEW")
-_OVER = frozenset({"completed", "aborted"})
-_LOOK_S = 1.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the verbs."""
     verbs = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
     add_host_flag(verbs.add_parser("ls", help="list the rollouts in progress"), "the daemon's")
-    status = verbs.add_parser("status", help="where a rollout is")
-    status.add_argument("-w", "--watch", action="store_true", help="until it is over")
+    status = verbs.add_parser("status", help="show the state of a rollout", epilog=EXIT_CODES)
+    status.add_argument("-w", "--watch", action="store_true", help="wait for its result")
+    status.add_argument(
+        "--until-paused", action="store_true", help="watch, and also succeed at a planned pause"
+    )
+    status.add_argument(
+        "--timeout", type=_seconds, metavar="DURATION", help="watch for at most this long"
+    )
+    status.add_argument("--json", action="store_true", help="print each state as a line of JSON")
     history = verbs.add_parser("history", help="the revisions of a service, and who asked for them")
     steering = [verbs.add_parser(name, help=what) for name, what in _VERBS.items()]
     for verb in (status, history, *steering):
@@ -50,14 +56,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Carry out the verb; return 1 if a watched rollout was aborted."""
+    """Carry out the verb; return the exit code."""
     try:
         socket = socket_of(parsed.host)
         if parsed.verb == "ls":
             _list(socket)
             return 0
         if parsed.verb == "status":
-            return _status(socket, parsed.service, watches=parsed.watch)
+            return _status(socket, parsed)
         if parsed.verb == "history":
             show_history(socket, parsed.service)
             return 0
@@ -83,19 +89,21 @@ def _row(each: RolloutStatus) -> tuple[str, ...]:
     return (each.Service, each.Strategy, each.State, step, share, *tasks)
 
 
-def _status(socket: Path, service: str, *, watches: bool) -> int:
-    """Print a rollout's status, and again after each change."""
-    last = ""
-    while True:
-        found = _ask(socket, "GET", _path(service))
-        line = f"{found.Message}; running: {found.StableTasks} old, {found.NewTasks} new"
-        if line != last:
-            sys.stdout.write(f"{line}\n")
-            sys.stdout.flush()
-            last = line
-        if not watches or found.State in _OVER:
-            return 1 if watches and found.State == "aborted" else 0
-        time.sleep(_LOOK_S)
+def _status(socket: Path, parsed: argparse.Namespace) -> int:
+    """Print a rollout's status, or watch it."""
+    if parsed.watch or parsed.until_paused or parsed.timeout is not None:
+        watch = Watch(socket, parsed.service, is_json=parsed.json, until_paused=parsed.until_paused)
+        return watch.run(parsed.timeout)
+    status = _ask(socket, "GET", _path(parsed.service))
+    sys.stdout.write(f"{format_status(status, is_json=parsed.json)}\n")
+    return 0
+
+
+def _seconds(text: str) -> float:
+    timeout_ns = duration_ns(f"{text}s" if text.isdecimal() else text)
+    if not timeout_ns:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a duration: write 90s, 5m or 1h30m")
+    return timeout_ns / 1e9
 
 
 def _path(service: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 from datetime import UTC, datetime
+from itertools import zip_longest
 from pathlib import Path
 from urllib.parse import quote
 
@@ -13,11 +14,12 @@ import msgspec
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.table import table
 from agent.cli.unix_http import ask
+from agent.core.spec_changes import describe_changes
 from api.errors import SkepError
 from api.types.revisions import ServiceRevision
 from api.types.services import ServiceUpdateResponse
 
-_HEADINGS = ("REVISION", "CREATED", "BY", "IMAGE")
+_HEADINGS = ("REVISION", "CREATED", "BY", "IMAGE", "CHANGES")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -56,11 +58,12 @@ def show_history(socket: Path, service: str, *, is_json: bool = False) -> None:
         sys.stdout.write(content.decode())
         return
     found = msgspec.json.decode(content, type=list[ServiceRevision])
-    for line in table([_HEADINGS, *map(_row, found)]):
+    rows = [_row(revision, older) for revision, older in zip_longest(found, found[1:])]
+    for line in table([_HEADINGS, *rows]):
         sys.stdout.write(f"{line}\n")
 
 
-def _row(revision: ServiceRevision) -> tuple[str, ...]:
+def _row(revision: ServiceRevision, older: ServiceRevision | None) -> tuple[str, ...]:
     container = revision.Spec.TaskTemplate.ContainerSpec
     created = datetime.fromisoformat(revision.CreatedAt).astimezone(UTC)
     return (
@@ -68,6 +71,7 @@ def _row(revision: ServiceRevision) -> tuple[str, ...]:
         created.strftime("%Y-%m-%d %H:%M:%S UTC"),
         revision.Author or "-",
         "" if container is None else container.Image.partition("@")[0],
+        "-" if older is None else ", ".join(describe_changes(older.Spec, revision.Spec)),
     )
 
 

@@ -18,6 +18,10 @@ _TIMEOUT_S = 60.0
 class Failed(SkepError):
     """The server refused the request; the message is its own."""
 
+    def __init__(self, message: str, http_status: int) -> None:
+        super().__init__(message)
+        self.http_status = http_status
+
 
 @contextmanager
 def ask(
@@ -43,7 +47,7 @@ def ask(
         except OSError as error:
             raise Unavailable(f"cannot reach {path}: {error.strerror or error}") from error
         if answer.status >= 400:
-            raise Failed(_message(answer.read(), answer.status))
+            raise Failed(_message(answer.read(), answer.status), answer.status)
         yield answer
     finally:
         connection.close()

@@ -5,7 +5,7 @@ Source:  Linux, Documentation/networking/proc_net_tcp.rst; net/tcp_states.h.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
@@ -37,6 +37,18 @@ def incoming(*tables: str) -> Incoming:
         state == _SENDING or (state == _ESTABLISHED and owner != _NO_OWNER) for state, owner in into
     )
     return Incoming(waiting, accepted)
+
+
+def listening_ports(*tables: str) -> set[int]:
+    """Return the ports with a listener, from the contents of /proc/PID/net/tcp and tcp6."""
+    rows = (row for table in tables for row in _rows(table))
+    return {int(port, 16) for port, state, _ in rows if state == _LISTENING}
+
+
+def exposed_tcp_ports(exposed: Iterable[str]) -> set[int]:
+    """Return the TCP ports among a container's exposed ones, such as `80/tcp`."""
+    numbers = (port.removesuffix("/tcp") for port in exposed)
+    return {int(number) for number in numbers if number.isdecimal()}
 
 
 def _rows(table: str) -> Iterator[tuple[str, str, str]]:

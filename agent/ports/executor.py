@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -54,6 +54,13 @@ class Executor(Protocol):
         """Wait for the result of the health check; return False if the container is unhealthy.
 
         Returns True at once without a health check, and when the container ends before a result.
+        """
+        ...
+
+    async def listening(self, container_id: str, ports: Collection[int], timeout_s: float) -> None:
+        """Wait until the container listens on these TCP ports, has ended, or the time is over.
+
+        Without ports, wait for any that it exposes. Returns at once if it has a health check.
         """
         ...
 

@@ -18,7 +18,8 @@ from agent.ports.executor import Executor, Exit, Running
 from agent.ports.task_files import TaskFiles
 from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
-from api.types.tasks import UNHEALTHY
+from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
+from process.durations import duration_ns
 from process.racing import race
 
 log = structlog.get_logger(__name__)
@@ -66,6 +67,7 @@ class Controller:
     def __init__(self, env: ControllerEnv, task: AssignedTask) -> None:
         self._env = env
         self._task = task
+        self._has_started = False
 
     @property
     def container_id(self) -> str | None:
@@ -104,6 +106,8 @@ class Controller:
         if not await self._env.executor.healthy(container_id):
             await self._env.executor.stop(container_id)
             raise NonZeroExit(await self._env.executor.exited(container_id), UNHEALTHY)
+        await self._await_ports(container_id)
+        self._has_started = True
         if not self._env.executor.running(container_id).pid:
             exit_ = await self._env.executor.exited(container_id)
             if exit_.code != 0:
@@ -119,6 +123,9 @@ class Controller:
         executor = self._env.executor
         cause = ""
         try:
+            if not self._has_started and not executor.running(container_id).pid:
+                await self._report_earlier_exit(container_id)
+                return
             async with race(executor.exited(container_id), executor.unhealthy(container_id)) as (
                 exiting,
                 _,
@@ -133,6 +140,19 @@ class Controller:
             raise ContainerGone from error
         if exit_.code != 0 or cause:
             raise NonZeroExit(exit_, cause)
+
+    async def _await_ports(self, container_id: str) -> None:
+        """Keep traffic away from a rollout's new task until it listens."""
+        timeout_ns = duration_ns(self._task.ServiceLabels.get(PORT_TIMEOUT_LABEL, ""))
+        if timeout_ns:
+            ports = {port.TargetPort for port in self._task.Ports if port.Protocol in ("", "tcp")}
+            await self._env.executor.listening(container_id, ports, timeout_ns / 1e9)
+
+    async def _report_earlier_exit(self, container_id: str) -> None:
+        """Raise NonZeroExit if the container failed before this daemon started."""
+        exit_ = await self._env.executor.exited(container_id)
+        if exit_.code != 0:
+            raise NonZeroExit(exit_, ": ".join(filter(None, (exit_.error, NODE_RESTARTED))))
 
     async def shut_down(self) -> int | None:
         """Stop the container, remove its files, and return its exit code.

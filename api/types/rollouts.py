@@ -13,7 +13,11 @@ class RolloutStep(Struct, frozen=True, kw_only=True):
 
 
 class RolloutStatus(Struct, frozen=True, kw_only=True):
-    """The status of a rollout. Step counts from 1; Share is the new revision's present part."""
+    """The status of a rollout. Step counts from 1; Share is the new revision's present part.
+
+    IsHalted: a failure or missing data paused it, not a gate or a user.
+    IsOutdated: it is over, and the service has since had an update that started no rollout.
+    """
 
     Service: str
     Strategy: str
@@ -27,3 +31,5 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     Since: str
     StableTasks: int
     NewTasks: int
+    IsHalted: bool = False
+    IsOutdated: bool = False

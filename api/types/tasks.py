@@ -167,6 +167,12 @@ def _new() -> TaskState:
 UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
+PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
+"""Marks a rollout's new task for its node: how long the start may wait for its ports to open."""
+
+NODE_RESTARTED = "the container ended while its node's daemon was down"
+"""Ends the error of a task that died with its node; rollouts do not blame the version for it."""
+
 
 class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """A task's last report; Err is the failed step's error, Message describes the last step."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import ssl
 from collections.abc import Mapping
 from functools import cache
@@ -16,7 +17,7 @@ _ANSWER_LIMIT_BYTES = 1 << 20
 
 
 class Failed(Exception):
-    """There was no valid answer."""
+    """There was no valid answer. The message never contains credentials or a path."""
 
 
 async def request(
@@ -25,8 +26,10 @@ async def request(
     order: Mapping[str, object] | None,
     timeout_s: float,
     context: ssl.SSLContext | None = None,
+    *,
+    form: Mapping[str, str] | None = None,
 ) -> tuple[int, bytes]:
-    """Return status and body of the answer; `order` is sent as JSON. Errors: Failed."""
+    """Return status and body of the answer; send `order` as JSON, or `form`. Errors: Failed."""
     try:
         target = exact_url(url)
         if context is None and target.scheme == "https":
@@ -34,14 +37,23 @@ async def request(
         async with (
             aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=timeout_s)) as session,
             session.request(
-                method, target, json=order, ssl=context or True, allow_redirects=False
+                method, target, json=order, data=form, ssl=context or True, allow_redirects=False
             ) as response,
         ):
             return response.status, await _content(response)
     except TimeoutError as error:
         raise Failed("no answer in time") from error
+    except aiohttp.ClientConnectorError as error:
+        raise Failed(str(error)) from error  # names only host and port
     except (aiohttp.ClientError, OSError, ValueError) as error:
-        raise Failed(str(error) or type(error).__name__) from error
+        # The text of these errors may contain the whole address.
+        raise Failed(_describe(error)) from None
+
+
+def _describe(error: Exception) -> str:
+    if isinstance(error, OSError) and error.errno and not isinstance(error, ssl.SSLError):
+        return os.strerror(error.errno)
+    return f"invalid address or answer ({type(error).__name__})"
 
 
 @cache

@@ -1,31 +1,45 @@
-"""Prometheus and webhooks over HTTP."""
+"""Prometheus and webhooks over HTTP.
+
+Addresses may contain a password or a secret path, so messages name only the host.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import math
+import re
 from collections.abc import Mapping
 from importlib import import_module
-from typing import Any
 from urllib.parse import urlencode
 
 import msgspec
-from msgspec import Struct, field
+from msgspec import Raw, Struct, field
 
 from api.errors import InvalidArgument, Unavailable
 
 _LIMIT_S = 10.0
 _OK = range(200, 300)
+_TRY_LATER = frozenset({408, 429, 502, 503, 504})
+"""Statuses of an overloaded server, or of a proxy in front of it: they are no verdict."""
+_MAX_GET_LENGTH = 2000
+_HINT = "PromQL info:"
+"""Starts advice about a query, which some versions of Prometheus list among the warnings."""
 
 
-class _Data(Struct):
-    resultType: str = ""  # noqa: N815 - as Prometheus spells it
-    result: list[Any] = field(default_factory=list)
+class _Sample(Struct):
+    value: tuple[float, str] | None = None
 
 
-class _Answer(Struct):
-    data: _Data = field(default_factory=_Data)
+class _Data(Struct, rename="camel"):
+    result_type: str = ""
+    result: Raw = Raw(b"[]")
+
+
+class _Answer(Struct, rename="camel"):
+    data: _Data | None = None
     error: str = ""
+    warnings: list[str] | None = field(default_factory=list)
+    is_partial: bool = False
 
 
 class HttpMeasurements:
@@ -33,40 +47,80 @@ class HttpMeasurements:
 
     async def value(self, server: str, query: str) -> float | None:
         """Return the present value of a query."""
-        url = f"{server.rstrip('/')}/api/v1/query?{urlencode({'query': query})}"
-        status, content = await _request("GET", url, None)
+        status, content = await _send_query(server, query)
         try:
             answer = msgspec.json.decode(content, type=_Answer)
-        except msgspec.MsgspecError as error:
-            raise Unavailable(f"{server} is no Prometheus: status {status}") from error
-        if answer.error or status not in _OK:
-            raise InvalidArgument(answer.error or f"{server} answers with status {status}")
-        return _value(answer.data, query)
+            if answer.error or status not in _OK:
+                raise InvalidArgument(
+                    answer.error or f"{_host(server)} answers with status {status}"
+                )
+            _check_complete(answer)
+            return _value(answer.data or _Data())
+        except (ValueError, msgspec.MsgspecError, RecursionError) as error:
+            raise Unavailable(f"{_host(server)} is no Prometheus: status {status}") from error
 
-    async def approves(self, webhook: str, rollout: Mapping[str, object]) -> bool:
+    async def call_webhook(self, webhook: str, rollout: Mapping[str, object]) -> str:
         """Send the rollout to a webhook; its status is the answer."""
-        status, _ = await _request("POST", webhook, rollout)
-        return status in _OK
+        status, _ = await _request("POST", webhook, body=rollout)
+        if status in _TRY_LATER:
+            raise Unavailable(f"{_host(webhook)} answers with status {status}")
+        return "" if status in _OK else f"status {status}"
 
 
-def _value(data: _Data, query: str) -> float | None:
+async def _send_query(server: str, query: str) -> tuple[int, bytes]:
+    """Send a query by GET, which all proxies permit; by POST if it is too long for an address."""
+    base, _, parameters = server.partition("?")
+    url = f"{base.rstrip('/')}/api/v1/query"
+    encoded = urlencode({"query": query})
+    if len(encoded) <= _MAX_GET_LENGTH:
+        return await _request("GET", f"{url}?{'&'.join(filter(None, (parameters, encoded)))}")
+    return await _request("POST", f"{url}?{parameters}".rstrip("?"), form={"query": query})
+
+
+def _check_complete(answer: _Answer) -> None:
+    """Refuse an answer that lacks some data: Thanos warns, VictoriaMetrics sets a flag."""
+    warnings = [text for text in answer.warnings or () if not text.startswith(_HINT)]
+    if warnings or answer.is_partial:
+        raise Unavailable(": ".join(["the data is incomplete", *warnings[:1]]))
+
+
+def _value(data: _Data) -> float | None:
     """Return the number in a scalar, or in an instant vector with one element."""
-    if data.resultType == "scalar":
-        pair = data.result
-    elif len(data.result) > 1:
-        raise InvalidArgument(f"{query} gives {len(data.result)} values: wrap it in sum()")
+    if data.result_type == "scalar":
+        pair = msgspec.json.decode(data.result, type=tuple[float, str])
+    elif data.result_type in ("matrix", "string"):
+        raise InvalidArgument(f"the query gives a {data.result_type}, not a number")
     else:
-        pair = data.result[0]["value"] if data.result else []
-    if not pair:
-        return None
+        samples = msgspec.json.decode(data.result, type=list[_Sample] | None)
+        if not samples:
+            return None
+        if len(samples) > 1:
+            raise InvalidArgument(f"the query gives {len(samples)} values: wrap it in sum()")
+        if samples[0].value is None:
+            raise InvalidArgument("the query gives a histogram: wrap it in histogram_quantile()")
+        pair = samples[0].value
     value = float(pair[1])
     return None if math.isnan(value) else value
 
 
-async def _request(method: str, url: str, body: Mapping[str, object] | None) -> tuple[int, bytes]:
+def _host(url: str) -> str:
+    """Return the host and port of an address."""
+    authority = re.split("[/?#]", url.partition("://")[2])[0]
+    # With a later `@`, the authority may be the start of a password that contains a `/`.
+    is_certain = url.count("@") == authority.count("@")
+    return authority.rpartition("@")[2] if is_certain else "the server"
+
+
+async def _request(
+    method: str,
+    url: str,
+    *,
+    body: Mapping[str, object] | None = None,
+    form: Mapping[str, str] | None = None,
+) -> tuple[int, bytes]:
     http = await asyncio.to_thread(import_module, "manager.adapters.http_client")
     try:
-        status, content = await http.request(method, url, body, _LIMIT_S)
+        status, content = await http.request(method, url, body, _LIMIT_S, form=form)
     except http.Failed as error:
-        raise Unavailable(f"{url.partition('?')[0]}: {error}") from error
+        raise Unavailable(f"{_host(url)}: {error}") from error
     return status, content

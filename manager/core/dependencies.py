@@ -129,7 +129,7 @@ def find_named(view: View | Transaction, spec: ServiceSpec, name: str) -> Servic
     return None
 
 
-def is_met(view: View, service: Service | None, condition: Condition) -> bool:
+def is_met(view: View | Transaction, service: Service | None, condition: Condition) -> bool:
     """Return whether a service meets the condition; a missing one does not."""
     if service is None:
         return False

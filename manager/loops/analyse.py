@@ -7,12 +7,14 @@ from functools import partial
 
 import structlog
 
-from api.errors import SkepError
-from manager.core.objects.rollout import Analysis, Check, Rollout
+from api.errors import SkepError, Unavailable
+from manager.core.dispatcher.network_members import is_member
+from manager.core.objects.rollout import Analysis, Check, Rollout, RolloutState
 from manager.core.rollout.changes import apply_verdict, describe, sides
-from manager.core.rollout.checks import holds, with_tasks
+from manager.core.rollout.checks import holds, uses_stable, with_tasks
 from manager.core.rollout.connections import ConnectionReports
-from manager.core.rollout.machine import Verdict, is_watched
+from manager.core.rollout.machine import Verdict, is_watched, needs_smoke_test
+from manager.core.rollout.reasons import to_line
 from manager.core.rollout.smoke import begin, is_begun, outcome
 from manager.core.store.apply import Event
 from manager.core.store.query import View
@@ -26,6 +28,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _NS = 1e9
+_WHOLE = 100
 GOOD = Verdict()
 _SMOKE_PAUSE_S = 0.5
 
@@ -78,31 +81,39 @@ class AnalysisLoop:
         if rollout is None or rollout.analysis is None:
             return  # it went on since it was due
         self._due_s[service_id] = self._clock.now_s() + rollout.analysis.interval_ns / _NS
-        smoke = await self._test(view, rollout, rollout.analysis.smoke)
-        if smoke is None:
-            self._due_s[service_id] = self._clock.now_s() + _SMOKE_PAUSE_S
-            return
-        verdict = await self._verdict(view, rollout, rollout.analysis) if smoke == GOOD else smoke
-        if verdict.failure or verdict.lack:
-            log.warning(
-                "rollout.analysed", service_id=service_id, why=verdict.failure or verdict.lack
-            )
-        await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
+        try:
+            verdict = await self._evaluate(view, rollout, rollout.analysis)
+            if verdict is None:
+                self._due_s[service_id] = self._clock.now_s() + _SMOKE_PAUSE_S
+                return
+            if why := verdict.failure or verdict.lack:
+                log.warning("rollout.analysed", service_id=service_id, why=to_line(why))
+            await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
+        except Unavailable:
+            raise
+        except Exception:  # one rollout must not stop the others
+            log.exception("rollout.analysis_failed", service_id=service_id)
 
-    async def _test(self, view: View, rollout: Rollout, job: str) -> Verdict | None:
-        """Return the result of this step's smoke test; good without one, None while it runs."""
-        if not job or rollout.share:
-            return GOOD
-        found = outcome(view, rollout, job)
-        if found is None and not is_begun(rollout):
-            await self._store.update(partial(begin, rollout=rollout, name=job))
-        return found
+    async def _evaluate(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict | None:
+        """Return the result of the smoke test and the checks; None while the test runs."""
+        if needs_smoke_test(rollout):
+            smoke = outcome(view, rollout, analysis.smoke)
+            # A user may pause before the new tasks are ready to be tested.
+            if smoke is None and not is_begun(rollout) and rollout.state is RolloutState.HOLDING:
+                await self._store.update(partial(begin, rollout=rollout, name=analysis.smoke))
+            if smoke != GOOD:
+                return smoke
+        try:
+            return await self._verdict(view, rollout, analysis)
+        except Exception as error:  # the rollout pauses with a reason, instead of hanging
+            log.exception("rollout.analysis_failed", service_id=rollout.id)
+            return Verdict(lack=f"the checks ended with an internal error: {type(error).__name__}")
 
     async def _verdict(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict:
         """Return the first check that fails, else the first without data."""
         asked = [self._check(view, rollout, analysis, each) for each in analysis.checks]
         if analysis.webhook:
-            asked.append(self._ask(rollout, analysis.webhook))
+            asked.append(self._ask(view, rollout, analysis.webhook))
         found = [*await asyncio.gather(*asked), self._connected(rollout, analysis)]
         failed = next((each for each in found if each.failure), None)
         return failed or next((each for each in found if each != GOOD), GOOD)
@@ -117,7 +128,12 @@ class AnalysisLoop:
     async def _check(
         self, view: View, rollout: Rollout, analysis: Analysis, check: Check
     ) -> Verdict:
-        new, old = sides(view, view.services.need(rollout.id))
+        if rollout.share == _WHOLE and uses_stable(check):
+            return GOOD  # the old tasks have no traffic to compare with
+        new, old = (
+            [task for task in side if is_member(task)]
+            for side in sides(view, view.services.need(rollout.id))
+        )
         values = []
         for query in (check.left, check.right):
             try:
@@ -138,15 +154,19 @@ class AnalysisLoop:
             failure=f"check {check.name} failed: {left:g} is not {check.comparison} {right:g}"
         )
 
-    async def _ask(self, rollout: Rollout, webhook: str) -> Verdict:
-        about = {
+    async def _ask(self, view: View, rollout: Rollout, webhook: str) -> Verdict:
+        spec = view.services.need(rollout.id).spec
+        container = spec.TaskTemplate.ContainerSpec
+        payload = {
             "Service": rollout.id,
+            "Name": spec.Name,
+            "Image": "" if container is None else container.Image,
             "Revision": rollout.canary,
             "Share": rollout.share,
             "Message": describe(rollout),
         }
         try:
-            is_approved = await self._measurements.approves(webhook, about)
+            refusal = await self._measurements.call_webhook(webhook, payload)
         except SkepError as error:
             return Verdict(lack=f"webhook: {error.message}")
-        return GOOD if is_approved else Verdict(failure="the webhook refused")
+        return Verdict(failure=f"the webhook refused: {refusal}") if refusal else GOOD

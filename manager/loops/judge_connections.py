@@ -7,6 +7,7 @@ from functools import partial
 
 import structlog
 
+from api.errors import Unavailable
 from manager.core.objects.rollout import Analysis, Rollout
 from manager.core.rollout.changes import apply_verdict, sides
 from manager.core.rollout.connections import ConnectionReports, Sides, Trial
@@ -63,21 +64,27 @@ class ConnectionLoop:
 
     async def act(self) -> float:
         """Judge each rollout by what is known now."""
-        view = self._store.view()
         for service_id, trial in [*self._trials.items()]:
-            rollout = view.rollouts.get(service_id)
-            if rollout is None or rollout.analysis is None or service_id not in view.services:
-                continue
-            now_ns = self._now_ns()
-            found = _sides(view, rollout, rollout.analysis, now_ns)
-            verdict = trial.judge(rollout.analysis, self._reports, found, now_ns)
-            self._reports.verdicts[service_id] = verdict
-            if verdict.failure:
-                log.warning(
-                    "rollout.connections_failed", service_id=service_id, why=verdict.failure
-                )
-                await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
+            try:
+                await self._judge(service_id, trial)
+            except Unavailable:
+                raise
+            except Exception:  # one rollout must not stop the others
+                log.exception("rollout.judging_failed", service_id=service_id)
         return _LOOK_AGAIN_S if self._trials else NEVER
+
+    async def _judge(self, service_id: str, trial: Trial) -> None:
+        view = self._store.view()
+        rollout = view.rollouts.get(service_id)
+        if rollout is None or rollout.analysis is None or service_id not in view.services:
+            return
+        now_ns = self._now_ns()
+        found = _sides(view, rollout, rollout.analysis, now_ns)
+        verdict = trial.judge(rollout.analysis, self._reports, found, now_ns)
+        self._reports.verdicts[service_id] = verdict
+        if verdict.failure:
+            log.warning("rollout.connections_failed", service_id=service_id, why=verdict.failure)
+            await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
 
 
 def _sides(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> Sides:

@@ -261,7 +261,8 @@ def _may_let_others_start(old: Task | None, task: Task) -> bool:
 def _is_updating(view: View, service: Service | None) -> bool:
     if service is None:
         return False
-    if service.update_status is not None and service.update_status.State not in _SETTLED:
+    status = service.update_status
+    if status is not None and status.State not in _SETTLED and not status.CompletedAt:
         return True
     return is_rebalanced(view, service)
 

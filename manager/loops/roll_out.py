@@ -7,13 +7,14 @@ from functools import partial
 
 import structlog
 
-from api.types.tasks import TaskState
+from api.errors import Unavailable
 from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
 from manager.core.orchestrator.replicated import replicas_of
 from manager.core.rollout.changes import describe, sides, write
+from manager.core.rollout.failures import failed_tasks
 from manager.core.rollout.machine import Facts, advance, needed
 from manager.core.store.apply import Event
 from manager.core.store.query import View
@@ -25,7 +26,7 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_FAILED = (TaskState.FAILED, TaskState.REJECTED)
+_RETRY_S = 5.0
 _NS = 1e9
 
 
@@ -56,19 +57,28 @@ class RolloutLoop:
         """Take each rollout as far as it can go now."""
         pause_s = NEVER
         for service_id in self._active:
-            view = self._store.view()
-            rollout = view.rollouts.get(service_id)
-            if rollout is None or rollout.is_over or service_id not in view.services:
-                continue
-            now_ns = self._now_ns()
-            after, due_ns = advance(rollout, facts(view, rollout), now_ns)
-            if after is not rollout:
-                log.info("rollout.changed", service_id=service_id, state=describe(after))
-                await self._store.update(partial(write, rollout=after))
-                return 0.0
-            if due_ns:
-                pause_s = min(pause_s, max(due_ns - now_ns, 0) / _NS)
+            try:
+                pause_s = min(pause_s, await self._advance(service_id))
+            except Unavailable:
+                raise
+            except Exception:  # one rollout must not stop the others
+                log.exception("rollout.failed", service_id=service_id)
+                pause_s = min(pause_s, _RETRY_S)
         return pause_s
+
+    async def _advance(self, service_id: str) -> float:
+        """Take one rollout's next step if it is due; return the seconds until the next check."""
+        view = self._store.view()
+        rollout = view.rollouts.get(service_id)
+        if rollout is None or rollout.is_over or service_id not in view.services:
+            return NEVER
+        now_ns = self._now_ns()
+        after, due_ns = advance(rollout, facts(view, rollout), now_ns)
+        if after is rollout:
+            return max(due_ns - now_ns, 0) / _NS if due_ns else NEVER
+        log.info("rollout.changed", service_id=service_id, state=describe(after))
+        await self._store.update(partial(write, rollout=after))
+        return 0.0
 
 
 def facts(view: View, rollout: Rollout) -> Facts:
@@ -78,7 +88,7 @@ def facts(view: View, rollout: Rollout) -> Facts:
     """
     service = view.services.need(rollout.id)
     new, _ = sides(view, service)
-    failed = [each for each in new if _has_failed(each, rollout.watched_ns)]
+    failed = failed_tasks(new, rollout.watched_ns)
     replicas = replicas_of(service.spec)
     ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
     are_too_many = len({each.slot for each in failed}) > ratio * needed(rollout, replicas)
@@ -87,10 +97,6 @@ def facts(view: View, rollout: Rollout) -> Facts:
         ready=sum(map(is_target, new)),
         failure=_why(min(failed, key=lambda each: each.ended_ns)) if are_too_many else "",
     )
-
-
-def _has_failed(task: Task, since_ns: int) -> bool:
-    return task.status.State in _FAILED and task.ended_ns >= since_ns
 
 
 def _why(task: Task) -> str:

@@ -16,6 +16,6 @@ class Measurements(Protocol):
         """
         ...
 
-    async def approves(self, webhook: str, rollout: Mapping[str, object]) -> bool:
-        """Return whether a webhook approves a rollout, by a status from 200 to 299."""
+    async def call_webhook(self, webhook: str, rollout: Mapping[str, object]) -> str:
+        """Send a rollout to a webhook; return its refusal in words, "" if it approves."""
         ...

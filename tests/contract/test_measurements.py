@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
 
-from api.errors import InvalidArgument, Unavailable
+from api.errors import InvalidArgument, SkepError, Unavailable
 from manager.adapters.http_measurements import HttpMeasurements
 
 
@@ -20,7 +22,9 @@ async def server(status: int, body: object) -> AsyncIterator[tuple[str, list[byt
     content = json.dumps(body).encode()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        heard.append(await reader.readuntil(b"\r\n\r\n"))
+        head = await reader.readuntil(b"\r\n\r\n")
+        length = re.search(rb"Content-Length: (\d+)", head)
+        heard.append(head + await reader.readexactly(int(length[1]) if length else 0))
         writer.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n" % (status, len(content)))
         writer.write(content)
         writer.close()
@@ -48,7 +52,7 @@ async def test_a_query_is_a_number_or_no_data(answer: object, expected: float | 
     async with server(200, answer) as (address, heard):
         assert expected == await HttpMeasurements().value(f"{address}/", "sum(a)")
 
-    assert heard[0].startswith(b"GET /api/v1/query?query=sum(a) ")
+    assert heard[0].startswith(b"GET /api/v1/query?query=sum%28a%29 ")
 
 
 async def test_several_values_are_refused_with_the_cure() -> None:
@@ -65,7 +69,90 @@ async def test_what_is_no_prometheus_is_told() -> None:
         await HttpMeasurements().value(address, "a")
 
 
-@pytest.mark.parametrize(("status", "is_approved"), [(202, True), (200, True), (403, False)])
-async def test_a_webhook_approves_by_its_status(status: int, is_approved: bool) -> None:
+@pytest.mark.parametrize(
+    ("status", "refusal"), [(202, ""), (200, ""), (403, "status 403"), (500, "status 500")]
+)
+async def test_a_webhook_approves_by_its_status(status: int, refusal: str) -> None:
     async with server(status, {}) as (address, _):
-        assert is_approved is await HttpMeasurements().approves(address, {"Share": 10})
+        assert await HttpMeasurements().call_webhook(address, {"Share": 10}) == refusal
+
+
+@pytest.mark.parametrize("status", [408, 429, 502, 503, 504])
+async def test_overloaded_webhook_gives_no_verdict(status: int) -> None:
+    async with server(status, {}) as (address, _):
+        with pytest.raises(Unavailable, match=f"status {status}"):
+            await HttpMeasurements().call_webhook(address, {})
+
+
+async def test_webhook_gets_its_address_as_written_and_its_credentials() -> None:
+    async with server(200, {}) as (address, heard):
+        webhook = address.replace("//", "//ci:p%40ss@") + "/a%2Fb?sig=c%2Fd%3A"
+        await HttpMeasurements().call_webhook(webhook, {})
+
+    assert heard[0].startswith(b"POST /a%2Fb?sig=c%2Fd%3A ")
+    assert b"Authorization: Basic " + base64.b64encode(b"ci:p@ss") in heard[0]
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "http://ci:SECRET@{}/SECRET?key=SECRET",
+        "http://{}/SECRET@SECRET",
+        "http://ci:SECRET/SECRET@{}",
+        "http://ci:SECRET@{}x[/SECRET",
+    ],
+)
+async def test_errors_contain_neither_password_nor_path(form: str) -> None:
+    async def collect_errors(url: str) -> list[str]:
+        with pytest.raises(SkepError) as query:
+            await HttpMeasurements().value(url, "a")
+        with pytest.raises(SkepError) as webhook:
+            await HttpMeasurements().call_webhook(url, {})
+        return [query.value.message, webhook.value.message]
+
+    async with server(503, []) as (address, _):
+        url = form.format(address.removeprefix("http://"))
+        errors = await collect_errors(url)
+    errors += await collect_errors(url)
+
+    assert [error for error in errors if "secret" in error.lower()] == []
+
+
+@pytest.mark.parametrize("mark", [{"warnings": ["no StoreAPIs matched"]}, {"isPartial": True}])
+async def test_partial_data_is_no_result(mark: dict[str, object]) -> None:
+    async with server(200, vector("0") | mark) as (address, _):
+        with pytest.raises(Unavailable, match="the data is incomplete"):
+            await HttpMeasurements().value(address, "a")
+
+
+async def test_advice_among_warnings_is_ignored() -> None:
+    answer = vector("2") | {"warnings": ["PromQL info: metric might not be a counter"]}
+    async with server(200, answer) as (address, _):
+        assert await HttpMeasurements().value(address, "a") == 2
+
+
+@pytest.mark.parametrize(
+    ("kind", "result", "message"),
+    [
+        ("vector", [{"histogram": [1, {"count": "1"}]}], "histogram_quantile"),
+        ("matrix", [{"values": [[1, "1"]]}], "gives a matrix"),
+        ("string", [1, "word"], "gives a string"),
+        ("scalar", [1], "is no Prometheus"),
+        ("vector", [{"value": [1, "word"]}], "is no Prometheus"),
+        ("vector", [7], "is no Prometheus"),
+    ],
+)
+async def test_result_that_is_no_number_is_explained(
+    kind: str, result: object, message: str
+) -> None:
+    async with server(200, {"data": {"resultType": kind, "result": result}}) as (address, _):
+        with pytest.raises(SkepError, match=message):
+            await HttpMeasurements().value(address, "a")
+
+
+async def test_long_query_is_sent_by_post() -> None:
+    async with server(200, vector("1")) as (address, heard):
+        assert await HttpMeasurements().value(address, "a" * 9000) == 1
+
+    assert heard[0].startswith(b"POST /api/v1/query ")
+    assert heard[0].endswith(b"\r\n\r\nquery=" + b"a" * 9000)

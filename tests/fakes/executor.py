@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
 from agent.core.task_files import PlacedFile
@@ -25,6 +25,8 @@ class FakeContainer:
     health: asyncio.Future[bool] = field(
         default_factory=lambda: asyncio.get_running_loop().create_future()
     )
+    awaited_ports: tuple[set[int], float] | None = None
+    listens: asyncio.Event = field(default_factory=asyncio.Event)
     ailing: asyncio.Event = field(default_factory=asyncio.Event)
     exit: asyncio.Future[Exit] = field(
         default_factory=lambda: asyncio.get_running_loop().create_future()
@@ -86,6 +88,12 @@ class FakeExecutor:
             return True
         await asyncio.wait({container.health, container.exit}, return_when=asyncio.FIRST_COMPLETED)
         return container.exit.done() or container.health.result()
+
+    async def listening(self, container_id: str, ports: Collection[int], timeout_s: float) -> None:
+        """Record the request, and return when the test says so."""
+        container = self._of(container_id)
+        container.awaited_ports = (set(ports), timeout_s)
+        await container.listens.wait()
 
     async def unhealthy(self, container_id: str) -> None:
         """Return when the test says so."""

@@ -13,6 +13,7 @@ class FakeMeasurements:
     def __init__(self, **values: float | None) -> None:
         self.values = values
         self.asked: list[str] = []
+        self.payloads: list[Mapping[str, object]] = []
         self.is_approving = True
         self.is_away = False
 
@@ -26,6 +27,7 @@ class FakeMeasurements:
                 return value
         return float(query)
 
-    async def approves(self, webhook: str, rollout: Mapping[str, object]) -> bool:
-        """Say what the test says."""
-        return self.is_approving
+    async def call_webhook(self, webhook: str, rollout: Mapping[str, object]) -> str:
+        """Record the payload, and answer as the test says."""
+        self.payloads.append(rollout)
+        return "" if self.is_approving else "status 403"

@@ -14,7 +14,7 @@ from manager.cluster.services.update import manual_rollback, rollback_response, 
 from manager.core.content_references import newest_versions, with_versions
 from manager.core.objects.service import Service
 from manager.core.revisions import keep_revision, revisions_of
-from manager.core.rollout.changes import active_rollout, give_way
+from manager.core.rollout.changes import active_rollout, give_way, labels_for
 from manager.core.store.transaction import Transaction
 from process.times import to_api_time
 
@@ -93,7 +93,12 @@ def as_in_revision(
     if keeps_rotations:
         newest = newest_versions(tx, template)
         template = with_versions(template, {old_id: new.id for old_id, new in newest.items()})
-    spec = replace(service.spec, TaskTemplate=template, EndpointSpec=found.spec.EndpointSpec)
+    spec = replace(
+        service.spec,
+        TaskTemplate=template,
+        EndpointSpec=found.spec.EndpointSpec,
+        Labels=labels_for(service, found),
+    )
     check_references(tx, spec)
     check_ports(tx, spec, service.id)
     return replace(updated(service, spec, tx.now_ns), registry_auth=found.registry_auth)

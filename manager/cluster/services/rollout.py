@@ -10,8 +10,10 @@ from manager.cluster.services.refs import resolve_service
 from manager.cluster.services.revisions import as_in_revision
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.task import Task
-from manager.core.rollout.changes import change_service, describe, sides, write
+from manager.core.rollout.changes import change_service, describe, is_latest_update, sides, write
 from manager.core.rollout.machine import Verb, say
+from manager.core.rollout.reasons import is_halted
+from manager.core.rollout.smoke import check_passed
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from process.times import to_api_time
@@ -45,7 +47,7 @@ async def steer_rollout(
 
     revision, step: the ones that the user saw, 0 for any. So if two users promote at once, only one
     succeeds.
-    Errors:  NoSuchService, NoRollout, NoSuchMove, RolloutWentOn.
+    Errors:  NoSuchService, NoRollout, NoSuchMove, RolloutWentOn, SmokeTestIncomplete.
     """
 
     def change(tx: Transaction) -> None:
@@ -54,7 +56,10 @@ async def steer_rollout(
             raise RolloutWentOn("revision", revision, rollout.canary)
         if step not in (0, rollout.step + 1):
             raise RolloutWentOn("step", step, rollout.step + 1)
-        write(tx, say(rollout, verb, tx.now_ns))
+        after = say(rollout, verb, tx.now_ns)
+        if after.step > rollout.step:
+            check_passed(tx, rollout)
+        write(tx, after)
 
     await env.store.update(change)
     return show_rollout(env, ref)
@@ -103,6 +108,8 @@ def _rollout_of(view: View | Transaction, ref: str) -> Rollout:
 def _to_api(view: View, rollout: Rollout) -> RolloutStatus:
     service = view.services.need(rollout.id)
     new, old = sides(view, service)
+    if rollout.state is RolloutState.ABORTED:  # the service has its old spec again
+        new, old = old, new
     return RolloutStatus(
         Service=service.spec.Name,
         Strategy="blue-green" if rollout.is_blue_green else "canary",
@@ -116,6 +123,8 @@ def _to_api(view: View, rollout: Rollout) -> RolloutStatus:
         Since=to_api_time(rollout.since_ns),
         StableTasks=sum(map(_runs, old)),
         NewTasks=sum(map(_runs, new)),
+        IsHalted=is_halted(rollout),
+        IsOutdated=not is_latest_update(service, rollout),
     )
 
 

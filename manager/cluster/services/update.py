@@ -29,6 +29,7 @@ from manager.core.content_references import describe_older_versions, without_ver
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
 from manager.core.revisions import keep_revision
+from manager.core.rollout.admission import admit_rollout
 from manager.core.rollout.changes import abort, active_rollout, change_service
 from manager.core.service_spec import normal
 from manager.core.store.tables import SERVICES
@@ -62,7 +63,7 @@ async def update_service(
     spec = normal(spec)
     warnings = check_service_spec(spec, _stored_specs(env, ref))
 
-    def change(tx: Transaction) -> None:
+    def change(tx: Transaction) -> list[str]:
         service = resolve_service(tx.services, ref)
         wanted = bound(tx, spec)
         _check_change(service.spec, wanted)
@@ -76,9 +77,11 @@ async def update_service(
         )
         stored = tx.services.update(after, version=_effective_version(env, service, version))
         check_cycles(tx, stored)
+        previous = tx.rollouts.get(service.id)
         change_service(tx, service, stored, author)
+        return admit_rollout(tx, stored, previous)
 
-    await env.store.update(change)
+    warnings += await env.store.update(change)
     return ServiceUpdateResponse(Warnings=warnings or None)
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Iterator
 
 from api.errors import InvalidArgument
 from api.filters import Filters
@@ -12,7 +13,9 @@ from manager.cluster.refs import resolve
 from manager.cluster.services.refs import resolve_service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.replicated import replicas_of
 from manager.core.orchestrator.view import is_up
+from manager.core.rollout.changes import active_rollout
 from manager.core.store.query import View
 from manager.core.store.tables import NODES
 
@@ -60,7 +63,23 @@ class TaskFilters:
             found = (task for each in self._nodes for task in self._view.tasks.by(node=each))
         else:
             found = self._view.tasks
-        return (task for task in found if self._fits(task))
+        matching = (task for task in found if self._fits(task))
+        return self._hold_back(matching) if self._fresh_only else matching
+
+    def _hold_back(self, tasks: Iterable[Task]) -> Iterator[Task]:
+        """Leave out one running task of a full set while its service is in a rollout.
+
+        The docker command reports success once every slot has a running, up-to-date task, whatever
+        the update's state. A full set of new tasks can still be aborted.
+        """
+        counts: Counter[str] = Counter()
+        for task in tasks:
+            if _is_running(task) and active_rollout(self._view, task.service_id) is not None:
+                counts[task.service_id] += 1
+                replicas = replicas_of(self._view.services.need(task.service_id).spec)
+                if counts[task.service_id] >= replicas:
+                    continue
+            yield task
 
     def _fits(self, task: Task) -> bool:
         return (
@@ -80,6 +99,10 @@ class TaskFilters:
         # The docker command would otherwise wait for tasks on nodes that are down.
         is_there = not task.node_id or is_up(node)
         return service is not None and is_there and not is_dirty(service, task, node)
+
+
+def _is_running(task: Task) -> bool:
+    return task.status.State is TaskState.RUNNING and task.desired_state <= TaskState.RUNNING
 
 
 def _states(values: tuple[str, ...]) -> frozenset[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.cluster_networks import NetworkAttachmentConfig
+from api.types.cluster_networks import Endpoint, NetworkAttachmentConfig, PublishMode
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.allocator.services import is_allocated
@@ -21,22 +21,32 @@ _NO_NETWORKS: list[TaskNetwork] = []
 def allocated(task: Task, service: Service, attachments: list[TaskNetwork] | None = None) -> Task:
     """Return the task as pending, with all it needs; unchanged while something is missing.
 
-    The service must have its own allocations, and the task must have its present spec.
+    The service must have its own allocations.
     `attachments` may be None for a service without cluster networks, since node-local ones need no
     addresses.
     """
-    if not is_allocated(service) or task.endpoint.Spec != service.endpoint.Spec:
+    if not is_allocated(service):
         return task
     if attachments is None and needs_addresses(task, service):
         return task
     return replace(
         task,
-        endpoint=service.endpoint,
+        endpoint=_endpoint(task, service),
         networks=_local(task) if attachments is None else attachments or _NO_NETWORKS,
         status=TaskStatus(
             Timestamp=task.status.Timestamp, State=TaskState.PENDING, Message=PENDING
         ),
     )
+
+
+def _endpoint(task: Task, service: Service) -> Endpoint:
+    """Return the service's endpoint; a rollout's old task keeps its own spec and host ports."""
+    spec, endpoint = task.endpoint.Spec, service.endpoint
+    if spec == endpoint.Spec:
+        return endpoint
+    shared = [port for port in endpoint.Ports if port.PublishMode != PublishMode.HOST]
+    own = [port for port in spec.Ports if port.PublishMode == PublishMode.HOST]
+    return replace(endpoint, Spec=spec, Ports=[*shared, *own])
 
 
 def attachments_of_task(task: Task, service: Service) -> list[NetworkAttachmentConfig]:

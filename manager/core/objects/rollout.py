@@ -8,6 +8,8 @@ from msgspec import Struct, field
 
 from manager.core.objects.meta import StoredObject
 
+DEFAULT_INTERVAL_NS = 30 * 10**9
+
 
 class RolloutState(StrEnum):
     """The state of a rollout; the last two are final."""

@@ -7,8 +7,9 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState
+from api.types.tasks import PORT_TIMEOUT_LABEL, TaskState
 from manager.core.objects.node import Node
+from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import Action, CreateTask, Plan, SetDesired
@@ -148,6 +149,8 @@ class Draft:
             node_id=node_id,
             source=source or self.view.stable,
         )
+        if self.view.rollout is not None and source is self.service:
+            task = _with_port_timeout(task, self.view.rollout)
         self._slots = None
         self._tasks[task.id] = replace(
             task,
@@ -181,6 +184,13 @@ class Draft:
             elif before.desired_state is not task.desired_state:
                 stops.append(SetDesired(task.id, task.desired_state))
         return Plan([*stops, *begins, *self._others], min(self._wakes, default=0))
+
+
+def _with_port_timeout(task: Task, rollout: Rollout) -> Task:
+    """Return a rollout's new task, which its node reports as running only once it listens."""
+    timeout_ns = DEFAULT_INTERVAL_NS if rollout.analysis is None else rollout.analysis.interval_ns
+    labels = {**task.service_labels, PORT_TIMEOUT_LABEL: f"{timeout_ns // 1_000_000}ms"}
+    return replace(task, service_labels=labels)
 
 
 def _by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:

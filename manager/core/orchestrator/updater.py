@@ -35,7 +35,8 @@ def update(draft: Draft) -> None:
     slots = _slots(draft)
     _finish_swaps(draft, slots)
     dirty = [key for key, slot in slots.items() if slot.is_to_replace]
-    if status is None or status.State not in (*_RUNNING, *_PAUSED):
+    # An aborted rollout is shown as `rollback_paused`, but is complete.
+    if status is None or status.CompletedAt or status.State not in (*_RUNNING, *_PAUSED):
         if not dirty:
             return
         status = _begin(draft)

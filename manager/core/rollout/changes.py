@@ -17,6 +17,7 @@ from manager.core.orchestrator.dirty import is_on_new_side
 from manager.core.revisions import keep_revision, revisions_of
 from manager.core.rollout.machine import Verdict, judge
 from manager.core.rollout.policy import Strategy, policy_of
+from manager.core.rollout.reasons import is_halted
 from manager.core.store.additions import KINDS
 from manager.core.store.errors import NeedsNewerManagers
 from manager.core.store.query import View
@@ -26,14 +27,7 @@ from process.times import to_api_time
 
 S = RolloutState
 _WHOLE = 100
-_STATES = {
-    S.STARTING: UpdateState.UPDATING,
-    S.HOLDING: UpdateState.UPDATING,
-    S.BAKING: UpdateState.UPDATING,
-    S.PAUSED: UpdateState.PAUSED,
-    S.COMPLETED: UpdateState.COMPLETED,
-    S.ABORTED: UpdateState.ROLLBACK_COMPLETED,
-}
+_STACK_IMAGE = "com.docker.stack.image"
 
 
 def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
@@ -55,10 +49,24 @@ def as_revision(service: Service, revision: Revision) -> Service:
             service.spec,
             TaskTemplate=revision.spec.TaskTemplate,
             EndpointSpec=revision.spec.EndpointSpec,
+            Labels=labels_for(service, revision),
         ),
         spec_version=revision.spec_version,
         registry_auth=revision.registry_auth,
     )
+
+
+def labels_for(service: Service, revision: Revision) -> dict[str, str]:
+    """Return a service's labels, with the stack's image name of a revision.
+
+    `docker stack deploy` keeps a service's image if this label equals the image in the file.
+    """
+    labels = service.spec.Labels
+    image = revision.spec.Labels.get(_STACK_IMAGE)
+    if image == labels.get(_STACK_IMAGE):
+        return labels
+    others = {name: text for name, text in labels.items() if name != _STACK_IMAGE}
+    return others if image is None else {**others, _STACK_IMAGE: image}
 
 
 def _revision(view: View | Transaction, service: Service, number: int) -> Revision:
@@ -91,6 +99,7 @@ def give_way(tx: Transaction, after: Service, rollout: Rollout) -> int:
     """
     if _makes_same(after.spec, _revision(tx, after, rollout.stable).spec):
         _end(tx, after, rollout, S.ABORTED, "the service was changed back")
+        _show_rolled_back(tx, after.id)
         return 0
     is_done = rollout.share == _WHOLE
     state = S.COMPLETED if is_done else S.ABORTED
@@ -150,8 +159,17 @@ def apply_verdict(tx: Transaction, rollout: Rollout, verdict: Verdict) -> None:
 
 
 def abort(tx: Transaction, service: Service, rollout: Rollout, reason: str) -> None:
-    """End a rollout and keep the tasks from before it."""
+    """End a rollout for `docker service rollback`, and keep the tasks from before it."""
     _end(tx, service, rollout, S.ABORTED, reason)
+    _show_rolled_back(tx, service.id)
+
+
+def _show_rolled_back(tx: Transaction, service_id: str) -> None:
+    """Show an abort as a success: the docker command that asked for it waits for this state."""
+    service = tx.services.need(service_id)
+    assert service.update_status is not None
+    status = replace(service.update_status, State=UpdateState.ROLLBACK_COMPLETED)
+    tx.services.update(replace(service, update_status=status))
 
 
 def _end(
@@ -198,12 +216,30 @@ def _tell(tx: Transaction, service: Service, rollout: Rollout) -> None:
     now = to_api_time(tx.now_ns)
     started = before.StartedAt if before is not None and rollout.step else now
     status = UpdateStatus(
-        State=_STATES[rollout.state],
+        State=_update_state(rollout),
         StartedAt=started,
         CompletedAt=now if rollout.is_over else None,
         Message=describe(rollout),
     )
     tx.services.update(replace(service, update_status=status))
+
+
+def _update_state(rollout: Rollout) -> UpdateState:
+    """Return the state that gives a waiting docker command the right exit code.
+
+    It fails at `paused` and `rollback_paused` only, and succeeds after `rollback_completed`.
+    """
+    if rollout.state is S.COMPLETED:
+        return UpdateState.COMPLETED
+    if rollout.state is S.ABORTED:
+        return UpdateState.ROLLBACK_PAUSED
+    return UpdateState.PAUSED if is_halted(rollout) else UpdateState.UPDATING
+
+
+def is_latest_update(service: Service, rollout: Rollout) -> bool:
+    """Return whether a rollout belongs to its service's last update, not to an earlier one."""
+    status = service.update_status
+    return not rollout.is_over or (status is not None and status.Message == describe(rollout))
 
 
 def describe(rollout: Rollout) -> str:

@@ -1,15 +1,17 @@
 """Checks of a rollout: comparisons in PromQL, with placeholders for the two sides' tasks.
 
-    sum(rate(errors{task=~"$canary"}[1m])) < 1.5 * sum(rate(errors{task=~"$stable"}[1m]))
+    sum(rate(errors{task=~"$canary"}[1m])) / sum(rate(requests{task=~"$canary"}[1m])) < 0.01
 
 Each operand is queried separately: Prometheus returns an empty result both for a false comparison
-and for missing data.
+and for missing data. The operands are cut out of the user's text, and sent as written.
 """
 
 from __future__ import annotations
 
 import operator
-from collections.abc import Callable, Iterable, Mapping
+import re
+from collections.abc import Callable, Collection, Mapping
+from itertools import count
 from typing import Final
 
 import promql_parser
@@ -17,6 +19,9 @@ import promql_parser
 from api.cluster_errors import InvalidSpec
 from manager.core.objects.rollout import Check
 from manager.core.objects.task import Task
+
+MAX_OPERATORS: Final = 50
+"""Operators and brackets in one check: the parser needs time and memory by their square."""
 
 _HOLDS: Final[Mapping[str, Callable[[float, float], bool]]] = {
     "<": operator.lt,
@@ -27,28 +32,131 @@ _HOLDS: Final[Mapping[str, Callable[[float, float], bool]]] = {
     "!=": operator.ne,
 }
 
+# A string without its closing quote extends to the end, so that no search starts over inside it.
+_STRING = r""""(?:[^"\\]|\\.)*+"?|'(?:[^'\\]|\\.)*+'?|`[^`]*+`?"""
+_STRING_OR_COMMENT = re.compile(rf"{_STRING}|#[^\n]*", re.DOTALL)
+_BRACKET_OR_COMPARISON = re.compile(r"[()\[\]{}]|[<>=!]=|[<>]")
+_SELECTOR = re.compile(r"\{[^{}]*\}")
+_OPERATOR = re.compile(
+    r"[-+*/%^(\[@]|[<>=!]=|[<>]|\b(?:and|or|unless|atan2|offset)\b", re.IGNORECASE
+)
+_MODIFIERS = re.compile(
+    r"(?:\s*+(?:bool|on|ignoring|group_left|group_right)(?![\w:])"
+    r"(?:(?<!bool)\s*+\([^()]*+\))?)*+",
+    re.IGNORECASE,
+)
+_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
+_ESCAPED: Final = frozenset("abfnrtv\\xuU01234567")
+_REGEX_LITERAL = re.compile(r"\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]])*+\]?", re.DOTALL)
 
-_NOBODY: Final = "[.]"
+_CANARY, _STABLE = "$canary", "$stable"
+_NO_TASK: Final = "[.]"
 """Matches no task's name; in Prometheus, "" would match every series without the label."""
+_MAX_FULL_NAMES: Final = 100
+_SHORT_ID_LENGTH: Final = 8
 
 
 def parse_check(label: str, name: str, text: str) -> Check:
-    """Parse a check. Errors: InvalidSpec, with the label's name."""
+    """Split a check at its outermost comparison, in linear time.
+
+    Errors:  InvalidSpec, with the label's name.
+    """
+    code = _STRING_OR_COMMENT.sub(lambda match: _blank(match[0]), text)
+    depth, comparison = 0, None
+    for token in _BRACKET_OR_COMPARISON.finditer(code):
+        if token[0] in _HOLDS:
+            comparison = comparison if depth else token
+        else:
+            depth += 1 if token[0] in "([{" else -1
+    if comparison is None:
+        raise _not_a_comparison(label)
+    # Modifiers say how to match series, and each operand is a single number.
+    modifiers = _MODIFIERS.match(code, comparison.end())
+    assert modifiers is not None, "the pattern matches the empty text"
+    left, right = text[: comparison.start()], text[modifiers.end() :]
+    return Check(name, left.strip(), comparison[0], right.strip())
+
+
+def _blank(token: str) -> str:
+    """Return a filler of the same length for a string or a comment."""
+    return (" " if token.startswith("#") else '"') * len(token)
+
+
+def validate_check(label: str, text: str) -> None:
+    """Refuse a check that is not valid PromQL, or is too complex. Errors: InvalidSpec."""
+    # The parser gets stand-ins for strings. It would compile each regular expression, which takes
+    # 40 ms for `\w{100}`, and it refuses raw strings and some of Go's syntax.
+    numbers = count()
+    code = _STRING_OR_COMMENT.sub(lambda match: _stand_in(label, match, next(numbers)), text)
+    if len(_OPERATOR.findall(_SELECTOR.sub("", code))) > MAX_OPERATORS:
+        raise InvalidSpec(
+            f"label {label}: a check may have at most {MAX_OPERATORS} operators and brackets: "
+            "split it, or use a recording rule"
+        )
     try:
-        parsed = promql_parser.parse(text)
+        parsed = promql_parser.parse(code)
     except ValueError as error:
-        raise InvalidSpec(f"label {label}: {error}: {text}") from error
+        raise InvalidSpec(f"label {label}: {error}") from error
+    except BaseException as error:
+        # `x[1e300]` makes the parser panic. The class is no Exception, and cannot be imported.
+        if type(error).__name__ != "PanicException":
+            raise
+        raise InvalidSpec(f"label {label}: a number is out of range: {error}") from error
     if not isinstance(parsed, promql_parser.BinaryExpr) or str(parsed.op) not in _HOLDS:
-        raise InvalidSpec(f"label {label}: expected a comparison such as QUERY < 0.01, not {text}")
-    return Check(name, str(parsed.lhs), str(parsed.op), str(parsed.rhs))
+        raise _not_a_comparison(label)
 
 
-def with_tasks(query: str, canaries: Iterable[Task], stables: Iterable[Task]) -> str:
+def _stand_in(label: str, match: re.Match[str], number: int) -> str:
+    """Validate a string, and return a harmless one in its place; a blank for a comment."""
+    quote, content = match[0][0], match[0][1:-1]
+    if quote == "#":
+        return " "
+    if len(match[0]) == 1 or not match[0].endswith(quote):
+        raise InvalidSpec(f"label {label}: unterminated quoted string")
+    if quote != "`":
+        for character in _ESCAPE.findall(content):
+            if character not in _ESCAPED and character != quote:
+                raise InvalidSpec(
+                    f"label {label}: unknown escape sequence {character!r}: double the backslash"
+                )
+        content = content.replace("\\\\", "\\")
+    is_regex = match.string[: match.start()].rstrip().endswith("~")
+    if is_regex and not _is_balanced(content):
+        raise InvalidSpec(f"label {label}: unbalanced parentheses in a regular expression")
+    return f'"s{number}"'
+
+
+def _is_balanced(regex: str) -> bool:
+    operators = _REGEX_LITERAL.sub("", regex)
+    return operators.count("(") == operators.count(")")
+
+
+def _not_a_comparison(label: str) -> InvalidSpec:
+    return InvalidSpec(
+        f"label {label}: expected a comparison such as QUERY < 0.01, "
+        "with any `and`, `or` or `unless` inside parentheses"
+    )
+
+
+def uses_stable(check: Check) -> bool:
+    """Return whether a check needs data of the old tasks."""
+    return _STABLE in check.left or _STABLE in check.right
+
+
+def with_tasks(query: str, canaries: Collection[Task], stables: Collection[Task]) -> str:
     """Return a query in which $canary and $stable match the names of each side's tasks."""
-    for word, tasks in (("$canary", canaries), ("$stable", stables)):
-        names = "|".join(sorted(task.name.replace(".", "[.]") for task in tasks))
-        query = query.replace(word, names or _NOBODY)
+    for placeholder, tasks in ((_CANARY, canaries), (_STABLE, stables)):
+        if placeholder in query:
+            query = query.replace(placeholder, _name_pattern(tasks))
     return query
+
+
+def _name_pattern(tasks: Collection[Task]) -> str:
+    if len(tasks) <= _MAX_FULL_NAMES:
+        return "|".join(sorted(task.name.replace(".", "[.]") for task in tasks)) or _NO_TASK
+    # Servers limit the length of a query: VictoriaMetrics to 16 KB.
+    ids = "|".join(sorted(task.id[:_SHORT_ID_LENGTH] for task in tasks))
+    return f"{next(iter(tasks)).service_name}[.][0-9]+[.](?:{ids})[0-9a-z]*"
 
 
 def holds(check: Check, left: float, right: float) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from manager.core.object_events import ObjectEvent
 from manager.core.objects.rollout import Rollout
+from manager.core.rollout.reasons import is_halted
 from manager.core.store.apply import Event
 from manager.core.store.query import View
 
@@ -29,4 +30,4 @@ def to_rollout_event(view: View, event: Event) -> ObjectEvent | None:
 
 
 def _place(rollout: Rollout) -> tuple[object, ...]:
-    return rollout.canary, rollout.state, rollout.step, rollout.share
+    return rollout.canary, rollout.state, rollout.step, rollout.share, is_halted(rollout)

@@ -4,7 +4,8 @@
         │                │ └─a gate─► PAUSED ─promote─┘                        │
         └────────────────┴──── failure, deadline, abort ───────────────────────┴────► ABORTED
 
-A rollout paused at a gate has traffic, so it is watched like one that holds a share.
+A rollout paused at a gate has traffic, so it is watched like one that holds a share. With a smoke
+test, the first step has no traffic, and holds until the test has completed.
 Pure code: the leader's loop passes in the facts, and stores the result.
 """
 
@@ -18,6 +19,7 @@ from msgspec.structs import replace
 
 from api.errors import Conflict
 from manager.core.objects.rollout import Rollout, RolloutState
+from manager.core.rollout import reasons
 from manager.core.rollout.policy import FULL, MATCH
 
 S = RolloutState
@@ -39,11 +41,13 @@ class Verdict(Struct, frozen=True, kw_only=True):
     """The result of an analysis: why it failed, or what is still unknown; both "" for success.
 
     is_early: there is no result yet, and the step continues until there is one.
+    is_untested: the smoke test is the part that is unknown.
     """
 
     failure: str = ""
     lack: str = ""
     is_early: bool = False
+    is_untested: bool = False
 
 
 class Verb(StrEnum):
@@ -83,28 +87,45 @@ def advance(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
         return rollout, 0
     if facts.failure:
         return _fail(rollout, facts.failure, now_ns), 0
-    match rollout.state:
-        case S.PAUSED:
-            return rollout, 0
-        case S.STARTING:
-            return _start(rollout, facts, now_ns)
-        case S.HOLDING:
-            return _hold(rollout, facts, now_ns)
-        case _:
-            return _bake(rollout, now_ns)
+    if rollout.state is S.PAUSED:
+        return rollout, 0
+    if rollout.state is S.BAKING:
+        return _bake(rollout, now_ns)
+    if not facts.replicas or rollout.reason == reasons.NO_REPLICAS:
+        return _await_replicas(rollout, facts, now_ns)
+    return (_start if rollout.state is S.STARTING else _hold)(rollout, facts, now_ns)
+
+
+def _await_replicas(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
+    """Wait while there are no tasks: steps without them would pass a version that never ran."""
+    if facts.replicas:
+        return _enter(rollout, S.STARTING, now_ns), now_ns  # the deadline counts from now
+    if rollout.reason == reasons.NO_REPLICAS:
+        return rollout, 0
+    return _enter(rollout, S.STARTING, now_ns, reason=reasons.NO_REPLICAS), 0
 
 
 def is_watched(rollout: Rollout) -> bool:
     """Tell whether failures of the new tasks matter: not after they were kept for inspection."""
     if rollout.state is S.PAUSED:
-        return rollout.share > 0 or not rollout.pauses_on_failure
+        is_kept = rollout.pauses_on_failure and not rollout.share and reasons.is_halted(rollout)
+        return not is_kept
     return rollout.state in (S.HOLDING, S.BAKING)
+
+
+def needs_smoke_test(rollout: Rollout) -> bool:
+    """Return whether the rollout has a smoke test, and this attempt has not yet passed it."""
+    has_test = rollout.analysis is not None and bool(rollout.analysis.smoke)
+    is_passed = rollout.checked_ns > 0 and rollout.checked_ns >= rollout.watched_ns
+    return has_test and rollout.step == 0 and not is_passed
 
 
 def _start(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
     if facts.ready >= needed(rollout, facts.replicas):
-        share = rollout.steps[rollout.step].share
-        return advance(_enter(rollout, S.HOLDING, now_ns, share=share), facts, now_ns)
+        step = rollout.steps[rollout.step]
+        reason = reasons.SMOKE_TEST if needs_smoke_test(rollout) and not step.hold_ns else ""
+        holding = _enter(rollout, S.HOLDING, now_ns, share=step.share, reason=reason)
+        return advance(holding, facts, now_ns)
     due_ns = rollout.since_ns + rollout.deadline_ns
     if now_ns < due_ns:
         return rollout, due_ns
@@ -118,17 +139,25 @@ def judge(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     """Return the rollout after the result of an analysis.
 
     A failure ends it at once. Success, or missing data, counts at the end of the step: new tasks
-    have no data at first.
+    have no data at first. A planned pause shows the missing data to the user who must decide.
     """
     if not is_watched(rollout):
         return rollout
     if verdict.failure:
         return _fail(rollout, verdict.failure, now_ns)
+    if reasons.is_planned_pause(rollout):
+        reason = reasons.with_note(rollout, verdict.lack)
+        return rollout if reason == rollout.reason else replace(rollout, reason=reason)
     if rollout.state is S.PAUSED or now_ns < _end_ns(rollout) or verdict.is_early:
         return rollout
-    if verdict.lack:
+    if verdict.lack and (verdict.is_untested or not _is_at_gate(rollout)):
         return _enter(rollout, S.PAUSED, now_ns, reason=verdict.lack)
     return replace(rollout, checked_ns=now_ns)
+
+
+def _is_at_gate(rollout: Rollout) -> bool:
+    step = rollout.steps[rollout.step]
+    return step.hold_ns is None and step.share < _WHOLE
 
 
 def _end_ns(rollout: Rollout) -> int:
@@ -159,14 +188,27 @@ def _hold(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
     step = rollout.steps[rollout.step]
     if step.share >= _WHOLE:
         return _enter(rollout, S.BAKING, now_ns), now_ns + rollout.bake_ns
+    if needs_smoke_test(rollout):
+        return _await_smoke_test(rollout, now_ns)
     if step.hold_ns is None:
-        return _enter(rollout, S.PAUSED, now_ns, reason="waits to be promoted"), 0
+        return _enter(rollout, S.PAUSED, now_ns, reason=_gate_reason(rollout)), 0
     due_ns = _end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
-    if _lacks_check(rollout):
-        return rollout, 0
-    return _next(rollout, rollout.step + 1, now_ns), 0
+    return (rollout if _lacks_check(rollout) else _next(rollout, rollout.step + 1, now_ns)), 0
+
+
+def _await_smoke_test(rollout: Rollout, now_ns: int) -> tuple[Rollout, int]:
+    due_ns = _end_ns(rollout) + rollout.deadline_ns
+    if now_ns < due_ns:
+        return rollout, due_ns
+    return _fail(rollout, "the smoke test did not complete in time", now_ns), 0
+
+
+def _gate_reason(rollout: Rollout) -> str:
+    analysis = rollout.analysis
+    has_checks = analysis is not None and bool(analysis.checks or analysis.webhook)
+    return f"{reasons.GATE}; its checks have no result yet" if has_checks else reasons.GATE
 
 
 def say(rollout: Rollout, verb: Verb, now_ns: int) -> Rollout:
@@ -176,13 +218,15 @@ def say(rollout: Rollout, verb: Verb, now_ns: int) -> Rollout:
         case Verb.ABORT if not rollout.is_over:
             return _enter(rollout, S.ABORTED, now_ns, share=0, reason="aborted by hand")
         case Verb.PAUSE if state in (S.STARTING, S.HOLDING):
-            return _enter(rollout, S.PAUSED, now_ns, reason="paused by hand")
+            return _enter(rollout, S.PAUSED, now_ns, reason=reasons.BY_HAND)
         case Verb.RESUME if state is S.PAUSED:
             return replace(_enter(rollout, S.STARTING, now_ns), watched_ns=now_ns)
         case Verb.PROMOTE | Verb.PROMOTE_FULL if state in (S.HOLDING, S.PAUSED):
             step = last if verb is Verb.PROMOTE_FULL else min(rollout.step + 1, last)
             return replace(_next(rollout, step, now_ns), watched_ns=now_ns)
         case Verb.COMPLETE if state is S.BAKING or (state is S.PAUSED and rollout.share == _WHOLE):
+            return _enter(rollout, S.COMPLETED, now_ns)
+        case Verb.COMPLETE if rollout.reason == reasons.NO_REPLICAS:
             return _enter(rollout, S.COMPLETED, now_ns)
         case _:
             raise NoSuchMove(verb, state)
@@ -211,5 +255,5 @@ def _enter(
         state=state,
         since_ns=now_ns,
         share=rollout.share if share is None else share,
-        reason=reason,
+        reason=reasons.to_line(reason),
     )

@@ -13,23 +13,33 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
-from manager.core.objects.rollout import Analysis, ConnectionLimit, Step
-from manager.core.rollout.checks import parse_check
+from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Analysis, ConnectionLimit, Step
+from manager.core.rollout.checks import parse_check, validate_check
 from process.durations import duration_ns
 
 PREFIX: Final = "skep.rollout."
 MATCH, FULL = 0, -1
+MAX_LABEL_LENGTH: Final = 4096
+MAX_CHECKS: Final = 20
 _SECOND_NS: Final = 10**9
 _MINUTE_NS: Final = 60 * _SECOND_NS
+_MAX_DURATION_NS: Final = 100 * 365 * 24 * 60 * _MINUTE_NS
 _CHECK: Final = "check."
 _WHOLE: Final = 100
 _UNSEEN: Final = Step(0, 0)
 """The step in which new tasks are tested before they get traffic."""
-_STEP = re.compile(r"([0-9]{1,3})(?:%)?(?::(.+))?")
+_STEP = re.compile(r"([0-9]{1,3})\s*+%?\s*+(?::\s*+(.+))?")
 _GATE = "pause"
 _CONNECTIONS: Final = "max-failed-connections"
 _USUAL_LIMIT: Final = ConnectionLimit(5.0, 20)
-_LIMIT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)%?(?::([0-9]{1,9}))?")
+_LIMIT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)\s*+%?\s*+(?::\s*+([0-9]{1,9}))?")
+_DURATION_PART = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?)\s*+([a-z]++)\s*+")
+_UNITS: Final = {
+    **dict.fromkeys(("sec", "secs", "second", "seconds"), "s"),
+    **dict.fromkeys(("min", "mins", "minute", "minutes"), "m"),
+    **dict.fromkeys(("hr", "hrs", "hour", "hours"), "h"),
+}
+_DAYS: Final = ("d", "day", "days")
 
 
 class Strategy(StrEnum):
@@ -52,13 +62,41 @@ class Policy(Struct, frozen=True, kw_only=True):
     analysis: Analysis | None = None
 
 
+def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> None:
+    """Refuse labels that exceed a limit, and checks that are not valid PromQL.
+
+    Labels that the service has or had pass, since an earlier release may have accepted them.
+    Errors:  InvalidSpec, with the name of an invalid label.
+    """
+    changed = {
+        name.removeprefix(PREFIX): text
+        for name, text in labels.items()
+        if name.startswith(PREFIX) and all(old.get(name) != text for old in stored)
+    }
+    for key, text in changed.items():
+        if len(text) > MAX_LABEL_LENGTH:
+            raise _refused(key, f"it has {len(text)} characters; the limit is {MAX_LABEL_LENGTH}")
+    checks = [key for key in changed if key.startswith(_CHECK)]
+    if checks and sum(name.startswith(PREFIX + _CHECK) for name in labels) > MAX_CHECKS:
+        raise _refused(checks[-1], f"a service may have at most {MAX_CHECKS} checks")
+    for key in checks:
+        validate_check(PREFIX + key, _unquote(changed[key]))
+
+
+def _unquote(text: str) -> str:
+    """Remove the quotes that YAML's list form leaves in `- name="value"`."""
+    text = text.strip()
+    is_quoted = len(text) > 1 and text[0] == text[-1] and text[0] in "\"'"
+    return text[1:-1].strip() if is_quoted else text
+
+
 def policy_of(spec: ServiceSpec) -> Policy:
     """Return a service's rollout policy.
 
     Errors:  InvalidSpec, with the name of an invalid label.
     """
     given = {
-        name.removeprefix(PREFIX): text.strip()
+        name.removeprefix(PREFIX): _unquote(text)
         for name, text in spec.Labels.items()
         if name.startswith(PREFIX)
     }
@@ -67,7 +105,8 @@ def policy_of(spec: ServiceSpec) -> Policy:
     read = {key: _READERS[key](key, text) for key, text in given.items() if key in _READERS}
     strategy = read.pop("strategy", Strategy.ROLLING)
     if strategy is Strategy.ROLLING:
-        if read or checks:
+        # An explicit `rolling` switches the other labels off, so that they need not be removed.
+        if (read or checks) and "strategy" not in given:
             raise _refused(
                 next(iter([*read, *checks])), "it needs skep.rollout.strategy, canary or blue-green"
             )
@@ -101,7 +140,7 @@ _DEFAULTS: Mapping[Strategy, Mapping[str, Any]] = {
 def _analysis(read: dict[str, Any], texts: Mapping[str, str]) -> Analysis | None:
     """Return the analysis to run during a rollout; remove its labels from `texts`."""
     prometheus, webhook = read.pop("prometheus", ""), read.pop("webhook", "")
-    interval_ns = read.pop("interval", _MINUTE_NS // 2)
+    interval_ns = read.pop("interval", DEFAULT_INTERVAL_NS)
     if texts and not prometheus:
         raise _refused(next(iter(texts)), f"it needs {PREFIX}prometheus, the server's address")
     smoke = read.pop("smoke", "")
@@ -121,7 +160,7 @@ def _analysis(read: dict[str, Any], texts: Mapping[str, str]) -> Analysis | None
 
 def _connection_limit(key: str, text: str) -> ConnectionLimit | None:
     """Parse `1%`, or `1%:200` with the least number of connections; None for `off`."""
-    if text == "off":
+    if text.lower() == "off":
         return None
     found = _LIMIT.fullmatch(text)
     if found is None:
@@ -135,8 +174,9 @@ def _connection_limit(key: str, text: str) -> ConnectionLimit | None:
 
 
 def _url(key: str, text: str) -> str:
-    if not re.fullmatch(r"https?://[^\s/?#]+(?:/[^\s]*)?", text):
-        raise _refused(key, f"{text!r} is not an address: write http://host:port")
+    if not re.fullmatch(r"https?://[^\s/?#]+(?:[/?]\S*)?", text, re.IGNORECASE):
+        # The text may contain a password.
+        raise _refused(key, "this is not an address: write http://host:port")
     return text
 
 
@@ -159,7 +199,7 @@ def _strategy(key: str, text: str) -> Strategy:
 
 def _steps(key: str, text: str) -> tuple[Step, ...]:
     """Parse `10:5m,50:pause,100`: shares in percent, each with its duration or a gate."""
-    steps = tuple(_step(key, part.strip()) for part in text.split(","))
+    steps = tuple(_step(key, part.strip()) for part in text.lower().rstrip(",").split(","))
     shares = [step.share for step in steps]
     if any(one >= other for one, other in pairwise(shares)):
         raise _refused(key, f"each share must be larger than the one before: {text}")
@@ -179,18 +219,32 @@ def _step(key: str, text: str) -> Step:
 
 
 def _canaries(key: str, text: str) -> int:
-    if text in ("match", "full"):
-        return MATCH if text == "match" else FULL
+    if text.lower() in ("match", "full"):
+        return MATCH if text.lower() == "match" else FULL
     if not text.isascii() or not text.isdecimal() or not int(text[:9]):
         raise _refused(key, f"{text!r} is neither match, full nor a positive number")
     return int(text[:9])
 
 
 def _duration(key: str, text: str) -> int:
-    found = duration_ns(text)
-    if found is None:
-        raise _refused(key, f"{text!r} is not a duration: write 90s, 5m or 1h30m")
-    return found
+    """Parse a duration in Go's form, or with blanks, longer names of units, and days."""
+    lowered, position, total_ns = text.lower(), 0, 0
+    if lowered == "0":
+        return 0
+    while position < len(lowered) or not position:
+        part = _DURATION_PART.match(lowered, position)
+        part_ns = None if part is None else _part_ns(part[1], part[2])
+        if part is None or part_ns is None:
+            raise _refused(key, f"{text!r} is not a duration: write 90s, 5m or 1h30m")
+        position, total_ns = part.end(), total_ns + part_ns
+    # A longer time is as good as this one, and would not fit into a stored number.
+    return min(total_ns, _MAX_DURATION_NS)
+
+
+def _part_ns(number: str, unit: str) -> int | None:
+    if unit in _DAYS:
+        return 24 * (duration_ns(f"{number}h") or 0)
+    return duration_ns(number + _UNITS.get(unit, unit))
 
 
 def _on_fail(key: str, text: str) -> bool:
@@ -198,9 +252,10 @@ def _on_fail(key: str, text: str) -> bool:
 
 
 def _one_of(key: str, text: str, known: list[str]) -> str:
-    if text not in known:
-        raise _refused(key, f"expected {' or '.join(known)}, not {text!r}")
-    return text
+    for word in known:
+        if re.sub("[-_/ ]", "", text.lower()) == word.replace("-", ""):
+            return word
+    raise _refused(key, f"expected {' or '.join(known)}, not {text!r}")
 
 
 _READERS: Mapping[str, Callable[[str, str], Any]] = {

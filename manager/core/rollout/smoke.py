@@ -4,15 +4,33 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from api.types.tasks import TaskState
+from api.errors import Conflict
 from manager.core.dependencies import Condition, find_named, is_met
-from manager.core.objects.rollout import Rollout, SmokeTest
+from manager.core.objects.rollout import Rollout, RolloutState, SmokeTest
 from manager.core.objects.service import JobRun, Service
-from manager.core.rollout.machine import Verdict
+from manager.core.rollout.failures import died_with_node, failed_tasks
+from manager.core.rollout.machine import Verdict, needs_smoke_test
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 
-_FAILED = (TaskState.FAILED, TaskState.REJECTED)
+
+class SmokeTestIncomplete(Conflict):
+    """The new tasks may not get traffic yet."""
+
+    def __init__(self, name: str, *, is_running: bool) -> None:
+        advice = "wait for it" if is_running else "`skep rollout resume` runs it"
+        super().__init__(f"cannot promote before the smoke test {name} has completed: {advice}")
+
+
+def check_passed(tx: Transaction, rollout: Rollout) -> None:
+    """Refuse to promote a rollout past its smoke test. Errors: SmokeTestIncomplete."""
+    if rollout.analysis is None or not needs_smoke_test(rollout):
+        return
+    name = rollout.analysis.smoke
+    verdict = outcome(tx, rollout, name)
+    if verdict != Verdict():
+        is_started = is_begun(rollout) or rollout.state is RolloutState.HOLDING
+        raise SmokeTestIncomplete(name, is_running=verdict is None and is_started)
 
 
 def begin(tx: Transaction, rollout: Rollout, name: str) -> None:
@@ -30,22 +48,34 @@ def is_begun(rollout: Rollout) -> bool:
     return rollout.smoke is not None and rollout.smoke.watched_ns == rollout.watched_ns
 
 
-def outcome(view: View, rollout: Rollout, name: str) -> Verdict | None:
+def outcome(view: View | Transaction, rollout: Rollout, name: str) -> Verdict | None:
     """Return the verdict of the job; None while it runs."""
     job = _job(view, rollout, name)
     if job is None or job.job is None:
-        return Verdict(lack=f"smoke test: there is no job {name}")
+        return _untested(f"there is no job {name}")
     if not is_begun(rollout):
         return None
     assert rollout.smoke is not None
     if job.job.iteration != rollout.smoke.iteration:
-        return Verdict(lack=f"smoke test: somebody else started {name} again")
-    tasks = [t for t in view.tasks.by(service=job.id) if t.job_iteration == job.job.iteration]
-    failed = next((task for task in tasks if task.status.State in _FAILED), None)
+        return _untested(f"somebody else started {name} again")
+    return _judge_run(view, job, rollout.smoke.iteration)
+
+
+def _judge_run(view: View | Transaction, job: Service, iteration: int) -> Verdict | None:
+    tasks = [task for task in view.tasks.by(service=job.id) if task.job_iteration == iteration]
+    failed = next(iter(failed_tasks(tasks, 0)), None)
     if failed is not None:
         why = failed.status.Err or failed.status.Message
         return Verdict(failure=f"smoke test {failed.name} failed: {why}")
-    return Verdict() if is_met(view, job, Condition.COMPLETE) else None
+    if is_met(view, job, Condition.COMPLETE):
+        return Verdict()
+    if any(map(died_with_node, tasks)):
+        return _untested(f"the restart of a node interrupted {job.spec.Name}")
+    return None
+
+
+def _untested(reason: str) -> Verdict:
+    return Verdict(lack=f"smoke test: {reason}", is_untested=True)
 
 
 def _job(view: View | Transaction, rollout: Rollout, name: str) -> Service | None:

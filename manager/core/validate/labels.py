@@ -9,7 +9,7 @@ from api.labels import Place, check_labels
 from api.types.services import ServiceSpec
 from manager.core import dependencies, timetable
 from manager.core.ingress_labels import check_ingress_labels
-from manager.core.rollout.policy import policy_of
+from manager.core.rollout.policy import policy_of, validate_labels
 
 # The loops tolerate invalid values of these labels, which an older release may have stored.
 _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
@@ -28,6 +28,7 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
     harmless = [spec.Labels, *map(_container_labels, stored)]
     warnings += check_labels(_container_labels(spec), Place.CONTAINER, harmless)
     check_ingress_labels(spec)
+    validate_labels(spec.Labels, *(old.Labels for old in stored))
     policy_of(spec)
     for prefix, check in _CHECKS.items():
         try:

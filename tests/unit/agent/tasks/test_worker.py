@@ -16,11 +16,18 @@ from agent.ports.task_records import TaskRecord
 from agent.tasks.worker import Worker, WorkerEnv
 from api.errors import Internal, NoSuchImage, SkepError
 from api.types.assignments import AssignedNetwork, AssignedSecret, AssignedTask
-from api.types.cluster_networks import ClusterNetwork
+from api.types.cluster_networks import ClusterNetwork, PortConfig
 from api.types.container_spec import ContainerSpec
 from api.types.overlay import OverlayUpdate
 from api.types.secrets import FileTarget, SecretReference
-from api.types.tasks import UNHEALTHY, TaskSpec, TaskState, TaskStatus
+from api.types.tasks import (
+    NODE_RESTARTED,
+    PORT_TIMEOUT_LABEL,
+    UNHEALTHY,
+    TaskSpec,
+    TaskState,
+    TaskStatus,
+)
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.executor import FakeContainer, FakeExecutor
@@ -357,6 +364,33 @@ async def test_tasks_go_on_over_a_restart_without_managers() -> None:
         await until(lambda: after.records.tasks["t"].status.State is TaskState.COMPLETE)
 
     assert 1 == after.container.started
+
+
+async def test_container_that_ended_while_the_daemon_was_down_is_reported_so() -> None:
+    before = Bed()
+    async with before.running():
+        before.assign(TASK)
+        await before.told(TaskState.RUNNING)
+        await until(lambda: before.records.tasks["t"].status.State is TaskState.RUNNING)
+    before.container.end(137)
+    after = Bed(before.records)
+    after.executor.containers = before.executor.containers
+
+    async with after.running(session=False):
+        await until(lambda: after.records.tasks["t"].status.State is TaskState.FAILED)
+
+    assert after.records.tasks["t"].status.Err == f"task: non-zero exit (137): {NODE_RESTARTED}"
+
+
+async def test_new_task_of_a_rollout_is_starting_until_it_listens(bed: Bed) -> None:
+    ports = [PortConfig(TargetPort=80, Protocol="tcp"), PortConfig(TargetPort=53, Protocol="udp")]
+    bed.assign(replace(TASK, ServiceLabels={PORT_TIMEOUT_LABEL: "30s"}, Ports=ports))
+    await bed.told(TaskState.STARTING)
+    await until(lambda: bed.container.awaited_ports == ({80}, 30))
+
+    bed.container.listens.set()
+
+    await bed.told(TaskState.RUNNING)
 
 
 async def test_networks_of_former_tasks_are_forgotten_at_a_restart() -> None:

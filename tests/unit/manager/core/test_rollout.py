@@ -15,7 +15,7 @@ from manager.core.objects.rollout import Rollout, RolloutState, Step
 from manager.core.objects.task import Task
 from manager.core.rollout.checks import with_tasks
 from manager.core.rollout.machine import Facts, NoSuchMove, Verb, advance, needed, say
-from manager.core.rollout.policy import FULL, policy_of
+from manager.core.rollout.policy import FULL, policy_of, validate_labels
 from manager.core.rollout.shares import side_weights
 
 S = RolloutState
@@ -24,6 +24,7 @@ SECOND = 10**9
 
 def policy(**labels: str):
     named = {f"skep.rollout.{key.replace('_', '-')}": text for key, text in labels.items()}
+    validate_labels(named, {})
     return policy_of(ServiceSpec(Name="web", Labels=named))
 
 

@@ -72,7 +72,7 @@ async def test_a_failing_canary_gives_the_traffic_back_and_touches_no_old_task()
         assert before == {task.id for task in cluster.running(service_id)}
         service = cluster.service(service_id)
         assert "old" == service.spec.TaskTemplate.ContainerSpec.Image
-        assert "rollback_completed" == service.update_status.State
+        assert service.update_status.State == "rollback_paused"
         assert "web.1." in service.update_status.Message
 
 

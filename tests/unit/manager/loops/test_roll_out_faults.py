@@ -312,7 +312,9 @@ async def test_scaling_in_a_canary_leaves_what_docker_shows_of_it() -> None:
 
         await cluster.change(service_id, rolled("new", 5, **GATED))
 
-        assert "paused" == cluster.service(service_id).update_status.State
+        status = cluster.service(service_id).update_status
+        assert status.State == "updating"
+        assert status.Message.endswith("paused (waits to be promoted)")
 
 
 async def test_scaling_down_takes_slots_without_a_canary_first() -> None:

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 
 from api.types.services import ReplicatedJob, ServiceMode
 from api.types.tasks import TaskState
 from manager.core.objects.rollout import RolloutState
+from manager.core.objects.task import Task
+from manager.core.rollout.machine import Verb
+from manager.core.rollout.reasons import GATE
+from manager.core.rollout.smoke import SmokeTestIncomplete
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import spec
 from tests.unit.manager.loops.test_roll_out import begun, images, rollout
+from tests.unit.manager.loops.test_roll_out_faults import fail_new, say, until
 
 LABELS = {"strategy": "blue-green", "steps": "100", "bake": "1s", "smoke": "smoke"}
 
@@ -51,3 +57,65 @@ async def test_without_its_test_nothing_is_promoted() -> None:
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
         assert "there is no job nobody" in rollout(cluster, service_id).reason
+
+
+async def begin_slow_test(cluster: ServiceCluster, **labels: str) -> tuple[str, str]:
+    """Begin a gated rollout whose smoke test runs until it is ended; return service and job."""
+    job = spec(ServiceMode(ReplicatedJob=ReplicatedJob()), image="test")
+    job_id = await cluster.create(replace(job, Name="smoke"))
+    return await begun(cluster, **{**LABELS, "steps": "0:pause,100", **labels}), job_id
+
+
+async def end_test(cluster: ServiceCluster, job_id: str, state: TaskState) -> None:
+    def find_run() -> list[Task]:
+        tasks = cluster.tasks(job_id)
+        return [t for t in tasks if t.job_iteration == 1 and t.status.State is TaskState.RUNNING]
+
+    await cluster.settle(lambda: bool(find_run()))
+    (task,) = find_run()
+    await cluster.agents[task.node_id].say(task.id, state)
+
+
+@pytest.mark.parametrize("on_fail", ["abort", "pause"])
+@pytest.mark.parametrize("verb", [Verb.PROMOTE, Verb.PROMOTE_FULL])
+async def test_promotion_is_refused_until_the_test_has_completed(verb: Verb, on_fail: str) -> None:
+    async with service_cluster() as cluster:
+        service_id, job_id = await begin_slow_test(cluster, on_fail=on_fail)
+        await cluster.settle(lambda: rollout(cluster, service_id).smoke is not None)
+
+        assert rollout(cluster, service_id).reason == "waits for the smoke test"
+        with pytest.raises(SmokeTestIncomplete, match="wait for it"):
+            await say(cluster, service_id, verb)
+        await end_test(cluster, job_id, TaskState.COMPLETE)
+        await cluster.settle(lambda: rollout(cluster, service_id).reason == GATE)
+        await say(cluster, service_id, verb)
+
+        await until(cluster, service_id, RolloutState.COMPLETED)
+
+
+async def test_promotion_is_refused_after_the_test_has_failed() -> None:
+    async with service_cluster() as cluster:
+        service_id, job_id = await begin_slow_test(cluster, on_fail="pause")
+        await end_test(cluster, job_id, TaskState.FAILED)
+        await until(cluster, service_id, RolloutState.PAUSED)
+
+        with pytest.raises(SmokeTestIncomplete, match="resume"):
+            await say(cluster, service_id, Verb.PROMOTE)
+
+
+async def test_pause_before_the_test_does_not_skip_it() -> None:
+    async with service_cluster() as cluster:
+        fail_new(cluster, TaskState.STARTING)
+        service_id, _ = await begin_slow_test(cluster)
+        await say(cluster, service_id, Verb.PAUSE)
+
+        with pytest.raises(SmokeTestIncomplete, match="resume"):
+            await say(cluster, service_id, Verb.PROMOTE)
+
+
+async def test_test_that_hangs_fails_at_the_deadline() -> None:
+    async with service_cluster() as cluster:
+        service_id, _ = await begin_slow_test(cluster, deadline="20s")
+        await until(cluster, service_id, RolloutState.ABORTED)
+
+        assert rollout(cluster, service_id).reason == "the smoke test did not complete in time"

@@ -1,0 +1,154 @@
+"""`skep rollout status --watch`: wait for the result of a service's last update."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import sys
+import time
+from enum import IntEnum
+from pathlib import Path
+from typing import TypeVar
+from urllib.parse import quote
+
+import msgspec
+
+from agent.cli.unix_http import Failed, ask
+from api.errors import SkepError, Unavailable
+from api.types.rollouts import RolloutStatus
+from api.types.services import Service, UpdateState, UpdateStatus
+from api.types.tasks import Task, TaskState
+
+T = TypeVar("T")
+
+EXIT_CODES = (
+    "A watch ends with 0: completed; 1: aborted or replaced; 3: paused by a failure or by missing "
+    "data; 4: timed out; 5: no such service, or no answer from the daemon."
+)
+_POLL_S = 0.5
+_REQUEST_TIMEOUT_S = 10.0
+_MAX_OUTAGE_S = 120.0
+"""How long a watch without a time-out waits for a daemon that does not answer."""
+_IN_PROGRESS = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
+
+
+class ExitCode(IntEnum):
+    """The result of a watch; 2 stands for invalid usage, as in all commands."""
+
+    COMPLETED = 0
+    ABORTED = 1
+    HALTED = 3
+    TIMED_OUT = 4
+    UNKNOWN = 5
+
+
+def format_status(status: RolloutStatus, *, is_json: bool) -> str:
+    """Return a rollout's status as one line."""
+    if is_json:
+        return msgspec.json.encode(status).decode()
+    if status.IsOutdated:
+        return f"the last update started no rollout; before it: {status.Message}"
+    return f"{status.Message}; running: {status.StableTasks} old, {status.NewTasks} new"
+
+
+class Watch:
+    """Follows the first rollout that it sees, also across restarts of the daemon."""
+
+    def __init__(self, socket: Path, service: str, *, is_json: bool, until_paused: bool) -> None:
+        self._socket = socket
+        self._path = f"/services/{quote(service, safe='')}"
+        self._is_json = is_json
+        self._until_paused = until_paused
+        self._revision: int | None = None
+        self._last_line = ""
+
+    def run(self, timeout_s: float | None) -> ExitCode:
+        """Print each change until there is a result, and return it."""
+        started_s = answered_s = time.monotonic()
+        while True:
+            is_unreachable = False
+            try:
+                if (result := self._poll()) is not None:
+                    return result
+                answered_s = time.monotonic()
+            except Unavailable as error:
+                is_unreachable = True
+                self._warn(f"{error.message}; trying again")
+            except SkepError as error:
+                self._warn(error.message)
+                return ExitCode.UNKNOWN
+            if timeout_s is None and time.monotonic() - answered_s > _MAX_OUTAGE_S:
+                self._warn(f"no answer for {_MAX_OUTAGE_S:g} s")
+                return ExitCode.UNKNOWN
+            if timeout_s is not None and time.monotonic() - started_s >= timeout_s:
+                self._warn(f"no result after {timeout_s:g} s; the update continues")
+                return ExitCode.UNKNOWN if is_unreachable else ExitCode.TIMED_OUT
+            time.sleep(_POLL_S)
+
+    def _poll(self) -> ExitCode | None:
+        try:
+            status = self._get(f"{self._path}/rollout", RolloutStatus)
+        except Failed as error:
+            if error.http_status != http.HTTPStatus.NOT_FOUND or self._revision is not None:
+                raise
+            return self._poll_service(error)
+        if self._revision is None and status.IsOutdated:
+            return self._poll_service(SkepError("the last update started no rollout"))
+        self._revision = self._revision or status.NewRevision
+        if status.NewRevision != self._revision:
+            self._warn(f"an update to revision {status.NewRevision} replaced the rollout")
+            has_won = status.StableRevision == self._revision
+            return ExitCode.COMPLETED if has_won else ExitCode.ABORTED
+        self._print(format_status(status, is_json=self._is_json))
+        return self._result(status)
+
+    def _result(self, status: RolloutStatus) -> ExitCode | None:
+        if status.IsHalted:
+            return ExitCode.HALTED
+        if status.State == "completed" or (status.State == "paused" and self._until_paused):
+            return ExitCode.COMPLETED
+        return ExitCode.ABORTED if status.State == "aborted" else None
+
+    def _poll_service(self, no_rollout: SkepError) -> ExitCode | None:
+        """Follow a creation or an update without a rollout, until all tasks run."""
+        service = self._get(self._path, Service)
+        mode = service.Spec.Mode.Replicated
+        if mode is None:
+            raise no_rollout
+        filters = {"service": [service.ID], "desired-state": ["running"], "_up-to-date": ["true"]}
+        tasks = self._get(f"/tasks?filters={quote(json.dumps(filters))}", list[Task])
+        running = sum(task.Status.State is TaskState.RUNNING for task in tasks)
+        update = service.UpdateStatus or UpdateStatus()
+        summary = f"{running} of {mode.Replicas} tasks are up to date"
+        message = "; ".join(filter(None, ("no rollout", update.Message, summary)))
+        fields = {"Service": service.Spec.Name, "Message": message}
+        self._print(json.dumps(fields) if self._is_json else message)
+        if update.State == UpdateState.PAUSED:
+            return ExitCode.HALTED
+        if update.State in (UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED):
+            return ExitCode.ABORTED
+        is_done = update.State not in _IN_PROGRESS and running >= (mode.Replicas or 0)
+        return ExitCode.COMPLETED if is_done else None
+
+    def _get(self, target: str, kind: type[T]) -> T:
+        """Return a decoded answer. Errors: Unavailable if a retry may help; Failed."""
+        try:
+            with ask(self._socket, "GET", target, timeout_s=_REQUEST_TIMEOUT_S) as answer:
+                return msgspec.json.decode(answer.read(), type=kind)
+        except Failed as error:
+            if error.http_status >= http.HTTPStatus.INTERNAL_SERVER_ERROR:
+                raise Unavailable(error.message) from error
+            raise
+        except (OSError, http.client.HTTPException, msgspec.DecodeError) as error:
+            raise Unavailable(f"the answer of {self._socket} is incomplete: {error}") from error
+
+    def _print(self, line: str) -> None:
+        if line != self._last_line:
+            self._last_line = line
+            sys.stdout.write(f"{line}\n")
+            sys.stdout.flush()
+
+    def _warn(self, line: str) -> None:
+        if line != self._last_line:
+            self._last_line = line
+            sys.stderr.write(f"skep rollout status: {line}\n")

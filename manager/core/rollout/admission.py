@@ -1,0 +1,81 @@
+"""Refuse an update whose rollout would harm the old tasks, and warn of a doubtful one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from api.cluster_errors import InvalidSpec
+from api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
+from api.types.services import ServiceSpec
+from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.allocator.vips import attachments_of
+from manager.core.objects.rollout import Rollout, RolloutState
+from manager.core.objects.service import Service
+from manager.core.orchestrator.replicated import replicas_of
+from manager.core.revisions import revisions_of
+from manager.core.rollout.changes import active_rollout, stable_service
+from manager.core.store.transaction import Transaction
+
+
+def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -> list[str]:
+    """Check the rollout that an update has just started, if any; return warnings for the user.
+
+    previous: the service's last rollout before the update.
+    Errors:  InvalidSpec.
+    """
+    rollout = active_rollout(tx, service.id)
+    if rollout is None or (previous is not None and previous.canary == rollout.canary):
+        return []
+    _check_shared_endpoint(tx, stable_service(tx, service, rollout).spec, service.spec)
+    warnings = []
+    if not replicas_of(service.spec):
+        warnings.append(
+            "the service has no replicas: its rollout waits until you scale it up, "
+            f"or run `skep rollout complete {service.spec.Name}`"
+        )
+    if previous is not None and _repeats(tx, service, previous):
+        warnings.append(
+            f"this version was aborted as revision {previous.canary}, and is tried again: "
+            f"{previous.reason}"
+        )
+    return warnings
+
+
+def _repeats(tx: Transaction, service: Service, previous: Rollout) -> bool:
+    """Return whether a service has the tasks of an aborted rollout again."""
+    return previous.state is RolloutState.ABORTED and any(
+        revision.number == previous.canary
+        and revision.spec.TaskTemplate == service.spec.TaskTemplate
+        for revision in revisions_of(tx, service.id)
+    )
+
+
+def _check_shared_endpoint(tx: Transaction, stable: ServiceSpec, canary: ServiceSpec) -> None:
+    """Refuse a new spec that lacks a way to reach the old tasks.
+
+    Both sides share the service's published ports, virtual addresses and names, and these follow
+    the new spec from the first moment.
+    """
+    kept = set(_entrances(tx, canary))
+    lost = next((entrance for entrance in _entrances(tx, stable) if entrance not in kept), None)
+    if lost is not None:
+        raise InvalidSpec(
+            f"a canary or blue-green rollout cannot change or remove {lost}, because the old tasks "
+            "still need it: make this change with the label skep.rollout.strategy=rolling"
+        )
+
+
+def _entrances(tx: Transaction, spec: ServiceSpec) -> Iterator[str]:
+    """Yield a description of each way by which clients reach all tasks of a service."""
+    endpoint = spec.EndpointSpec or EndpointSpec()
+    yield f"the endpoint mode {endpoint.Mode or ResolutionMode.VIP}"
+    for port in endpoint.Ports:
+        if port.PublishMode != PublishMode.HOST:
+            published = f"{port.PublishedPort}:" if port.PublishedPort else ""
+            yield f"the published port {published}{port.TargetPort}/{port.Protocol or 'tcp'}"
+    for attachment in attachments_of(spec):
+        if attachment.Target not in NODE_LOCAL:
+            network = tx.networks.get(attachment.Target)
+            name = attachment.Target if network is None else network.spec.Name
+            yield f"the network {name}"
+            yield from (f"the alias {alias} on the network {name}" for alias in attachment.Aliases)

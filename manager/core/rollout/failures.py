@@ -1,0 +1,34 @@
+"""Tell the failures of a version from those of the nodes that run it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from api.types.tasks import NODE_RESTARTED, TaskState
+from manager.core.objects.task import Task
+
+_FAILED = (TaskState.FAILED, TaskState.REJECTED)
+
+
+def failed_tasks(tasks: Collection[Task], since_ns: int) -> list[Task]:
+    """Return the tasks of one side that have failed by themselves since a time."""
+    failed = [
+        task
+        for task in tasks
+        if task.status.State in _FAILED and task.ended_ns >= since_ns and not died_with_node(task)
+    ]
+    slots: dict[int, list[Task]] = {task.slot: [] for task in failed}
+    for task in tasks:
+        if task.slot in slots:
+            slots[task.slot].append(task)
+    return [task for task in failed if not _was_replaced(task, slots[task.slot])]
+
+
+def died_with_node(task: Task) -> bool:
+    """Return whether a task ended while its node's daemon was down."""
+    return task.status.State is TaskState.FAILED and task.status.Err.endswith(NODE_RESTARTED)
+
+
+def _was_replaced(task: Task, slot: list[Task]) -> bool:
+    """Return whether a task had a successor before it ended, as on a node that was down."""
+    return any(task.meta.created_ns < other.meta.created_ns < task.ended_ns for other in slot)

@@ -1,0 +1,36 @@
+"""The reasons for which a rollout waits, as they are stored and shown."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from manager.core.objects.rollout import Rollout, RolloutState
+
+GATE: Final = "waits to be promoted"
+BY_HAND: Final = "paused by hand"
+NO_REPLICAS: Final = "the service has no replicas"
+SMOKE_TEST: Final = "waits for the smoke test"
+
+_MAX_LENGTH: Final = 500
+
+
+def is_planned_pause(rollout: Rollout) -> bool:
+    """Return whether a rollout is paused at a gate or by a user."""
+    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith((GATE, BY_HAND))
+
+
+def is_halted(rollout: Rollout) -> bool:
+    """Return whether a rollout is paused by a failure or by missing data."""
+    return rollout.state is RolloutState.PAUSED and not is_planned_pause(rollout)
+
+
+def with_note(rollout: Rollout, note: str) -> str:
+    """Return the reason of a planned pause, followed by a note about its checks."""
+    reason = GATE if rollout.reason.startswith(GATE) else BY_HAND
+    return to_line(f"{reason}; {note}") if note else reason
+
+
+def to_line(text: str) -> str:
+    """Return one short line without control characters: servers and tasks supply parts of it."""
+    printable = "".join(char if char.isprintable() else " " for char in text[:_MAX_LENGTH])
+    return " ".join(printable.split()) + ("..." if len(text) > _MAX_LENGTH else "")
