@@ -31,11 +31,13 @@ from manager.cluster.networks.remove import remove_network
 from manager.cluster.secrets import SECRET
 from manager.cluster.services.revisions import return_to_revision
 from manager.cluster.services.rollout import retry_rollout, steer_rollout
-from manager.cluster.services.update import roll_back_service, update_service
+from manager.cluster.services.update import roll_back_service, update_service, updated
 from manager.core.objects.network import Network
 from manager.core.objects.rollout import RolloutState
+from manager.core.rollout.changes import change_service
 from manager.core.rollout.machine import Verb
 from manager.core.rollout.traffic import weights_of
+from manager.core.store.transaction import Transaction
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
 
@@ -277,7 +279,12 @@ async def test_stable_side_keeps_its_secret_network_and_port() -> None:
         bare = replace(spec(replicas(0)), Labels=CANARY)
         service_id = await cluster.create(replace(bare, TaskTemplate=template, EndpointSpec=port))
 
-        await cluster.change(service_id, bare)
+        def start_rollout(tx: Transaction) -> None:
+            """Start it as release 0.2.0 did: an update may no longer remove ports in a rollout."""
+            before = tx.services.need(service_id)
+            change_service(tx, before, tx.services.update(updated(before, bare, tx.now_ns)), "")
+
+        await cluster.store.update(start_rollout)
 
         with pytest.raises(UsedByServices):
             await remove_contents(env, SECRET, "key")
