@@ -21,6 +21,7 @@ PREFIX: Final = "skep.rollout."
 MATCH, FULL = 0, -1
 MAX_LABEL_LENGTH: Final = 4096
 MAX_CHECKS: Final = 20
+MAX_CHECKS_LENGTH: Final = 8192
 _SECOND_NS: Final = 10**9
 _MINUTE_NS: Final = 60 * _SECOND_NS
 _MAX_DURATION_NS: Final = 100 * 365 * 24 * 60 * _MINUTE_NS
@@ -77,8 +78,13 @@ def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> No
         if len(text) > MAX_LABEL_LENGTH:
             raise _refused(key, f"it has {len(text)} characters; the limit is {MAX_LABEL_LENGTH}")
     checks = [key for key in changed if key.startswith(_CHECK)]
-    if checks and sum(name.startswith(PREFIX + _CHECK) for name in labels) > MAX_CHECKS:
-        raise _refused(checks[-1], f"a service may have at most {MAX_CHECKS} checks")
+    lengths = [len(text) for name, text in labels.items() if name.startswith(PREFIX + _CHECK)]
+    if checks and (len(lengths) > MAX_CHECKS or sum(lengths) > MAX_CHECKS_LENGTH):
+        raise _refused(
+            checks[-1],
+            f"a service may have at most {MAX_CHECKS} checks, "
+            f"with {MAX_CHECKS_LENGTH} characters together",
+        )
     for key in checks:
         validate_check(PREFIX + key, _unquote(changed[key]))
 

@@ -69,6 +69,7 @@ def test_refusal_of_an_address_does_not_repeat_it() -> None:
         ({"check.a": 'x{a="' + "b" * 5000 + '"} < 1'}, "the limit is 4096"),
         ({"check.a": "x+" * 300 + "x < 1"}, "at most 50 operators"),
         ({f"check.{number}": "x < 1" for number in range(21)}, "at most 20 checks"),
+        ({f"check.{name}": "x" * 3000 + " < 1" for name in "abc"}, "8192 characters together"),
         ({"steps": "10:5m," + " " * 5000 + "100"}, "the limit is 4096"),
     ],
 )
