@@ -20,6 +20,7 @@ from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
 from manager.core import dependencies, timetable
+from manager.core.rollout import policy
 
 Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec
 
@@ -79,6 +80,12 @@ FEATURES: Final = (
         schema=3,
         label="skep.depends_on",
         is_used=dependencies.has_new_spelling,
+    ),
+    Feature(
+        name="newer spellings of rollouts",
+        schema=3,
+        label="skep.rollout",
+        is_used=policy.has_new_spelling,
     ),
 )
 

@@ -41,6 +41,16 @@ _UNITS: Final = {
     **dict.fromkeys(("hr", "hrs", "hour", "hours"), "h"),
 }
 _DAYS: Final = ("d", "day", "days")
+_OLD_DURATION: Final = r"(?:[0-9.]++(?:h|ms|us|ns|m|s))++"
+_OLD_SPELLINGS: Final = {
+    "strategy": "rolling|canary|blue-green",
+    "steps": rf"(?:\s*+[0-9]++%?(?::(?:pause|{_OLD_DURATION}))?\s*+(?:,(?!$)|$))++",
+    "replicas": "match|full|[0-9]+",
+    "on-fail": "abort|pause",
+    _CONNECTIONS: "off|[0-9.]++%?(?::[0-9]+)?",
+    **dict.fromkeys(("bake", "deadline", "interval"), _OLD_DURATION),
+    **dict.fromkeys(("prometheus", "webhook"), "https?://[^/?]++(?:/.*)?"),
+}
 
 
 class Strategy(StrEnum):
@@ -87,6 +97,28 @@ def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> No
         )
     for key in checks:
         validate_check(PREFIX + key, _unquote(changed[key]))
+
+
+def has_new_spelling(spec: ServiceSpec) -> bool:
+    """Return whether valid labels are spelled in a way that release 0.2.0 cannot read."""
+    given = {
+        name.removeprefix(PREFIX): text.strip()
+        for name, text in spec.Labels.items()
+        if name.startswith(PREFIX)
+    }
+    if any(len(text) > MAX_LABEL_LENGTH for text in given.values()):
+        return False
+    is_new = (given.get("strategy") == Strategy.ROLLING and len(given) > 1) or any(
+        text != _unquote(text) or not re.fullmatch(_OLD_SPELLINGS.get(key, "(?s).*"), text)
+        for key, text in given.items()
+    )
+    if not is_new or len(given) > MAX_CHECKS + len(_READERS):
+        return False
+    try:
+        policy_of(spec)
+    except InvalidSpec:
+        return False
+    return True
 
 
 def _unquote(text: str) -> str:

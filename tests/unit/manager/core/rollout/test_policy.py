@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
-from manager.core.rollout.policy import PREFIX, Policy, policy_of, validate_labels
+from manager.core.rollout.policy import PREFIX, Policy, has_new_spelling, policy_of, validate_labels
 
 BASE = {"strategy": "canary", "prometheus": "http://metrics"}
 
@@ -19,6 +19,11 @@ def read(labels: dict[str, str], *, is_stored: bool = False) -> Policy:
     named = {PREFIX + key: text for key, text in (BASE | labels).items()}
     validate_labels(named, named if is_stored else {})
     return policy_of(ServiceSpec(Name="web", Labels=named))
+
+
+def is_new(labels: dict[str, str]) -> bool:
+    named = {PREFIX + key: text for key, text in (BASE | labels).items()}
+    return has_new_spelling(ServiceSpec(Name="web", Labels=named))
 
 
 @pytest.mark.parametrize(
@@ -33,7 +38,7 @@ def read(labels: dict[str, str], *, is_stored: bool = False) -> Policy:
         ("bake", "0", "0s"),
         ("bake", "1 hour 30 minutes", "1h30m"),
         ("bake", "1.5d", "36h"),
-        ("deadline", "99999999999999999999h", "876000h"),
+        ("deadline", "99999999999999999999d", "876000h"),
         ("replicas", "Full", "full"),
         ("on-fail", "PAUSE", "pause"),
         ("max-failed-connections", "1 %: 50", "1%:50"),
@@ -44,6 +49,7 @@ def read(labels: dict[str, str], *, is_stored: bool = False) -> Policy:
 )
 def test_spelling_with_one_meaning_is_understood(key: str, written: str, meant: str) -> None:
     assert read({key: written}) == read({key: meant})
+    assert (is_new({key: meant}), is_new({key: written})) == (False, True)
 
 
 @pytest.mark.parametrize("text", ["", "5", "5 months", "-5m", "m", "9" * 400 + "s"], ids=range(6))
