@@ -91,6 +91,12 @@ def _is_on_new_side(template: TaskSpec, new: TaskSpec, stable: TaskSpec) -> bool
     return template == new or release(template) == release(new) != release(stable)
 
 
+def waits_for_user(service: Service, rollout: Rollout) -> bool:
+    """Return whether a rollout is paused, or has no replicas on which to try its next step."""
+    is_empty = rollout.state is RolloutState.STARTING and not service.spec.Mode.Replicated.Replicas
+    return is_empty or rollout.state is RolloutState.PAUSED
+
+
 def check_converged(cluster: Cluster, service: Service) -> None:
     """Check that a service has reached its spec, or a rollout's step that waits for a user."""
     view, name = cluster.view, service.spec.Name
@@ -99,7 +105,7 @@ def check_converged(cluster: Cluster, service: Service) -> None:
         return
     rollout, status = rollout_of(view, service), service.update_status
     if rollout is not None:
-        assert rollout.state is RolloutState.PAUSED, f"the rollout of {name} is stuck"
+        assert waits_for_user(service, rollout), f"the rollout of {name} is stuck"
     elif status is not None:
         assert status.CompletedAt, f"{name} is stuck: {status.Message}"
     tasks = live_tasks(view, service)

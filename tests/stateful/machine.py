@@ -37,7 +37,6 @@ from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import return_to_revision
 from manager.cluster.services.rollout import retry_rollout, steer_rollout
 from manager.cluster.services.update import roll_back_service, update_service
-from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
 from manager.core.revisions import revisions_of
 from manager.core.rollout.machine import Verb
@@ -295,7 +294,7 @@ class ClusterMachine(RuleBasedStateMachine):
             if rollout is None:
                 if status is not None and "paused" in status.State and not status.CompletedAt:
                     self.update(service, service.spec)
-            elif rollout.state is RolloutState.PAUSED and finishes_rollouts:
+            elif invariants.waits_for_user(service, rollout) and finishes_rollouts:
                 verb = Verb.PROMOTE if service.spec.Mode.Replicated.Replicas else Verb.ABORT
                 self.cluster.call(steer_rollout(self.cluster.env, service.id, verb))
 
