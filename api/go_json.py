@@ -13,6 +13,7 @@ A string becomes a list with one element if the type says so (`takes_string`).
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache
 from typing import Any
 
 import msgspec
@@ -33,7 +34,7 @@ from msgspec.inspect import (
     type_info,
 )
 
-from api.json_keys import DuplicateKey, folded
+from api.json_keys import DuplicateKey, check_value_count, folded
 
 Clean = Callable[[Any], Any]
 
@@ -50,6 +51,22 @@ _ZEROS: dict[type[Type], Callable[[], Any]] = {
 def go_cleaner(kind: Any) -> Clean:
     """Return the function that prepares decoded JSON for conversion to `kind`."""
     return _Cleaners().of(type_info(kind))
+
+
+_cached_cleaner = cache(go_cleaner)
+
+
+def decode_like_go(text: str, kind: Any) -> Any:
+    """Decode JSON that a request holds in a string, such as a query argument.
+
+    Errors:  msgspec.MsgspecError; DuplicateKey, TooManyValues.
+    """
+    raw = text.encode(errors="replace")
+    check_value_count(raw)
+    try:
+        return msgspec.convert(_cached_cleaner(kind)(msgspec.json.decode(raw)), kind)
+    except RecursionError as error:
+        raise msgspec.DecodeError("exceeded max depth") from error
 
 
 class _Cleaners:

@@ -24,6 +24,17 @@ from msgspec.inspect import (
 
 from api.errors import InvalidArgument
 
+# Decoding takes time and memory for each value, however short its text is.
+VALUE_LIMIT = 25_000
+_FIELD_NAME_LIMIT = 100
+
+
+class TooManyValues(InvalidArgument):
+    """A document has more elements and members than the limit."""
+
+    def __init__(self) -> None:
+        super().__init__(f"invalid JSON: too many values: the limit is {VALUE_LIMIT}")
+
 
 class DuplicateKey(InvalidArgument):
     """An object has the same key twice, with different values."""
@@ -34,8 +45,26 @@ class DuplicateKey(InvalidArgument):
         )
 
 
+def check_value_count(raw: bytes) -> None:
+    """Refuse JSON with too many values, without decoding it. Errors: TooManyValues."""
+    if len(raw) <= VALUE_LIMIT or _count_values(raw) <= VALUE_LIMIT:
+        return
+    # Count again without the strings. A value has at most two: its key, and itself.
+    most_quotes = 4 * VALUE_LIMIT
+    pieces = raw.replace(b"\\\\", b"..").replace(b'\\"', b"..").split(b'"', most_quotes + 1)
+    if len(pieces) > most_quotes + 1 or _count_values(b"".join(pieces[::2])) > VALUE_LIMIT:
+        raise TooManyValues
+
+
+def _count_values(raw: bytes) -> int:
+    """Count one value after each comma and opening bracket, even in an empty array or object."""
+    return raw.count(b",") + raw.count(b"[") + raw.count(b"{")
+
+
 def folded(key: str) -> str:
     """Return a key in the form in which Go's decoder compares it."""
+    if len(key) > _FIELD_NAME_LIMIT:
+        return key
     return (
         key.lower() if key.isascii() else key.lower().replace("\N{LATIN SMALL LETTER LONG S}", "s")
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 
 import structlog
 
@@ -12,7 +12,7 @@ log = structlog.get_logger(__name__)
 
 
 def check_and_log_labels(
-    labels: Mapping[str, str], place: Place, stored: Iterable[Mapping[str, str]] = ()
+    labels: Mapping[str, str], place: Place, stored: Sequence[Mapping[str, str]] = ()
 ) -> None:
     """Log the warnings of `check_labels`. Errors: MistypedLabel."""
     for warning in check_labels(labels, place, stored):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import difflib
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
@@ -71,6 +71,9 @@ _FAMILIES: Final = ("skep.rollout.", "skep.schedule.")
 _OFF: Final = frozenset({"off", "false", "no", "0", "never", "none", "manual", "disabled", ""})
 _PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNORECASE)
 _SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")
+# Managers index every label of an object in one turn of their event loop.
+COUNT_LIMIT: Final = 5000
+_UNINDEXED: Final = (Place.CONTAINER, Place.VOLUME, Place.NETWORK_OPTIONS)
 _KEY_LIMIT: Final = 100
 _REPORT_LIMIT: Final = 20
 _EVIDENT: Final = 0.85
@@ -82,13 +85,15 @@ class MistypedLabel(InvalidArgument):
 
 
 def check_labels(
-    labels: Mapping[str, str], place: Place, stored: Iterable[Mapping[str, str]] = ()
+    labels: Mapping[str, str], place: Place, stored: Sequence[Mapping[str, str]] = ()
 ) -> list[str]:
     """Return a warning for each label that begins like Skep's and has no effect in this place.
 
     stored: labels that the object has or had. They are never refused, so it can still be updated.
-    Errors:  MistypedLabel, for a new label that is evidently a mistake.
+    Errors:  MistypedLabel, for a new label that is clearly a mistake; InvalidArgument for too many.
     """
+    if place not in _UNINDEXED and len(labels) > max([COUNT_LIMIT, *map(len, stored)]):
+        raise InvalidArgument(f"{len(labels)} labels are too many: the limit is {COUNT_LIMIT}")
     suspects = [
         key for key in labels if _PREFIX.match(key) and not _has_effect(key, labels[key], place)
     ]

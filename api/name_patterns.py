@@ -28,12 +28,13 @@ def fits_any(text: str, patterns: Collection[str]) -> bool:
 
 
 def _is_found(pattern: str, text: str) -> bool:
-    compiled = _compiled(pattern)
+    compiled = compile_re2(pattern)
     return compiled is not None and compiled.search(text) is not None
 
 
 @lru_cache(_KEPT)
-def _compiled(pattern: str) -> re2._Regexp | None:
+def compile_re2(pattern: str) -> re2._Regexp | None:
+    """Return a compiled pattern; None if it is invalid or too large."""
     try:
         return re2.compile(pattern, _OPTIONS)
     except (re2.error, UnicodeEncodeError):  # the latter: half a character, out of JSON

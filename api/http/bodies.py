@@ -20,7 +20,7 @@ from api.errors import InvalidArgument, SkepError
 from api.go_json import go_cleaner
 from api.http.hijack import connection_of
 from api.json_errors import describe_json_error
-from api.json_keys import KeyScanner
+from api.json_keys import KeyScanner, check_value_count
 from process.racing import race
 
 JSON_LIMIT_BYTES = 4 << 20
@@ -72,6 +72,7 @@ def json_decoder(kind: type[Any]) -> Callable[[bytes], Any]:
         return msgspec.json.Decoder(kind), go_cleaner(kind), KeyScanner(kind)
 
     def decode(raw: bytes) -> Any:
+        check_value_count(raw)
         decoder, clean, keys = parts()
         try:
             if _are_plain(keys, raw) and b"null" not in raw:

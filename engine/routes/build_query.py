@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from api.errors import InvalidArgument
+from api.go_json import decode_like_go
 from api.http.query import Query
 from api.ids import new_id
 from api.references import InvalidReference, parse_normalized
@@ -201,7 +202,7 @@ def _json(query: Query, name: str, kind: type[T]) -> T | None:
     if not text:
         return None
     try:
-        found: Any = msgspec.json.decode(text.encode(), type=kind | None)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        found: Any = decode_like_go(text, kind | None)
+    except msgspec.MsgspecError as error:
         raise InvalidArgument(f"error reading {name}: {error}") from error
     return found  # type: ignore[no-any-return]  # of the kind that the decoder was told

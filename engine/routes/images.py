@@ -9,6 +9,7 @@ from fastapi import APIRouter, Request, Response
 
 from api.errors import InvalidArgument, SkepError
 from api.filters import Filters
+from api.go_json import decode_like_go
 from api.http.bodies import Answer, Empty, Encoded, StreamAnswer, while_connected
 from api.http.query import Form, Query
 from api.progress import error_line
@@ -244,6 +245,6 @@ def _platforms(query: Query, name: str = "platform") -> list[Platform]:
 
 def _read_platform(text: str) -> Platform:
     try:
-        return normalized(msgspec.json.decode(text.encode(), type=Platform))
+        return normalized(decode_like_go(text, Platform))
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"failed to parse platform: {error}") from error

@@ -70,6 +70,8 @@ def check_dependencies(spec: ServiceSpec) -> None:
 def has_new_spelling(spec: ServiceSpec) -> bool:
     """Return whether release 0.2.0 would refuse the label, or read other dependencies from it."""
     text = spec.Labels.get(LABEL, "")
+    if len(text) > LENGTH_LIMIT:
+        return False
     items = [item.strip() for item in text.split(",")] if text.strip() else []
     return items != _items(spec) or any(
         item.partition(":")[2] not in ("", *Condition) and _dependency(item) for item in items

@@ -12,6 +12,9 @@ from engine.core.containers.signals import parse_signal
 from engine.core.logs.log_options import check_log
 
 _LONGEST_HOST_NAME_BYTES = 64  # sethostname(2)
+# Each is parsed on the event loop.
+_MOUNT_LIMIT = 2000
+_EXTRA_HOST_LIMIT = 10_000
 _ALIASED = ("", "default")
 
 
@@ -29,6 +32,7 @@ def joined_container(mode: str) -> str | None:
 
 def check(config: ContainerConfig, host_config: HostConfig) -> None:
     """Refuse contradictory options. Errors: InvalidArgument."""
+    _check_counts(host_config)
     _check_config(config)
     restart.check(host_config.RestartPolicy, auto_remove=host_config.AutoRemove)
     _check_network(config, host_config)
@@ -40,6 +44,16 @@ def check(config: ContainerConfig, host_config: HostConfig) -> None:
             "invalid Annotations: the empty string is not permitted as an annotation key"
         )
     check_log(host_config.LogConfig)
+
+
+def _check_counts(host_config: HostConfig) -> None:
+    mounts = (host_config.Binds, host_config.Mounts, host_config.Tmpfs)
+    for noun, count, limit in (
+        ("mounts", sum(len(entries or ()) for entries in mounts), _MOUNT_LIMIT),
+        ("extra hosts", len(host_config.ExtraHosts or ()), _EXTRA_HOST_LIMIT),
+    ):
+        if count > limit:
+            raise InvalidArgument(f"{count} {noun} are too many: the limit is {limit}")
 
 
 def check_remapped(host_config: HostConfig) -> None:

@@ -14,7 +14,7 @@ from msgspec import msgpack
 from api.errors import InvalidArgument
 from api.go_text import read_bool, read_size
 from engine.core.logs.log_lines import LogLine
-from engine.core.logs.log_server import LogServer, read_address
+from engine.core.logs.log_server import LogServer, TlsOptions, read_address
 from engine.core.logs.log_source import LogSource, line_id
 from engine.core.timestamps import parse_moment
 from process.durations import duration_ns
@@ -26,7 +26,12 @@ _SWITCHES = (
     "fluentd-sub-second-precision",
 )
 # What they bound is the log file here, which is sent until the server has it.
-_DURATIONS = ("fluentd-retry-wait", "fluentd-read-timeout", "fluentd-write-timeout")
+_DURATIONS = (
+    "fluentd-async-reconnect-interval",
+    "fluentd-retry-wait",
+    "fluentd-read-timeout",
+    "fluentd-write-timeout",
+)
 OPTIONS = frozenset(_SWITCHES + _DURATIONS) | {
     "tag", "labels", "labels-regex", "env", "env-regex",
     "fluentd-address", "fluentd-buffer-limit", "fluentd-max-retries",
@@ -34,7 +39,7 @@ OPTIONS = frozenset(_SWITCHES + _DURATIONS) | {
 
 _DEFAULT = "tcp://127.0.0.1:24224"
 _PORT = 24224
-_NETWORKS = frozenset({"tcp", "unix"})
+_NETWORKS = frozenset({"tcp", "tcp+tls", "unix"})
 _NS = 1_000_000_000
 _EVENT_TIME = 0
 _CHUNK_ID_LENGTH = 24
@@ -62,15 +67,17 @@ def check(options: Mapping[str, str]) -> None:
 
 
 def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
-    """Return the server; `host`, `host:port`, `tcp://…` or `unix://…`. Errors: InvalidArgument."""
+    """Return the server of `host:port`, `tcp://`, `tls://`, `unix://`. Errors: InvalidArgument."""
     address = options.get("fluentd-address") or _DEFAULT
     whole = address if "://" in address else f"tcp://{address}"
+    whole = "tcp+" + whole if whole.startswith("tls://") else whole
     server = read_address(whole, _NETWORKS, _PORT)
     if server is None:
         raise InvalidArgument(f"invalid fluentd-address {address}")
     is_async = _switch(options, "fluentd-async") or _switch(options, "fluentd-async-connect")
     replies = _REPLY_BYTES if _switch(options, "fluentd-request-ack") else 0
-    return (replace(server, may_be_absent=is_async, reply_bytes=replies),)
+    tls = TlsOptions() if whole.startswith("tcp+tls:") else None
+    return (replace(server, tls=tls, may_be_absent=is_async, reply_bytes=replies),)
 
 
 def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:

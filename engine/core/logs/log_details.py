@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from urllib.parse import quote_plus
 
 from api.errors import InvalidArgument
+from api.name_patterns import compile_re2
+
+PATTERN_LIMIT = 4096
 
 
 def log_details(
@@ -44,12 +47,24 @@ def chosen_details(
 
 def _chosen(values: Mapping[str, str], names: str, expression: str) -> dict[str, str]:
     wanted = set(names.split(","))
-    try:
-        pattern = re.compile(expression) if expression else None
-    except re.error as error:
-        raise InvalidArgument(f"invalid regular expression {expression!r}: {error}") from error
+    search = compile_pattern(expression) if expression else None
     return {
-        key: value
-        for key, value in values.items()
-        if key in wanted or (pattern is not None and pattern.search(key))
+        key: value for key, value in values.items() if key in wanted or (search and search(key))
     }
+
+
+def compile_pattern(expression: str) -> Callable[[str], object]:
+    """Return the search for a pattern in Go's syntax, which takes linear time.
+
+    Releases also accepted Python's syntax, such as lookaheads, so that is the fallback.
+    Errors:  InvalidArgument.
+    """
+    if len(expression) > PATTERN_LIMIT:
+        raise InvalidArgument(f"error parsing regexp: the limit is {PATTERN_LIMIT} characters")
+    if compiled := compile_re2(expression):
+        search: Callable[[str], object] = compiled.search
+        return search
+    try:
+        return re.compile(expression).search
+    except (re.error, RecursionError, OverflowError) as error:
+        raise InvalidArgument(f"error parsing regexp: {error}: `{expression}`") from error

@@ -13,6 +13,7 @@ from msgspec import Struct
 from api.errors import InvalidArgument
 from api.go_text import read_bool, read_size
 from api.types.containers import LogConfig
+from engine.core.logs.log_details import compile_pattern
 from engine.core.logs.log_drivers import SENDING
 from engine.core.logs.log_tag import check_tag
 
@@ -165,9 +166,9 @@ def _check_delivery(options: Mapping[str, str]) -> None:
 
 def _check_pattern(pattern: str) -> None:
     try:
-        re.compile(pattern)
-    except re.error as error:
-        raise LogOptionRefused(f"error parsing regexp: {error}: `{pattern}`") from error
+        compile_pattern(pattern)
+    except InvalidArgument as error:
+        raise LogOptionRefused(error.message) from error
 
 
 def _unknown(key: str, driver: str) -> str:
@@ -179,7 +180,7 @@ def _unknown(key: str, driver: str) -> str:
 
 
 def _count(text: str) -> int:
-    if not re.fullmatch(r"[+-]?\d+", text, re.ASCII):
+    if not re.fullmatch(r"[+-]?\d{1,18}", text, re.ASCII):
         raise LogOptionRefused(f'strconv.Atoi: parsing "{text}": invalid syntax')
     return int(text)
 

@@ -54,7 +54,8 @@ def read_address(text: str, networks: frozenset[str], default_port: int) -> LogS
         return None
     if found.scheme in {"unix", "unixgram"}:
         return LogServer(network=found.scheme, path=found.path) if found.path else None
-    if not found.hostname or found.path.strip("/"):
+    if found.path.strip("/"):
         return None
+    host = found.hostname or "127.0.0.1"  # as in Go, no host means this machine
     port = default_port if port is None else port
-    return LogServer(network=found.scheme.removesuffix("+tls"), host=found.hostname, port=port)
+    return LogServer(network=found.scheme.removesuffix("+tls"), host=host, port=port)

@@ -77,6 +77,8 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
     is_counted = name.startswith("rfc5424") and _has_tls(options)
 
     def write(line: LogLine) -> list[bytes]:
+        if not line.text:  # Docker sends no empty lines
+            return []
         priority = first | _SEVERITIES[line.stream]
         message = head(source, line.stamp, priority).encode() + line.text + b"\n"
         return [b"%d %b" % (len(message), message) if is_counted else message]
@@ -125,7 +127,7 @@ def _facility(text: str) -> int:
     name = text or "daemon"
     if name in _FACILITIES:
         return _FACILITIES.index(name)
-    if name.isdecimal() and int(name) < len(_FACILITIES):
+    if name.isdecimal() and len(name) < 20 and int(name) < len(_FACILITIES):
         return int(name)
     raise InvalidArgument("invalid syslog facility")
 

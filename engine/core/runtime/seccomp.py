@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from api.errors import InvalidArgument
+from api.go_json import decode_like_go
 from engine.core.runtime import seccomp_syscalls as calls
 
 # Kernel's architecture name -> (name in profiles, the architectures of its filter, its own first).
@@ -88,7 +89,7 @@ def parse_profile(
     Errors:  InvalidArgument `Decoding seccomp profile failed: …`.
     """
     try:
-        profile = msgspec.json.decode(text, type=_Profile)
+        profile: _Profile = decode_like_go(text, _Profile)
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"Decoding seccomp profile failed: {error}") from error
     if profile.architectures and profile.archMap:

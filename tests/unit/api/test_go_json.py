@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 import msgspec
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from msgspec import UNSET, UnsetType
 
 from api.errors import InvalidArgument
-from api.http.bodies import json_decoder
+from api.go_json import decode_like_go
+from api.http.bodies import JSON_LIMIT_BYTES, json_decoder
+from api.json_keys import VALUE_LIMIT
 from api.types.containers import ContainerCreateRequest
 from api.types.networks import NetworkCreateRequest
 from api.types.services import ServiceSpec
 from api.types.swarm import SwarmSpec
+from tests.allocations import allocates_at_most
 
 
 class _Leaf(msgspec.Struct):
@@ -149,3 +155,44 @@ def test_each_field_is_read_in_any_case_when_it_is_the_only_key(kind: type) -> N
 
     for exact, other in _one_field_documents(msgspec.inspect.type_info(kind)):
         assert decode(msgspec.json.encode(other)) == decode(msgspec.json.encode(exact)), other
+
+
+def test_json_in_a_query_is_read_in_any_case() -> None:
+    assert decode_like_go('[{"count":4},null]', list[_Leaf]) == [_Leaf(4), _Leaf()]
+
+
+@pytest.mark.parametrize("value", [b"{}", b"1", b'""', b'"\\\\"', b"[[[]]]"])
+def test_too_many_values_are_refused_before_they_are_decoded(value: bytes) -> None:
+    raw = b'{"a":[%b]}' % b",".join([value] * (JSON_LIMIT_BYTES // (len(value) + 1) - 8))
+
+    with allocates_at_most(30_000_000), pytest.raises(InvalidArgument, match="the limit is 25000"):
+        _decode(raw)
+
+
+def test_signs_in_strings_are_no_values() -> None:
+    options = {str(number): '\\",[{\\' for number in range(VALUE_LIMIT - 1)}
+
+    assert _decode(msgspec.json.encode({"Options": options})) == _Tree(Options=options)
+
+
+_KEYS = st.sampled_from(
+    ["Text", "text", "Leaf", "LEAF", "count", "Children", "Lists", "\\ud800", ""]
+)
+_DOCUMENTS = st.recursive(
+    st.sampled_from(["null", "1", "true", '"a"', "1e999", "NaN", "9" * 5000]),
+    lambda inner: st.one_of(
+        st.lists(inner, max_size=3).map(lambda items: f"[{','.join(items)}]"),
+        st.lists(st.builds('"{}":{}'.format, _KEYS, inner), max_size=3).map(
+            lambda members: f"{{{','.join(members)}}}"
+        ),
+    ),
+    max_leaves=8,
+)
+
+
+@given(_DOCUMENTS, st.sampled_from([0, 1, 100, 300, 450, 20_000]))
+def test_any_body_is_decoded_or_refused(document: str, depth: int) -> None:
+    raw = ('{"children":[' * depth + document + "]}" * depth).encode()
+
+    with allocates_at_most(), suppress(InvalidArgument):
+        _decode(raw)

@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import manager
+from api.errors import InvalidArgument
 from api.labels import LABELS, MistypedLabel, Place, check_labels
 from manager.core.rollout import policy
 from tests.allocations import allocates_at_most
@@ -73,11 +74,20 @@ def test_known_and_foreign_labels_pass_without_a_word() -> None:
 
 
 def test_warnings_about_many_labels_are_few() -> None:
-    labels = {f"skep.team{number}": "" for number in range(10_000)}
+    labels = {f"skep.team{number}": "" for number in range(5000)}
 
     warnings = check_labels(labels, Place.SERVICE)
 
-    assert warnings[20:] == ["9980 more labels of this kind have no effect"]
+    assert warnings[20:] == ["4980 more labels of this kind have no effect"]
+
+
+def test_too_many_labels_are_refused_unless_the_object_has_them() -> None:
+    labels = dict.fromkeys(map(str, range(5001)), "")
+
+    with pytest.raises(InvalidArgument, match="the limit is 5000"):
+        check_labels(labels, Place.SERVICE)
+
+    assert check_labels(labels, Place.SERVICE, [labels]) == []
 
 
 def test_table_has_every_label_that_the_managers_read() -> None:

@@ -22,3 +22,10 @@ def test_a_host_name_that_the_kernel_or_the_hosts_file_cannot_hold_is_refused(na
     """sethostname(2) takes 64 bytes."""
     with pytest.raises(InvalidArgument, match="invalid hostname"):
         check(ContainerConfig(Hostname=name), SETTLED)
+
+
+def test_too_many_mounts_are_refused_with_the_limit() -> None:
+    host_config = HostConfig(Binds=[f"/a:/{number}" for number in range(2001)])
+
+    with pytest.raises(InvalidArgument, match="2001 mounts are too many: the limit is 2000"):
+        check(ContainerConfig(), host_config)

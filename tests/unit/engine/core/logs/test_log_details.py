@@ -29,5 +29,11 @@ def test_nothing_chosen_is_a_single_space() -> None:
 
 def test_broken_expression_is_refused() -> None:
     """Not a 500."""
-    with pytest.raises(InvalidArgument, match="invalid regular expression"):
+    with pytest.raises(InvalidArgument, match="error parsing regexp"):
         log_details({"env-regex": "("}, {}, [])
+
+
+def test_patterns_have_the_syntax_of_go_and_do_not_backtrack() -> None:
+    labels = {"a" * 100 + "!": "x", "abc": "y"}
+
+    assert log_details({"labels-regex": r"^(\pL+)+\z"}, labels, []) == b"abc=y "

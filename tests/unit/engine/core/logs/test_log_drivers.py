@@ -11,8 +11,10 @@ import pytest
 from msgspec import json, msgpack
 
 from api.errors import InvalidArgument
+from api.types.containers import LogConfig
 from engine.core.logs.log_drivers import SENDING
 from engine.core.logs.log_lines import LogLine
+from engine.core.logs.log_options import check_log
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.core.logs.log_source import LogSource
 
@@ -213,3 +215,26 @@ def test_bad_values_are_refused(driver: str, options: dict[str, str], words: str
     with pytest.raises(InvalidArgument, match=r".*") as caught:
         SENDING[driver].check(options)
     assert words in caught.value.message
+
+
+@pytest.mark.parametrize(
+    ("driver", "address", "expected"),
+    [
+        ("fluentd", ":24225", LogServer(network="tcp", host="127.0.0.1", port=24225)),
+        ("fluentd", "tls://h", LogServer(network="tcp", host="h", port=24224, tls=TlsOptions())),
+        ("syslog", "udp://:514", LogServer(network="udp", host="127.0.0.1", port=514)),
+        ("gelf", "udp://:12201", LogServer(network="udp", host="127.0.0.1", port=12201)),
+    ],
+)
+def test_addresses_that_docker_accepts_are_read(
+    driver: str, address: str, expected: LogServer
+) -> None:
+    assert SENDING[driver].servers({f"{driver}-address": address}) == (expected,)
+
+
+def test_fluentd_accepts_a_reconnect_interval() -> None:
+    check_log(LogConfig("fluentd", {"fluentd-async-reconnect-interval": "5s"}))
+
+
+def test_syslog_sends_no_empty_line() -> None:
+    assert write("syslog", LogLine(b"stdout", STAMP, b"")) == []
