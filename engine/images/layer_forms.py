@@ -23,6 +23,11 @@ def layers_to_decompress(env: ImagesEnv, layers: Iterable[LayerBlob]) -> dict[st
     return {
         layer.digest: layer.diff_id
         for layer, kind in kinds.items()
-        # A loaded layer may be bzip2 or xz; only its digest shows that it is not the plain tar.
-        if kind or (is_canonical(layer.digest) and layer.digest != layer.diff_id)
+        if kind or has_foreign_compression(env, layer)
     }
+
+
+def has_foreign_compression(env: ImagesEnv, layer: LayerBlob) -> bool:
+    """Return whether a layer is bzip2 or xz: `docker load` takes these, but no manifest does."""
+    is_compressed = is_canonical(layer.digest) and layer.digest != layer.diff_id
+    return is_compressed and not layer_kind(env, layer.digest)

@@ -14,6 +14,7 @@ from engine.core.images.manifest import Platform
 from engine.core.images.platform import fits, write_platform
 from engine.images.archive_plan import Planned, PlannedIndex, plan_archive
 from engine.images.env import ImagesEnv
+from engine.images.layer_forms import has_foreign_compression
 from engine.images.name_index import all_or_none, name_index
 from engine.images.progress import SILENCE, Progress
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
@@ -86,7 +87,7 @@ async def _load_image(
     digests = [staging.digest(name) for name in members]
     chains = chain_ids(diff_ids)
     try:
-        with env.store.holding([*digests, *chains]):
+        with env.store.holding([*digests, *diff_ids, *chains]):
             for name in members:
                 await staging.keep(name)
             bars = _bars(staging, planned, diff_ids, progress)
@@ -96,13 +97,22 @@ async def _load_image(
                 digests[0],
                 staging.digest(planned.manifest) if planned.manifest else "",
                 layers,
-                [blob.digest for blob in blobs],
+                [await _pushable(env, blob) for blob in blobs],
                 planned.references,
             )
     except BaseException:
-        await release(env, digests, chains)
+        await release(env, [*digests, *diff_ids], chains)
         raise
+    await release(env, {blob.digest for blob in blobs} - {*image.layer_digests}, ())
     return image
+
+
+async def _pushable(env: ImagesEnv, blob: LayerBlob) -> str:
+    """Return the digest of a layer's blob in a form that registries know."""
+    if not has_foreign_compression(env, blob):
+        return blob.digest
+    digest, _ = await env.blobs.ingest_plain(env.blobs.chunks(blob.digest))
+    return digest
 
 
 async def _load_index(

@@ -148,3 +148,11 @@ async def test_decompressed_archive_loads_as_the_same_image(images: Images) -> N
     await images.load(archive)
 
     assert images.env.store.resolve("app:1").id == digest_of(CONFIG)
+
+
+async def test_xz_layer_is_stored_plain_so_that_a_push_is_valid(images: Images) -> None:
+    await images.load(docker_archive(["xz", "gzip"]))
+
+    layers = [digest_of(blob) for blob in encode(["plain", "gzip"])]
+    assert images.env.store.resolve("app:1").layer_digests == layers
+    assert images.blobs.digests() == {digest_of(CONFIG), *layers}
