@@ -184,6 +184,20 @@ def test_events_of_the_swarm_are_told_by_every_manager(swarm: Cluster) -> None:
         wait_until(lambda each=manager: told in each.docker(*words).stdout, "the events")  # type: ignore[misc] # bound
 
 
+def test_restarted_manager_does_not_publish_old_events_again(swarm: Cluster) -> None:
+    follower = next(host for host in swarm[:3] if host is not leader_of(swarm[:3]))
+    follower.docker("network", "create", "-d", "overlay", "before-restart")
+    words = ("events", "--filter", "scope=swarm", "--since", "1h", "--until", "0s")
+    wait_until(lambda: "name=before-restart" in follower.docker(*words).stdout, "the first event")
+
+    follower.kill_manager()
+    written = until_written(follower)
+
+    wait_until(lambda: f"name={written}" in follower.docker(*words).stdout, "the second event")
+    assert follower.docker(*words).stdout.count("name=before-restart") == 1
+    follower.docker("network", "rm", "before-restart")
+
+
 def test_a_join_token_is_worth_nothing_once_it_was_rotated(swarm: Cluster) -> None:
     first, worker = swarm[0], swarm[3]
     old, node_id = token(first, "worker"), worker.info()["NodeID"]

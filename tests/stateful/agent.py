@@ -65,10 +65,11 @@ class Agent:
             self._session.cancel()
         self._session, self.overlays = None, Ear()
 
-    def kill(self, task_id: str) -> None:
-        """Let a running container fail."""
-        if self.containers[task_id].state is S.RUNNING:
-            self._enter(task_id, S.FAILED)
+    def kill_all(self) -> None:
+        """Let the running containers fail."""
+        for task_id, container in self.containers.items():
+            if container.state is S.RUNNING:
+                self._enter(task_id, S.FAILED)
 
     def check(self) -> None:
         """Raise the error of a session that has failed."""

@@ -89,8 +89,8 @@ class Cluster:
         agent = self.agents[node_id]
         agent.is_cut_off = True
         agent.disconnect()
-        for task_id in agent.containers if loses_power else ():
-            agent.kill(task_id)
+        if loses_power:
+            agent.kill_all()
 
     def reconnect(self, node_id: str) -> None:
         """Bring a node back, if it was cut off."""

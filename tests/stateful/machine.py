@@ -151,6 +151,14 @@ class ClusterMachine(RuleBasedStateMachine):
         self.cluster.wait(pause_s)
 
     @has_services
+    @rule(pick=picks, kind=st.sampled_from(["plain", "canary", "blue-green"]), pause_s=pauses)
+    def change_strategy(self, pick: int, kind: str, pause_s: float) -> None:
+        service = self.pick(pick)
+        if service.spec.Mode.Replicated is not None:
+            self.update(service, replace(service.spec, Labels=KINDS[kind].Labels))
+        self.cluster.wait(pause_s)
+
+    @has_services
     @rule(pick=picks, number=st.integers(0, 4), pause_s=pauses)
     def scale(self, pick: int, number: int, pause_s: float) -> None:
         service = self.pick(pick)
@@ -170,7 +178,7 @@ class ClusterMachine(RuleBasedStateMachine):
     @rule(pick=picks, pause_s=pauses)
     def retry(self, pick: int, pause_s: float) -> None:
         operation = retry_rollout(self.cluster.env, self.pick(pick).id, "")
-        self.attempt(operation, Conflict, NotFound, ReferencesMissing)
+        self.attempt(operation, Conflict, NotFound, InvalidSpec)
         self.cluster.wait(pause_s)
 
     @has_services
@@ -256,6 +264,11 @@ class ClusterMachine(RuleBasedStateMachine):
             self.cluster.reconnect(node_id)
         else:
             self.cluster.cut_off(node_id, loses_power=loses_power)
+        self.cluster.wait(pause_s)
+
+    @rule(node_id=nodes, pause_s=pauses)
+    def kill_tasks(self, node_id: str, pause_s: float) -> None:
+        self.cluster.agents[node_id].kill_all()
         self.cluster.wait(pause_s)
 
     @rule(is_restart=st.booleans(), pause_s=pauses)

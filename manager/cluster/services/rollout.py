@@ -10,6 +10,7 @@ from manager.cluster.services.refs import resolve_service
 from manager.cluster.services.revisions import as_in_revision
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.task import Task
+from manager.core.rollout.admission import admit_rollout
 from manager.core.rollout.changes import change_service, describe, is_latest_update, sides, write
 from manager.core.rollout.machine import Verb, say
 from manager.core.rollout.reasons import is_halted
@@ -68,7 +69,7 @@ async def steer_rollout(
 async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus:
     """Repeat the last aborted rollout from the first step.
 
-    Errors:  NoSuchService, NoRollout, NothingToRetry; those of `as_in_revision`.
+    Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec; those of `as_in_revision`.
     """
 
     def change(tx: Transaction) -> None:
@@ -77,7 +78,10 @@ async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus
             raise NothingToRetry(rollout.state)
         service = tx.services.need(rollout.id)
         after = as_in_revision(tx, service, rollout.canary, keeps_rotations=True)
-        change_service(tx, service, tx.services.update(after), author)
+        stored = tx.services.update(after)
+        change_service(tx, service, stored, author)
+        # The service may have got a port or a network since, which the old revision lacks.
+        admit_rollout(tx, stored, rollout)
 
     await env.store.update(change)
     return show_rollout(env, ref)

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from api.cluster_errors import (
+    InvalidSpec,
     NetworkUsed,
     PublishedPortTaken,
     ReferencesMissing,
@@ -320,3 +321,18 @@ async def test_new_stable_task_does_not_join_the_network_that_the_canary_adds() 
         await cluster.settle(lambda: len(cluster.running(service_id)) == 3)
         joined = [task for task in cluster.running(service_id) if task.networks]
         assert [task.spec.ContainerSpec.Image for task in joined] == ["b"]
+
+
+async def test_retry_cannot_take_a_network_from_the_stable_side() -> None:
+    async with service_cluster() as cluster:
+        overlay = NetworkSpec(Name="net", DriverConfiguration=Driver(Name="overlay"))
+        await cluster.store.update(lambda tx: add_network(tx, Network(id="net", spec=overlay)))
+        service_id = await cluster.create(replace(spec(replicas(1)), Labels=CANARY))
+        await change_container(cluster, service_id, Image="b")
+        await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        attached = spec(replicas(1), Networks=[NetworkAttachmentConfig(Target="net")])
+        await cluster.change(service_id, attached)
+        await cluster.change(service_id, replace(attached, Labels=CANARY))
+
+        with pytest.raises(InvalidSpec, match="the network net"):
+            await retry_rollout(cluster.cluster.env, service_id, "")
