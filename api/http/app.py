@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
-import posixpath
 import re
 import socket
 from http import HTTPStatus
@@ -29,7 +28,7 @@ from api.versions import CURRENT, spell, split_version
 log = structlog.get_logger(__name__)
 
 _SLASHES = re.compile(r"/{2,}")
-_DOT_SEGMENT = re.compile(r"/\.\.?(/|\Z)")
+_DOT_SEGMENT = re.compile(r"/\.(?=/|\Z)")
 _BODILESS = frozenset({204, 304})
 
 
@@ -130,8 +129,8 @@ def _admit(scope: Scope) -> Whole | None:
 
 
 def _redirect_to_clean_path(path: str, query: bytes) -> Whole:
-    """Redirect as Go does. Serving the path at once would bypass a proxy that filters by prefix."""
-    location = quote("/" + posixpath.normpath(path).lstrip("/"), safe="/:@").encode()
+    """Redirect to the path without `.` segments, as Go does; `..` is never resolved."""
+    location = quote("/" + _DOT_SEGMENT.sub("", path).lstrip("/"), safe="/:@").encode()
     if query:
         location += b"?" + query
     return Whole(301, b"Location: %b\r\nContent-Length: 0\r\n" % location, b"")

@@ -15,6 +15,8 @@ from api.http.bodies import read_body
 from api.versions import Version
 
 _NO = frozenset({"", "0", "no", "false", "none"})
+_TRUE = frozenset({"1", "t", "T", "true", "True", "TRUE"})
+_FALSE = frozenset({"0", "f", "F", "false", "False", "FALSE"})
 _INTEGER = re.compile(r"[+-]?[0-9]{1,19}")
 _TIME = re.compile(r"([+-]?[0-9]{1,12})(?:\.([0-9]{1,9})[0-9]*)?")
 _FORM_TYPE = "application/x-www-form-urlencoded"
@@ -53,6 +55,16 @@ class Arguments:
         """Return true for all but "", 0, no, false and none; `default` where it is not given."""
         value = self._first.get(name)
         return default if value is None else value.strip().lower() not in _NO
+
+    def strict_boolean(self, name: str) -> bool:
+        """Return a boolean as Go's ParseBool reads it; false where it is not given or empty.
+
+        Errors:  InvalidArgument for other words.
+        """
+        value = self._first.get(name, "")
+        if value and value not in _TRUE | _FALSE:
+            raise InvalidArgument(f"invalid value for {name}: {value[:64]}")
+        return value in _TRUE
 
     def integer(self, name: str, default: int = 0) -> int:
         """Return a decimal number of 64 bits; `default` where it is not given or empty.

@@ -36,12 +36,17 @@ async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> Contai
 
     Errors:  NoSuchContainer.
     """
+    if (recent := env.live.recent_exits.find(ref)) and recent.expects_inspect:
+        recent.expects_inspect = False
+        return recent.shown
     record = env.store.resolve(ref)
-    if launching := env.live.of(record.id).launching:
+    live = env.live.of(record.id)
+    live.expects_inspect = False
+    if launching := live.launching:
         # cAdvisor asks as soon as the cgroup appears, and ignores a container that does not run.
         await asyncio.wait([launching], timeout=_LAUNCH_TIMEOUT_S)
         record = env.store.get(record.id)
-    shown = _show(env, record)
+    shown = show(env, record)
     if not size:
         return shown
     writable, image = await sizes(env, record)
@@ -83,7 +88,8 @@ async def sizes(env: ContainersEnv, record: ContainerRecord) -> tuple[int, int]:
     return writable, image.size if image is not None else 0
 
 
-def _show(env: ContainersEnv, record: ContainerRecord) -> ContainerInspectResponse:
+def show(env: ContainersEnv, record: ContainerRecord) -> ContainerInspectResponse:
+    """Return everything about a container that is known from memory."""
     files = env.host.files.directory(record.id)
     started_once = record.state.started_ns > 0
     live = env.live.of(record.id)

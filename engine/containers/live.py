@@ -93,6 +93,7 @@ class Live:
     delivery: LogSender | None = None
     stop_asked: bool = False
     keep: bool = False
+    expects_inspect: bool = False  # see `RecentExit`
     failures: int = 0
     attempts: int = 0
     readers: set[asyncio.Future[None]] = field(default_factory=set)

@@ -43,6 +43,7 @@ async def logs(
     if not (query.stdout or query.stderr):
         raise InvalidArgument("Bad parameters: you must choose at least one stream")
     check_readable(env, record)
+    (env.live.recent_exits.find(record.id) or env.live.of(record.id)).expects_inspect = True
     if details:
         query = replace(query, details=details_of(env, record))
     return await open_log(env, record, replace(query, raw=record.config.Tty), follow=follow)

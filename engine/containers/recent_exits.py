@@ -1,6 +1,6 @@
 """Exit codes and logs of short-lived containers that AutoRemove has just removed.
 
-SDKs send start, then logs and wait. A short command is gone before these requests arrive.
+SDKs send start, then logs, inspect and wait. A short command is gone before these requests arrive.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 
+from api.types.containers import ContainerInspectResponse
 from engine.containers.record import ContainerRecord
 from engine.ports.logs import LogCursor
 
@@ -17,10 +18,16 @@ _LIMIT = 256
 
 @dataclass(slots=True)
 class RecentExit:
-    """A removed container. `log` keeps its deleted log open for the first reader."""
+    """A removed container. `log` keeps its deleted log open for the first reader.
+
+    `expects_inspect`: a client has requested the log, and inspects next to learn its format. Other
+    inspects get 404, since clients poll that way for the removal.
+    """
 
     record: ContainerRecord
+    shown: ContainerInspectResponse
     log: LogCursor | None
+    expects_inspect: bool
 
 
 class RecentExits:
@@ -29,12 +36,13 @@ class RecentExits:
     def __init__(self) -> None:
         self._by_id: dict[str, tuple[RecentExit, asyncio.TimerHandle]] = {}
 
-    def add(self, record: ContainerRecord, log: LogCursor | None) -> None:
+    def add(self, recent: RecentExit) -> None:
         """Remember a container, and take over its open log."""
+        container_id = recent.record.id
         if len(self._by_id) >= _LIMIT:
             self._forget(next(iter(self._by_id)))
-        timer = asyncio.get_running_loop().call_later(RETENTION_S, self._forget, record.id)
-        self._by_id[record.id] = RecentExit(record, log), timer
+        timer = asyncio.get_running_loop().call_later(RETENTION_S, self._forget, container_id)
+        self._by_id[container_id] = recent, timer
 
     def find(self, container_id: str) -> RecentExit | None:
         """Return a container by its full id, None if it is unknown or has expired."""

@@ -13,11 +13,12 @@ from api.errors import SkepError, Unavailable
 from engine.containers.dispose import auto_remove
 from engine.containers.env import ContainersEnv
 from engine.containers.health import watch_health
+from engine.containers.inspect import show
 from engine.containers.launch import launch
 from engine.containers.log_delivery import deliver
 from engine.containers.log_rotation import rotating
 from engine.containers.notify import notify
-from engine.containers.recent_exits import RETENTION_S
+from engine.containers.recent_exits import RETENTION_S, RecentExit
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of, teardown
 from engine.core.containers.container_state import Event, Status, moved
@@ -92,7 +93,8 @@ async def _keep_for_late_clients(env: ContainersEnv, record: ContainerRecord) ->
     if record.log_path:
         with suppress(SkepError, OSError):  # an unreadable log must not prevent the removal
             cursor = await env.host.insight.logs.open(Path(record.log_path), follow=False)
-    env.live.recent_exits.add(record, cursor)
+    expects_inspect = env.live.of(record.id).expects_inspect
+    env.live.recent_exits.add(RecentExit(record, show(env, record), cursor, expects_inspect))
 
 
 async def _kill_unwatched(env: ContainersEnv, record: ContainerRecord) -> None:

@@ -29,7 +29,7 @@ router = APIRouter()
 @router.get("/services")
 async def get_services(env: Cluster, query: Query, request: Request) -> Answer:
     """List services."""
-    with_status = query.boolean("status") and version_of(request) >= STATUS_SINCE
+    with_status = version_of(request) >= STATUS_SINCE and query.strict_boolean("status")
     found = await list_services(env, query.filters(), with_status=with_status)
     return Answer(found)
 
@@ -48,7 +48,7 @@ async def post_service(
 @router.get("/services/{ref}")
 async def get_service(ref: str, env: Cluster, query: Query) -> Answer:
     """Show one service."""
-    insert_defaults = query.boolean("insertDefaults")
+    insert_defaults = query.strict_boolean("insertDefaults")
     return Answer(await inspect_service(env, ref, insert_defaults=insert_defaults))
 
 

@@ -32,9 +32,9 @@ async def post_swarm(
 ) -> Empty:
     """Change the swarm's spec, and replace tokens or the unlock key."""
     rotations = Rotations(
-        worker_token=query.boolean("rotateWorkerToken"),
-        manager_token=query.boolean("rotateManagerToken"),
-        unlock_key=query.boolean("rotateManagerUnlockKey"),
+        worker_token=query.strict_boolean("rotateWorkerToken"),
+        manager_token=query.strict_boolean("rotateManagerToken"),
+        unlock_key=query.strict_boolean("rotateManagerUnlockKey"),
     )
     await update_swarm(env, version_argument("swarm", query), spec, rotations)
     return Empty(200)

@@ -222,7 +222,7 @@ async def test_thousand_silent_connections_hinder_nobody(client: Client) -> None
 
 
 async def test_path_with_dot_segments_is_redirected(client: Client) -> None:
-    reply = await client.request("GET", "/v1.44/images/./%2E%2E/version?a=b")
+    reply = await client.request("GET", "/v1.44/./%2E/version?a=b")
 
     assert (reply.status, reply.headers["location"]) == (301, "/v1.44/version?a=b")
 

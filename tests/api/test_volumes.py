@@ -86,7 +86,7 @@ async def test_list_is_filtered(client: Client, filters: str) -> None:
     [
         ("GET", "/volumes/none", b"", 404, "get none: no such volume"),
         ("DELETE", "/volumes/none", b"", 404, "get none: no such volume"),
-        ("GET", "/volumes/etc%2Fpasswd", b"", 404, "no such volume"),
+        ("GET", "/volumes/..%2F..%2Fetc", b"", 404, "no such volume"),
         ("GET", "/volumes?filters=x", b"", 400, "invalid filter"),
         ("GET", "/volumes?filters=%7B%22x%22:%5B%22y%22%5D%7D", b"", 400, "invalid filter 'x'"),
         ("POST", "/volumes/create", b'{"Name": "a/b"}', 400, "includes invalid characters"),

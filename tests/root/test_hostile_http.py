@@ -134,10 +134,10 @@ def _create(node: Node, content: bytes, query: str = "") -> tuple[int, str]:
     [
         (b'{"Image":"busybox","Image":"other"}', "duplicate key"),
         (b'{"Image":"busybox","HostConfig":{"Privileged":false,"Privileged":true}}', "duplicate"),
-        (b'{"Image":"busybox"} {"Image":"busybox"}', "trailing characters"),
+        (b'{"Image":"busybox"} {"Image":"busybox"}', "unexpected content after JSON"),
         (b'{"Image":"busybox","image":"other"}', "duplicate key"),
         (b'{"Image":"busybox","X":' + b"[" * 10**6 + b"]" * 10**6 + b"}", "max depth"),
-        (b'{"Image":"busybox","HostConfig":{"Memory":NaN}}', "malformed"),
+        (b'{"Image":"busybox","HostConfig":{"Memory":NaN}}', "invalid character 'N'"),
         (b'{"Image":"busybox","HostConfig":{"Memory":1e309}}', "out of range"),
         (b'{"Image":"busybox","HostConfig":{"Memory":' + b"9" * 10**5 + b"}}", "out of range"),
         (b'{"Image":"busybox","HostConfig":{"CpusetCpus":"0-4294967295"}}', "for cpuset cpus"),

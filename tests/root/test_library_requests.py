@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -69,9 +70,18 @@ def test_auto_removed_container_still_gives_its_log_and_exit_code(daemon: Node) 
     wait_until(lambda: ask(daemon, "GET", f"{prefix}/json")[0] == 404, "the removal")
 
     log = _read(daemon, f"{prefix}/logs?stdout=1&follow=1")
+    inspects = [ask(daemon, "GET", f"{prefix}/json")[0] for _ in range(2)]
     status, answer = ask(daemon, "POST", f"{prefix}/wait")
 
+    assert inspects == [200, 404]
     assert (log[8:], status, answer["StatusCode"]) == (b"hi\n", 200, 4)
+
+
+def test_docker_py_runs_a_short_command_with_auto_remove(daemon: Node) -> None:
+    with closing(daemon.api()) as client:
+        outputs = [client.containers.run("busybox", "echo hi", auto_remove=True) for _ in range(3)]
+
+    assert outputs == [b"hi\n"] * 3
 
 
 def test_named_endpoint_replaces_the_default_bridge(daemon: Node) -> None:

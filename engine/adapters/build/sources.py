@@ -116,7 +116,7 @@ class BuildSourcesOnDisk:
         made = await asyncio.to_thread(self._kept.begin)
         try:
             await self._files.copy([tree], copy, NewLayer(made / "files"))
-            await asyncio.to_thread(drop_attributes, str(made / "files"))
+            await finish_in_thread(drop_attributes, str(made / "files"))
             await self._kept.keep(made, about)
         except BaseException:
             self._kept.drop(made)

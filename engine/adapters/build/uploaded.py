@@ -72,14 +72,14 @@ class UploadedContexts:
         if head and not (is_classic or compression(head[:6]) or b"\0" in head[:BLOCK]):
             # One byte above the limit is enough for `read` to refuse the file.
             text = head + await _read_head(chunks, SMALL_FILE_BYTES + 1 - len(head))
-            await asyncio.to_thread((files / "Dockerfile").write_bytes, text)
+            await finish_in_thread((files / "Dockerfile").write_bytes, text)
             return
         order = PlaceOrder("/", owner=(0, 0) if is_classic else None)
         try:
             await self._trees.place(StillTree(files), order, _joined(head, chunks))
         except InvalidArgument as error:
             raise InvalidArgument(f"{_TAR}: {error.message}") from error
-        await asyncio.to_thread(drop_attributes, str(files))
+        await finish_in_thread(drop_attributes, str(files))
 
 
 class UploadedClient:

@@ -70,3 +70,12 @@ def test_arguments_of_newer_versions_are_ignored() -> None:
     arguments = _arguments("old=1&new=1").in_version((1, 41), {"old": (1, 41), "new": (1, 42)})
 
     assert ("old" in arguments, "new" in arguments) == (True, False)
+
+
+def test_strict_boolean_takes_only_the_words_of_go() -> None:
+    """`rotateWorkerToken=f` must not rotate the token."""
+    arguments = _arguments("a=T&b=f&c=&d=no")
+
+    assert [arguments.strict_boolean(name) for name in "abce"] == [True, False, False, False]
+    with pytest.raises(InvalidArgument, match="invalid value for d: no"):
+        arguments.strict_boolean("d")
