@@ -30,6 +30,7 @@ from manager.cluster.contents import create_contents, remove_contents, update_co
 from manager.cluster.networks.create import add_network, ingress_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.secrets import SECRET
+from manager.cluster.services.create import create_service
 from manager.cluster.services.revisions import return_to_revision
 from manager.cluster.services.rollout import retry_rollout, steer_rollout
 from manager.cluster.services.update import roll_back_service, update_service, updated
@@ -336,3 +337,39 @@ async def test_retry_cannot_take_a_network_from_the_stable_side() -> None:
 
         with pytest.raises(InvalidSpec, match="the network net"):
             await retry_rollout(cluster.cluster.env, service_id, "")
+
+
+async def test_job_that_waits_for_a_dependency_starts_with_the_rotated_value() -> None:
+    async with service_cluster() as cluster:
+        made = await create_contents(cluster.cluster.env, SECRET, SecretSpec(Name="key", Data=b"1"))
+        waiting = replace(with_secret(made.ID), Mode=job(1), Labels={"skep.depends_on": "db"})
+        service_id = await cluster.create(waiting)
+        await cluster.settle(lambda: bool(cluster.tasks(service_id)))
+
+        await rotate(cluster, b"2")
+        await cluster.create(replace(spec(replicas(1)), Name="db"))
+
+        def started() -> list[str]:
+            tasks = [t for t in cluster.tasks(service_id) if t.desired_state is TaskState.COMPLETE]
+            return [task.spec.ContainerSpec.Secrets[0].SecretID for task in tasks]
+
+        await cluster.settle(lambda: bool(started()))
+        assert started() == [cluster.store.view().secrets.find(name="key").id]
+
+
+async def test_new_stable_task_gets_the_registry_credentials_of_its_revision() -> None:
+    async with service_cluster(workers=1) as cluster:
+        env = cluster.cluster.env
+        service_id = (
+            await create_service(env, replace(spec(replicas(1)), Labels=CANARY), "old")
+        ).ID
+        for number in (1, 2):
+            version = cluster.service(service_id).meta.version_index
+            wanted = replace(spec(replicas(number), "b"), Labels=CANARY)
+            await update_service(env, service_id, version, wanted, "new")
+
+        await cluster.settle(lambda: len(cluster.running(service_id)) == 3)
+
+        tasks = cluster.agents["w1"].tasks()
+        credentials = {(task.Spec.ContainerSpec.Image, task.RegistryAuth) for task in tasks}
+        assert credentials == {("a", "old"), ("b", "new")}
