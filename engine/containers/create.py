@@ -10,6 +10,7 @@ import structlog
 from msgspec import convert, to_builtins
 from msgspec.structs import replace
 
+from api.data_root import data_root_hint
 from api.errors import Conflict, InvalidArgument, NoSuchContainer, NoSuchImage, SkepError
 from api.ids import new_id, short_id
 from api.types.containers import (
@@ -39,7 +40,6 @@ from engine.core.runtime.bind_defaults import (
     with_data_root_propagation,
     with_shallow_read_only,
 )
-from engine.core.runtime.docker_paths import data_root_hint
 from engine.core.runtime.mount_points import (
     MountRecord,
     plan_mounts,

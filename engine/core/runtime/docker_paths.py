@@ -1,4 +1,4 @@
-"""Docker's well-known host paths in bind mounts: its API socket and its data root."""
+"""The well-known paths of Docker's API socket in bind mounts."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from engine.core.runtime.mount_points import MountRecord
 
 _DOCKER_SOCKETS = frozenset({"/var/run/docker.sock", "/run/docker.sock"})
-_DOCKER_DATA_ROOT = PurePosixPath("/var/lib/docker")
 
 
 def is_docker_socket(mount: MountRecord) -> bool:
@@ -40,12 +39,3 @@ def other_engine_warning(source: str, api_socket: str) -> str:
         f"{source} is the socket of another engine on this host, so the container will not see "
         f"Skep's containers: mount {api_socket} to reach Skep"
     )
-
-
-def data_root_hint(source: str, data_root: str) -> str:
-    """Return the advice for a source inside Docker's data root; "" for any other source."""
-    path, own = PurePosixPath(source), PurePosixPath(data_root)
-    if not path.is_relative_to(_DOCKER_DATA_ROOT) or own.is_relative_to(_DOCKER_DATA_ROOT):
-        return ""
-    counterpart = own / path.relative_to(_DOCKER_DATA_ROOT)
-    return f"{source} is Docker's path and has none of Skep's data: mount {counterpart} instead"

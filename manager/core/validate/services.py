@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
+from api.data_root import data_root_hint
 from api.errors import InvalidArgument
 from api.templates.limits import Budget
 from api.types.services import FailureAction, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder
@@ -40,7 +41,15 @@ def check_service_spec(spec: ServiceSpec, stored: Sequence[ServiceSpec] = ()) ->
         _check_update(spec.UpdateConfig)
     _check_update(spec.RollbackConfig)
     check_endpoint_spec(spec.EndpointSpec)
-    return check_service_labels(spec, stored)
+    return [*check_service_labels(spec, stored), *_mount_warnings(spec)]
+
+
+def _mount_warnings(spec: ServiceSpec) -> list[str]:
+    """Warn of mounts of Docker's data root; managers know only the nodes' default one."""
+    container = spec.TaskTemplate.ContainerSpec
+    mounts = container.Mounts if container is not None else []
+    hints = (data_root_hint(mount.Source or "") for mount in mounts if mount.Type == "bind")
+    return [hint for hint in hints if hint]
 
 
 def _templates_of(spec: ServiceSpec) -> object:
