@@ -15,6 +15,7 @@ from bench.fuzz.search import Report, search
 from bench.fuzz.target import Target
 
 _BOUND_S = 0.1
+_THREAD_BOUND_S = 10.0
 _BOUND_BYTES = 100_000_000
 
 
@@ -34,7 +35,8 @@ def _search(name: str, seed: int, duration_s: float) -> Report:
 
 def _print_report(name: str, report: Report, *, shows_inputs: bool) -> bool:
     """Print a row, and the inputs that miss a bound; return whether there are none."""
-    is_slow, is_large = report.processor_s > _BOUND_S, report.memory_bytes > _BOUND_BYTES
+    bound_s = _THREAD_BOUND_S if load_targets()[name].is_threaded else _BOUND_S
+    is_slow, is_large = report.processor_s > bound_s, report.memory_bytes > _BOUND_BYTES
     print(
         f"{name:24}{report.runs:8}{report.processor_s * 1e3:10.0f}"
         f"{report.memory_bytes / 1e6:10.0f}",

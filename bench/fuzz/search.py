@@ -6,6 +6,7 @@ import random
 import resource
 import time
 from dataclasses import dataclass, field, replace
+from typing import cast
 
 from bench.fuzz.target import Shape, Target
 
@@ -13,6 +14,7 @@ _GROWTH = 4
 _BISECTIONS = 5
 # Growth stops at an input this slow: a larger one could take hours.
 _HOPELESS_S = 1.0
+_HOPELESS_IN_THREAD_S = 10.0
 
 
 @dataclass(slots=True)
@@ -72,7 +74,7 @@ class _Fuzzer:
         count, accepted, refused = 1, 0, 0
         while count <= largest:
             is_accepted, spent_s = self._measure(shape, count)
-            if spent_s > _HOPELESS_S:
+            if spent_s > (_HOPELESS_IN_THREAD_S if self._target.is_threaded else _HOPELESS_S):
                 return
             if is_accepted:
                 accepted, refused = count, 0
@@ -106,7 +108,9 @@ class _Fuzzer:
     def _run(self, data: bytes) -> tuple[type[Exception] | None, float]:
         began_s = time.process_time()
         try:
-            self._target.run(data)
+            result = self._target.run(data)
         except Exception as error:
             return type(error), time.process_time() - began_s
+        if self._target.times_itself:
+            return None, cast("float", result)
         return None, time.process_time() - began_s

@@ -47,6 +47,8 @@ class Target:
     limit_bytes:  the largest input that can reach the parser.
     shapes:       inputs that are known to be hard. Random shapes reuse their prefix and suffix.
     words:        pieces of the parser's language, from which random shapes are made.
+    is_threaded:  the parser runs in a thread, so that it may take seconds.
+    times_itself: `run` yields to the event loop, and returns the time of its longest turn.
     """
 
     name: str
@@ -55,3 +57,5 @@ class Target:
     shapes: Sequence[Shape]
     words: Sequence[bytes]
     refusals: tuple[type[Exception], ...] = (SkepError,)
+    is_threaded: bool = False
+    times_itself: bool = False

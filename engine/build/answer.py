@@ -5,6 +5,7 @@ Source:  BuildKit's subrequests.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 
 import msgspec
@@ -52,7 +53,7 @@ async def answer(
     finally:
         sources.close()
     if question == "frontend.targets":
-        targets = list_targets(definition.dockerfile)
+        targets = await asyncio.to_thread(list_targets, definition.dockerfile)
         return _result(targets.json, targets.text)
     images = BaseImages(env, request, client, journal)
     try:
@@ -72,7 +73,9 @@ async def _lint(
 ) -> dict[str, bytes]:
     """Return the findings of the build checks, and why the Dockerfile cannot be built, if so."""
     dockerfile, failure = definition.dockerfile, None
-    findings = open_findings(dockerfile, request.options.arguments.get(CHECKS))
+    findings = await asyncio.to_thread(
+        open_findings, dockerfile, request.options.arguments.get(CHECKS)
+    )
     try:
         await checked_plan(definition, request.options, images, findings)
     except DockerfileError as error:

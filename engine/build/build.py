@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from engine.build.base_images import BaseImages, end_use_of_base
 from engine.build.client_folders import ClientFolders
 from engine.build.course import under_way
@@ -76,7 +78,9 @@ async def _build(
         return await sources.tree(source)
 
     try:
-        findings = open_findings(dockerfile, request.options.arguments.get(CHECKS))
+        findings = await asyncio.to_thread(
+            open_findings, dockerfile, request.options.arguments.get(CHECKS)
+        )
         plan = await checked_plan(definition, request.options, images, findings)
         tell_findings(findings, definition, journal)
         warn_of_unknown(request, definition, journal)

@@ -6,7 +6,7 @@ import asyncio
 import re
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any
 
@@ -87,6 +87,7 @@ async def build_classic(
         async with _client(env, order, chunks) as client:
             trace = await env.sessions.tracer() if order.wants_trace else None
             dockerfile = None if trace else await _dockerfile(client, order.request)
+            order = replace(order, request=replace(order.request, parsed=dockerfile))
             options = order.request.options
             output = ClassicOutput(dockerfile, options.target, uses_cache=options.no_cache is None)
             teller = teller_of(answers, output, trace, is_quiet=order.is_quiet)

@@ -72,8 +72,9 @@ async def read_definition(
     ignore_file = ignoring.get(IGNORE_FILE, b"")
     if kind is ContextKind.FOLDER:
         ignore_file = found.get(own_ignore, ignore_file)
+    parsed = request.parsed
     return Definition(
-        await parse_for(request, content),
+        parsed if parsed and parsed.source == content else await parse_for(request, content),
         await asyncio.to_thread(_ignored, request, ignore_file),
         step_id(title),
     )

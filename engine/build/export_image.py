@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 
@@ -41,7 +42,7 @@ async def export_image(
     known = _known_diff_ids(env, built.tree)
     image = None
     if known is not None:
-        image = images.store.find(digest_of(_document(env, built, known)))
+        image = images.store.find(digest_of(await _document(env, built, known)))
     if image is None:
         image = await _register(env, built)
         tell(images, "create", image)
@@ -80,7 +81,7 @@ async def write_config(
 ) -> str:
     """Store the configuration of an image with these layers; return its digest."""
     images = env.containers.images
-    document = _document(env, built, [blob.diff_id for blob in layers])
+    document = await _document(env, built, [blob.diff_id for blob in layers])
     digest, _ = await images.blobs.ingest(once(document))
     held.enter_context(images.store.holding([digest]))
     return digest
@@ -99,12 +100,15 @@ def _known_diff_ids(env: BuildEnv, tree: Sequence[str]) -> list[str] | None:
     return found
 
 
-def _document(env: BuildEnv, built: BuiltImage, diff_ids: Sequence[str]) -> bytes:
+async def _document(env: BuildEnv, built: BuiltImage, diff_ids: Sequence[str]) -> bytes:
     records = [env.cache.get(each) for each in built.tree]
     made = [_utc(record.created_ns) if record else "" for record in records]
     epoch_s = built.target.epoch_s
     epoch = "" if epoch_s is None else _utc(epoch_s * _SECOND_NS)
-    document = encode_config(finished(built.target.config, diff_ids, made, epoch))
+    # In a thread: an image may have thousands of history entries and ports.
+    document = await asyncio.to_thread(
+        lambda: encode_config(finished(built.target.config, diff_ids, made, epoch))
+    )
     if built.carries_cache:
         return with_cache(env, built.tree, diff_ids, document)
     return document

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping
 from typing import TypeVar
+
+from msgspec.structs import replace
 
 from engine.build.base_images import BaseImages
 from engine.build.definition import Definition
@@ -19,6 +22,7 @@ Outcome = TypeVar("Outcome")
 
 CHECKS = "BUILDKIT_DOCKERFILE_CHECK"
 """The build argument that chooses the checks, in place of the Dockerfile's own line."""
+_QUOTED_BYTES = 4 << 20
 
 
 async def with_images(
@@ -26,9 +30,11 @@ async def with_images(
 ) -> Outcome:
     """Return what a function makes of a Dockerfile, asked until no image is missing.
 
+    The function runs in a thread.
+
     Errors:  those of the function, and of `BaseImages.find`.
     """
-    while isinstance(found := plan(images.found), MissingImages):
+    while isinstance(found := await asyncio.to_thread(plan, dict(images.found)), MissingImages):
         await images.find(found.wanted)
     return found
 
@@ -40,8 +46,9 @@ async def checked_plan(
 
     Errors:  DockerfileError, and those of `BaseImages.find`.
     """
-    dockerfile, ignored = definition.dockerfile, PathPatterns(definition.ignored)
-    check_dockerfile(dockerfile, findings)
+    dockerfile = definition.dockerfile
+    ignored = await asyncio.to_thread(PathPatterns, definition.ignored)
+    await asyncio.to_thread(check_dockerfile, dockerfile, findings)
     return await with_images(
         images,
         lambda found: plan_build(dockerfile, options, found, images.platform, findings, ignored),
@@ -50,6 +57,9 @@ async def checked_plan(
 
 def tell_findings(findings: Findings, definition: Definition, journal: Journal) -> None:
     """Show the findings to the client. Errors: DockerfileError, if they are to fail the build."""
-    for finding in findings.found:
-        journal.add(to_news(finding, definition.dockerfile, definition.step))
+    for number, finding in enumerate(findings.found, 1):
+        news = to_news(finding, definition.dockerfile, definition.step)
+        # Each warning carries the whole Dockerfile, for the client to quote.
+        is_quoted = number * len(news.source) <= _QUOTED_BYTES
+        journal.add(news if is_quoted else replace(news, source=b"", lines=()))
     findings.refuse(definition.dockerfile)

@@ -44,7 +44,8 @@ class BuildRequest:
     Dockerfile is in it when `dockerfile_folder` is "context". `inputs` are results of other builds
     by KEY, which named contexts call `input:KEY`; they are held while this one runs. `frontend` and
     `attributes` are the client's own words for all of this, told in a provenance. `warnings`
-    name options of the request that have no effect.
+    name options of the request that have no effect. `parsed` is the Dockerfile, if the caller has
+    parsed it already.
     """
 
     ref: str
@@ -57,6 +58,7 @@ class BuildRequest:
     inputs: Mapping[str, BuiltImage] = field(default_factory=dict)
     attestations: Attestations = field(default_factory=Attestations)
     frontend: str = ""
+    parsed: Dockerfile | None = None
     warnings: tuple[str, ...] = ()
     attributes: Mapping[str, str] = field(default_factory=dict)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -21,6 +21,8 @@ from engine.core.build.steps import Step, StepFiles, UseImage
 from engine.ports.step_runner import Output
 from process.cancelling import to_the_end
 from process.error_groups import single
+
+_STEPS_PER_TURN = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,17 +42,25 @@ async def solve(course: Course, steps: Sequence[Step]) -> dict[str, Tree]:
     """
     solving = _Solving(course)
     solving.done.update({step.id: asyncio.Event() for step in steps})
-    for step in steps:
+    async for step in _paced(steps):
         course.journal.add(_news(step))
     try:
         async with asyncio.TaskGroup() as group:
-            for step in steps:
+            async for step in _paced(steps):
                 group.create_task(_solve(solving, step))
     except BaseExceptionGroup as failures:
         raise single(failures) from failures
     finally:
         await to_the_end(write_records(course.env))
     return solving.trees
+
+
+async def _paced(steps: Sequence[Step]) -> AsyncIterator[Step]:
+    """Yield the steps, and let the event loop serve other work between batches of them."""
+    for number, step in enumerate(steps, 1):
+        yield step
+        if number % _STEPS_PER_TURN == 0:
+            await asyncio.sleep(0)
 
 
 async def _solve(solving: _Solving, step: Step) -> None:

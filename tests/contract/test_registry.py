@@ -21,6 +21,7 @@ from engine.core.images.registry_errors import LoginFailed, RegistryRefused
 from engine.ports.registry import Registry
 from engine.settings import LiveSettings, Settings
 from tests.fakes.token_server import TokenRegistry, serve_tokens
+from tests.ports import free_port
 
 ANN = AuthConfig(username="ann", password="pw")
 MANIFEST = b'{"schemaVersion":2}'
@@ -312,3 +313,16 @@ async def test_pull_quota_and_long_retry_after_fail_at_once(
 
     with pytest.raises(RegistryRefused):
         await client.manifest(image(server), ANN)
+
+
+async def test_mirror_404_is_reported_when_docker_hub_is_unreachable(
+    server: TokenRegistry, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("HTTPS_PROXY", "https_proxy"):
+        monkeypatch.setenv(name, f"http://127.0.0.1:{free_port()}")  # nothing listens there
+    server.is_open = True
+    client = DeferredRegistry(LiveSettings(Settings(registry_mirrors=(f"http://{server.host}",))))
+
+    with pytest.raises(NotFound, match=r"manifest for busybox:nosuch not found.*proxyconnect"):
+        await client.manifest(parse_normalized("busybox:nosuch"), None)
+    await client.close()

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from api.errors import InvalidArgument, SkepError, Unavailable
-from engine.adapters.http2.frames import BadFrame, MessageReader, pack_message
+from engine.adapters.http2.frames import BadFrame, ErrorCode, MessageReader, pack_message
 from engine.adapters.http2.signal import Signal
 
 # What the other end may send that is not read yet: it bounds the memory that a call takes.
@@ -50,6 +50,11 @@ class Call:
         self._error: SkepError | None = None
         self.has_all = False  # the other end sends no more
         self.is_over = False
+
+    @property
+    def pending_bytes(self) -> int:
+        """The size of the incomplete message that the call holds."""
+        return self._reader.pending_bytes
 
     def header(self, name: str) -> str:
         """Return the first value of a header, "" where there is none."""
@@ -98,7 +103,7 @@ class Call:
     async def receive_one(self) -> bytes:
         """Return the message of a call that has one. Errors: the status, InvalidArgument."""
         found = await self.receive()
-        while more := await self.receive():
+        while len(found) == 1 and (more := await self.receive()):
             found += more
         if len(found) != 1:
             raise InvalidArgument(f"the client sent {len(found)} messages instead of one")
@@ -113,7 +118,7 @@ class Call:
         """Take data from the connection. Errors: BadFrame."""
         self._unreturned += len(data)
         if self._unreturned > WINDOW_BYTES:
-            raise BadFrame("more data than was agreed on")
+            raise BadFrame("more data than was agreed on", ErrorCode.FLOW_CONTROL_ERROR)
         if found := self._reader.feed(data):
             self._messages += found
             self._changed.fire()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -12,6 +13,7 @@ from engine.adapters.http2.link import ENDED, Carrier, Link
 from engine.adapters.http2.status import error_of
 
 _CANCEL = (8).to_bytes(4, "big")
+_STREAM_TIMEOUT_S = 600
 
 
 class Client(Link):
@@ -23,9 +25,11 @@ class Client(Link):
 
     @asynccontextmanager
     async def call(self, path: str, metadata: Headers = ()) -> AsyncIterator[Call]:
-        """Lend a call that ends with the block. Errors: Unavailable after the connection's end."""
-        if self._is_over:
-            raise Unavailable(ENDED)
+        """Lend a call that ends with the block; wait while the other end has too many open.
+
+        Errors:  Unavailable after the connection's end, or a GOAWAY.
+        """
+        await self._wait_for_stream()
         stream, self._next_stream = self._next_stream, self._next_stream + 2
         headers = [
             (":method", "POST"),
@@ -44,6 +48,25 @@ class Client(Link):
             if self._calls.pop(stream, None) is not None:
                 self._write(pack(Kind.RST_STREAM, 0, stream, _CANCEL))
             call.end(Unavailable("the call was cancelled"))
+            self._call_ended.fire()
+
+    async def _wait_for_stream(self) -> None:
+        try:
+            async with asyncio.timeout(_STREAM_TIMEOUT_S):
+                while not (self._is_over or self._is_draining):
+                    if len(self._calls) < self._max_calls:
+                        return
+                    await self._call_ended.wait()
+        except TimeoutError:
+            raise Unavailable(
+                f"the client accepts only {self._max_calls} calls at a time"
+            ) from None
+        raise Unavailable(ENDED)
+
+    def _take_goaway(self, last_stream: int) -> None:
+        for stream in [each for each in self._calls if each > last_stream]:
+            self._end(stream, Unavailable(ENDED))
+        self._call_ended.fire()
 
     def finish(self, call: Call) -> None:
         """Fulfil `Line.finish`."""

@@ -49,11 +49,30 @@ class Setting(IntEnum):
     MAX_FRAME_SIZE = 5
 
 
+class ErrorCode(IntEnum):
+    """Reasons of RST_STREAM and GOAWAY. Source: RFC 9113, section 7."""
+
+    PROTOCOL_ERROR = 1
+    FLOW_CONTROL_ERROR = 3
+    FRAME_SIZE_ERROR = 6
+    REFUSED_STREAM = 7
+    COMPRESSION_ERROR = 9
+    ENHANCE_YOUR_CALM = 11
+
+
 class BadFrame(InvalidArgument):
-    """The other end does not speak HTTP/2, or no gRPC inside of it."""
+    """The other end does not speak HTTP/2, or no gRPC inside of it; `code` is for the GOAWAY."""
+
+    def __init__(self, message: str, code: ErrorCode = ErrorCode.PROTOCOL_ERROR) -> None:
+        super().__init__(message)
+        self.code = code
 
 
 Frame = tuple[int, int, int, bytes]  # kind, flags, stream, payload; there are very many
+
+_FIXED_SIZES: dict[int, int] = {Kind.RST_STREAM: 4, Kind.PING: 8, Kind.WINDOW_UPDATE: 4}
+_WITH_STREAM = frozenset({Kind.DATA, Kind.HEADERS, Kind.RST_STREAM, Kind.CONTINUATION})
+_WITHOUT_STREAM = frozenset({Kind.SETTINGS, Kind.PING, Kind.GOAWAY})
 
 
 def pack(kind: Kind, flags: int, stream: int, payload: bytes = b"") -> bytes:
@@ -71,8 +90,28 @@ def pack_settings(settings: dict[Setting, int]) -> bytes:
 def read_settings(payload: bytes) -> dict[int, int]:
     """Return the settings of a frame. Errors: BadFrame."""
     if len(payload) % _SETTING.size:
-        raise BadFrame("settings of a wrong length")
-    return dict(_SETTING.iter_unpack(payload))
+        raise BadFrame("settings of a wrong length", ErrorCode.FRAME_SIZE_ERROR)
+    settings = dict(_SETTING.iter_unpack(payload))
+    if not FIRST_FRAME_LIMIT <= settings.get(Setting.MAX_FRAME_SIZE, FIRST_FRAME_LIMIT) < 1 << 24:
+        raise BadFrame("an invalid SETTINGS_MAX_FRAME_SIZE")
+    if settings.get(Setting.INITIAL_WINDOW_SIZE, 0) > WINDOW_LIMIT:
+        raise BadFrame("an invalid SETTINGS_INITIAL_WINDOW_SIZE", ErrorCode.FLOW_CONTROL_ERROR)
+    return settings
+
+
+def check_frame(kind: int, stream: int, payload: bytes) -> None:
+    """Reject a frame whose length or stream does not fit its type. Errors: BadFrame."""
+    size = len(payload)
+    if size != _FIXED_SIZES.get(kind, size) or (kind == Kind.GOAWAY and size < 8):
+        raise BadFrame(f"a {Kind(kind).name} frame of {size} bytes", ErrorCode.FRAME_SIZE_ERROR)
+    if kind in (_WITHOUT_STREAM if stream else _WITH_STREAM):
+        raise BadFrame(f"a {Kind(kind).name} frame on stream {stream}")
+
+
+def pack_goaway(last_stream: int, error: BadFrame) -> bytes:
+    """Return the frame that ends a connection and says why."""
+    reason = error.message[:200].encode(errors="replace")
+    return pack(Kind.GOAWAY, 0, 0, struct.pack(">II", last_stream, error.code) + reason)
 
 
 def pack_window_update(stream: int, size: int) -> bytes:
@@ -112,7 +151,10 @@ class FrameReader:
         while end - at >= HEAD_BYTES and not self._preface:
             size = int.from_bytes(data[at : at + 3], "big")
             if size > self._limit:
-                raise BadFrame(f"a frame of {size} bytes, more than the {self._limit} agreed on")
+                raise BadFrame(
+                    f"a frame of {size} bytes, more than the {self._limit} agreed on",
+                    ErrorCode.FRAME_SIZE_ERROR,
+                )
             begin = at + HEAD_BYTES
             if end - begin < size:
                 break
@@ -132,22 +174,26 @@ class MessageReader:
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
-        self._parts: list[bytes] = []
-        self._size = 0
+        self._pending = bytearray()
         self._wanted = _PREFIX.size
 
     @property
     def is_between(self) -> bool:
         """Whether no message has begun."""
-        return self._size == 0
+        return not self._pending
+
+    @property
+    def pending_bytes(self) -> int:
+        """The size of the incomplete message so far."""
+        return len(self._pending)
 
     def feed(self, data: bytes) -> list[bytes]:
         """Return the messages that are whole by now. Errors: BadFrame for what cannot be read."""
-        self._parts.append(data)
-        self._size += len(data)
-        if self._size < self._wanted:
-            return []
-        data = b"".join(self._parts) if len(self._parts) > 1 else data
+        if self._pending:
+            self._pending += data
+            if len(self._pending) < self._wanted:
+                return []
+            data = bytes(self._pending)
         found = []
         at, end = 0, len(data)
         self._wanted = _PREFIX.size
@@ -163,6 +209,5 @@ class MessageReader:
                 break
             found.append(data[begin : begin + size])
             at = begin + size
-        self._parts = [data[at:]] if at < end else []
-        self._size = end - at
+        self._pending = bytearray(data[at:])
         return found

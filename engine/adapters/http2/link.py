@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from typing import Protocol
@@ -20,15 +21,19 @@ from engine.adapters.http2.frames import (
     PADDED,
     WINDOW_LIMIT,
     BadFrame,
+    ErrorCode,
     FrameReader,
     Kind,
     Setting,
+    check_frame,
     pack,
+    pack_goaway,
     pack_settings,
     pack_window_update,
     read_settings,
     unpadded,
 )
+from engine.adapters.http2.signal import Signal
 from process.cancelling import cancel
 
 ENDED = "the client has ended the connection"
@@ -38,10 +43,19 @@ _FRAME_LIMIT = 256 << 10
 _HEADERS_LIMIT = 64 << 10
 _UNSENT_LIMIT = 256 << 10
 _UNREAD_LIMIT = 16 << 20
-_CALLS = 1000
+_PENDING_LIMIT = 32 << 20
+MAX_CALLS = 1000
+_GOAWAY_TIMEOUT_S = 1.0
+# Work is measured in bytes of data; a frame, a byte of headers and a visit to a call cost more.
+_FRAME_WORK, _HEADER_WORK, _CALL_WORK = 1024, 128, 16
+_HEADER_KINDS = frozenset({Kind.HEADERS, Kind.CONTINUATION})
+_FOR_ALL_CALLS = frozenset({Kind.SETTINGS, Kind.WINDOW_UPDATE, Kind.GOAWAY})
+_WORK_PER_TURN = 128 << 10
+# RFC 7541, section 4.2, allows two updates of the table's size in a row.
+_THREE_SIZE_UPDATES = re.compile(rb"(?:[\x20-\x3e]|\x3f[\x80-\xff]*[\x00-\x7f]){3}")
 _SETTINGS = {
     Setting.ENABLE_PUSH: 0,
-    Setting.MAX_CONCURRENT_STREAMS: _CALLS,
+    Setting.MAX_CONCURRENT_STREAMS: MAX_CALLS,
     Setting.INITIAL_WINDOW_SIZE: WINDOW_BYTES,
     Setting.MAX_FRAME_SIZE: _FRAME_LIMIT,
 }
@@ -65,9 +79,15 @@ class Link(ABC):
         self._carrier = carrier
         self._frames = FrameReader(_FRAME_LIMIT, greeted)
         self._encoder = hpack.Encoder()
+        # Without a dynamic table, any SETTINGS_HEADER_TABLE_SIZE of the other end is met.
+        self._encoder.header_table_size = 0
         self._decoder = hpack.Decoder(max_header_list_size=_HEADERS_LIMIT)
         self._calls: dict[int, Call] = {}
         self._is_over = False
+        self._last_stream = 0  # the highest that the other end has opened
+        self._max_calls = WINDOW_LIMIT  # that the other end accepts at a time
+        self._is_draining = False  # the other end has sent GOAWAY
+        self._call_ended = Signal()
         # A block of headers that comes in parts: flags, stream, parts.
         self._begun: tuple[int, int, bytes] | None = None
         self._window = FIRST_WINDOW
@@ -87,18 +107,47 @@ class Link(ABC):
         error: SkepError = Unavailable(ENDED)
         try:
             with suppress(ConnectionError):
-                while data := await self._carrier.read(_READ_BYTES):
-                    self.received += len(data)
-                    for kind, flags, stream, payload in self._frames.feed(data):
-                        self._take(kind, flags, stream, payload)
-        except (BadFrame, hpack.HPACKError) as cause:
+                await self._read_all()
+        except BadFrame as cause:
             error = Unavailable(f"the client breaks the protocol: {cause}")
+            self._write(pack_goaway(self._last_stream, cause))
+            self._end_all(error)
+            await asyncio.wait([writer], timeout=_GOAWAY_TIMEOUT_S)
         finally:
-            self._is_over = True
-            for call in self._calls.values():
-                call.end(error)
-            self._calls.clear()
+            self._end_all(error)
             await cancel(writer)
+
+    async def _read_all(self) -> None:
+        """Act on frames, and let other tasks run in between: a read need not wait."""
+        work = 0
+        while data := await self._carrier.read(_READ_BYTES):
+            self.received += len(data)
+            for kind, flags, stream, payload in self._frames.feed(data):
+                self._take(kind, flags, stream, payload)
+                work += _FRAME_WORK + len(payload) * (_HEADER_WORK if kind in _HEADER_KINDS else 1)
+                if kind in _FOR_ALL_CALLS and not stream:
+                    work += _CALL_WORK * len(self._calls)
+                if work > _WORK_PER_TURN:
+                    work = 0
+                    self._check_memory()
+                    await asyncio.sleep(0)
+
+    def _check_memory(self) -> None:
+        """Errors: BadFrame."""
+        if len(self._unsent) > _UNREAD_LIMIT:
+            raise BadFrame("it does not read what it is sent", ErrorCode.ENHANCE_YOUR_CALM)
+        if sum(call.pending_bytes for call in self._calls.values()) > _PENDING_LIMIT:
+            raise BadFrame(
+                f"more than {_PENDING_LIMIT >> 20} MiB of incomplete messages",
+                ErrorCode.ENHANCE_YOUR_CALM,
+            )
+
+    def _end_all(self, error: SkepError) -> None:
+        self._is_over = True
+        for call in self._calls.values():
+            call.end(error)
+        self._calls.clear()
+        self._call_ended.fire()
 
     @abstractmethod
     def finish(self, call: Call) -> None:
@@ -111,6 +160,10 @@ class Link(ABC):
     @abstractmethod
     def _end_input(self, call: Call) -> None:
         """Act on the end of a call's data."""
+
+    @abstractmethod
+    def _take_goaway(self, last_stream: int) -> None:
+        """Act on a GOAWAY: the other end ignores the streams of this end above `last_stream`."""
 
     def flush(self, call: Call) -> None:
         """Fulfil `Line.flush`."""
@@ -133,7 +186,7 @@ class Link(ABC):
 
     def _pack_headers(self, stream: int, headers: Headers, flags: int = 0) -> bytes:
         """Return frames of headers, which are to be sent before any others that are packed."""
-        block = self._encoder.encode(headers)
+        block = self._encoder.encode(headers, huffman=False)
         kind, frames = Kind.HEADERS, b""
         while len(block) > self._frame_limit:
             frames += pack(kind, flags, stream, block[: self._frame_limit])
@@ -151,6 +204,8 @@ class Link(ABC):
                 self._has_unsent.clear()
                 unsent, self._unsent = bytes(self._unsent), bytearray()
                 await self._carrier.write(unsent)
+                if self._is_over and not self._unsent:
+                    return
                 self._flush_all()
 
     def _flush_all(self) -> None:
@@ -160,6 +215,7 @@ class Link(ABC):
                 call.tell()
 
     def _take(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+        check_frame(kind, stream, payload)
         if self._begun is not None and kind != Kind.CONTINUATION:
             raise BadFrame("headers without an end")
         match kind:
@@ -187,8 +243,9 @@ class Link(ABC):
                 self._end(stream, Unavailable("the client has ended the call"))
             case Kind.PUSH_PROMISE:
                 raise BadFrame("a push that was not agreed on")
-        if len(self._unsent) > _UNREAD_LIMIT:
-            raise BadFrame("it does not read what it is sent")
+            case Kind.GOAWAY:
+                self._is_draining = True
+                self._take_goaway(int.from_bytes(payload[:4], "big") & WINDOW_LIMIT)
 
     def _take_data(self, flags: int, stream: int, payload: bytes) -> None:
         self._unreturned += len(payload)
@@ -208,18 +265,28 @@ class Link(ABC):
 
     def _take_block(self, flags: int, stream: int, block: bytes) -> None:
         if len(block) > _HEADERS_LIMIT:
-            raise BadFrame("headers that are too long")
+            raise BadFrame(f"headers that are too long: the limit is {_HEADERS_LIMIT >> 10} KiB")
         if not flags & END_HEADERS:
             self._begun = flags, stream, block
             return
         self._begun = None
-        headers = [(_text(name), _text(value)) for name, value in self._decoder.decode(block)]
+        if _THREE_SIZE_UPDATES.match(block):
+            raise BadFrame("too many updates of the table size", ErrorCode.COMPRESSION_ERROR)
+        try:
+            decoded = self._decoder.decode(block, raw=True)
+        except hpack.HPACKError as error:
+            raise BadFrame(str(error), ErrorCode.COMPRESSION_ERROR) from error
+        headers = [(_text(name), _text(value)) for name, value in decoded]
         self._take_headers(stream, headers, is_last=bool(flags & END_STREAM))
 
     def _take_settings(self, settings: dict[int, int]) -> None:
         self._write(pack(Kind.SETTINGS, ACK, 0))
         self._frame_limit = settings.get(Setting.MAX_FRAME_SIZE, self._frame_limit)
+        self._max_calls = settings.get(Setting.MAX_CONCURRENT_STREAMS, self._max_calls)
+        self._call_ended.fire()
         window = settings.get(Setting.INITIAL_WINDOW_SIZE, self._call_window)
+        if window == self._call_window:
+            return
         for call in self._calls.values():
             call.send_window += window - self._call_window
         self._call_window = window
@@ -227,15 +294,20 @@ class Link(ABC):
 
     def _take_window(self, stream: int, size: int) -> None:
         if stream == 0:
+            was_closed = self._window <= 0
             self._window += size
+            if was_closed:
+                self._flush_all()
         elif call := self._calls.get(stream):
             call.send_window += size
-        self._flush_all()
+            self.flush(call)
+            call.tell()
 
     def _end(self, stream: int, error: SkepError | None) -> None:
         if call := self._calls.pop(stream, None):
             call.end(error)
+            self._call_ended.fire()
 
 
 def _text(value: str | bytes) -> str:
-    return value if isinstance(value, str) else value.decode("latin-1")
+    return value if isinstance(value, str) else value.decode(errors="replace")

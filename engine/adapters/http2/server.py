@@ -13,8 +13,8 @@ import structlog
 
 from api.errors import Internal, SkepError, Unsupported
 from engine.adapters.http2.call import Call, Headers
-from engine.adapters.http2.frames import END_STREAM, PREFACE, Kind, pack
-from engine.adapters.http2.link import Carrier, Link
+from engine.adapters.http2.frames import END_STREAM, PREFACE, BadFrame, ErrorCode, Kind, pack
+from engine.adapters.http2.link import MAX_CALLS, Carrier, Link
 from process.cancelling import cancel
 
 log = structlog.get_logger(__name__)
@@ -26,6 +26,7 @@ _ANSWER = [(":status", "200"), ("content-type", "application/grpc")]
 _OK = [("grpc-status", "0")]
 _PLAIN = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")
 _NO_ERROR = bytes(4)
+_REFUSED = ErrorCode.REFUSED_STREAM.to_bytes(4, "big")
 
 
 class Server(Link):
@@ -44,7 +45,6 @@ class Server(Link):
         self._handlers = handlers
         self._describe = describe
         self._answers: dict[int, asyncio.Task[None]] = {}
-        self._last_stream = 0
 
     async def serve(self) -> None:
         """Answer calls until the other end is gone; then cancel those that are not answered."""
@@ -62,7 +62,12 @@ class Server(Link):
         if call is None:
             if stream <= self._last_stream:
                 return  # The call has ended meanwhile.
+            if stream % 2 == 0:
+                raise BadFrame(f"a call on stream {stream}, which is even")
             self._last_stream = stream
+            if len(self._calls) >= MAX_CALLS:
+                self._write(pack(Kind.RST_STREAM, 0, stream, _REFUSED))
+                return
             call = self._calls[stream] = Call(self, stream, self._call_window, headers)
             self._write(self._pack_headers(stream, _ANSWER))
             answer = asyncio.create_task(self._answer(call), name=f"grpc:{call.header(':path')}")
@@ -70,6 +75,9 @@ class Server(Link):
             answer.add_done_callback(lambda _: self._answers.pop(stream))
         if is_last:
             call.end_input()
+
+    def _take_goaway(self, last_stream: int) -> None:
+        """Go on with the open calls: a server opens no streams."""
 
     def _end_input(self, call: Call) -> None:
         call.end_input()
@@ -117,4 +125,4 @@ class Server(Link):
 
 
 async def _refuse(call: Call) -> None:
-    raise Unsupported(f"unknown method {call.header(':path')}")
+    raise Unsupported(f"unknown method {call.header(':path')[:200]}")

@@ -52,6 +52,10 @@ def error_of(headers: Mapping[str, str]) -> SkepError | None:
         return None
     if not code:
         return Unavailable(f"the client answered {headers.get(':status', 'without a status')}")
-    name = _CODES[int(code)] if code.isdecimal() and int(code) < len(_CODES) else "UNKNOWN"
+    name = (
+        _CODES[int(code)]
+        if code.isdecimal() and len(code) < 3 and int(code) < len(_CODES)
+        else "UNKNOWN"
+    )
     message = unquote(headers.get("grpc-message", ""))
     return _CLASSES.get(name, Internal)(message or f"the client's gRPC status is {name}")

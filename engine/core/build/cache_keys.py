@@ -55,7 +55,7 @@ def tree_word(tree: Sequence[str]) -> str:
 
 def inline_word(source: InlineFiles) -> str:
     """Return the digest of here-documents."""
-    return _digest("inline", source.files)
+    return _digest("inline", [(name, hashlib.sha256(text).digest()) for name, text in source.files])
 
 
 def cache_key(

@@ -82,7 +82,7 @@ def _check_statements(dockerfile: Dockerfile, findings: Findings) -> None:
             last = Lines(statement.lines.last, statement.lines.last)
             findings.add(rules.NO_EMPTY_CONTINUATION, last, "Empty continuation line")
         kind, keys = names.get(statement.lines.first, ("", [""]))
-        if keys[0] and statement.comments and statement.comments[-1].split()[0] not in keys:
+        if keys[0] and statement.comments and statement.comments[-1].split(None, 1)[0] not in keys:
             key = "<arg_key>" if keys[1:] else keys[0]
             text = f"Comment for {kind} should follow the format: `# {key} <description>`"
             findings.add(rules.DEFINITION_DESCRIPTION, statement.lines, text)

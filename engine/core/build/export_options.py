@@ -24,14 +24,14 @@ _FLAGS = frozenset({
 })  # fmt: skip
 _ON_BY_DEFAULT = frozenset({"image-manifest", "oci-mediatypes", "store"})
 # Clients act on `context`, `dest`, `digest`, `reset`, `src` and `tag` themselves. buildx adds
-# `unpack=false` to a push, as a hint that the image need not run here.
+# `unpack=false` to a push, as a hint that the image need not run here; Compose adds `load`.
 _IMAGE = frozenset({
     "name", "push", "unpack", "oci-mediatypes", "attestation-inline", "source-date-epoch",
-    "context",
+    "context", "load",
 })  # fmt: skip
 _ARCHIVE = frozenset({
     "name", "dest", "tar", "compression", "force-compression", "attestation-inline",
-    "source-date-epoch", "context",
+    "source-date-epoch", "context", "load",
 })  # fmt: skip
 _FILES = frozenset({"name", "dest", "platform-split", "attestation-prefix", "attestation-inline"})
 _CACHE = frozenset({"mode", "compression", "force-compression", "ignore-error"})

@@ -13,12 +13,19 @@ import msgspec
 
 from api.errors import InvalidArgument
 from api.go_text import read_bool
+from engine.core.build import check_rules
 from engine.core.build.check_rules import Rule
 from engine.core.build.errors import DockerfileError
 from engine.core.build.instructions import Dockerfile, Lines
 from engine.core.build.progress import WarningNews
 
 _ALL = "all"
+_NAMES = frozenset(
+    {_ALL, *(each.name for each in vars(check_rules).values() if isinstance(each, Rule))}
+)
+_MAX_FINDINGS = 1000
+_MAX_TEXT = 1000
+_MAX_SETTING = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,12 +59,14 @@ class CheckSettings:
 
 def read_settings(text: str) -> CheckSettings:
     """Return what `skip=A,B;error=true;experimental=all` says. Errors: InvalidArgument."""
+    if len(text) > _MAX_SETTING:
+        raise InvalidArgument(f"a check option is longer than {_MAX_SETTING} characters")
     values: dict[str, Any] = {}
     for option in filter(str.strip, text.split(";")):
         key, equals, value = option.partition("=")
         match key.strip():
             case ("skip" | "experimental") as name if equals:
-                rules = frozenset(each.strip() for each in value.split(","))
+                rules = _NAMES.intersection(each.strip() for each in value.split(","))
                 values["skipped" if name == "skip" else name] = rules
             case "error" if (is_error := read_bool(value.strip())) is not None:
                 values["is_error"] = is_error
@@ -67,9 +76,9 @@ def read_settings(text: str) -> CheckSettings:
 
 
 class Findings:
-    """Collects findings, each once. `skipped` are checks that an instruction's comment leaves out.
+    """Collects the first 1,000 findings, each once.
 
-    It has them by the instruction's first line.
+    `skipped` are the checks that an instruction's comment leaves out, by its first line.
     """
 
     def __init__(
@@ -80,11 +89,7 @@ class Findings:
         self._settings = settings or CheckSettings()
         self._skipped = skipped or {}
         self._found: dict[Finding, None] = {}
-
-    @property
-    def count(self) -> int:
-        """How many findings there are."""
-        return len(self._found)
+        self.attempts = 0  # calls of `add`, also for checks that are skipped
 
     @property
     def found(self) -> list[Finding]:
@@ -93,9 +98,12 @@ class Findings:
 
     def add(self, rule: Rule, lines: Lines, text: str) -> None:
         """Note what a check found, unless the Dockerfile does not want to know."""
+        self.attempts += 1
+        if len(self._found) >= _MAX_FINDINGS:
+            return
         skipped = self._skipped.get(lines.first, frozenset())
         if self._settings.want(rule) and not {rule.name, _ALL} & skipped:
-            self._found[Finding(rule, text, lines)] = None
+            self._found[Finding(rule, text[:_MAX_TEXT], lines)] = None
 
     def refuse(self, dockerfile: Dockerfile) -> None:
         """Fail the build if there are findings and the Dockerfile has `error=true`.

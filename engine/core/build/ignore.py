@@ -14,7 +14,7 @@ from engine.core.build.wildcards import escaped
 
 IGNORE_FILE = ".dockerignore"
 
-_MAX_BYTES = 1 << 20
+_MAX_BYTES = 512 << 10
 
 
 def ignore_files(dockerfile: str) -> tuple[str, str]:
@@ -28,7 +28,7 @@ def read_ignore(content: bytes) -> tuple[str, ...]:
     Errors:  InvalidArgument (too large).
     """
     if len(content) > _MAX_BYTES:
-        raise InvalidArgument(f"the ignore file is larger than {_MAX_BYTES >> 20} MiB")
+        raise InvalidArgument(f"the ignore file is larger than {_MAX_BYTES >> 10} KiB")
     lines = content.removeprefix(b"\xef\xbb\xbf").decode(errors="replace").split("\n")
     found = (_cleaned(line.strip()) for line in lines if not line.startswith("#"))
     return tuple(pattern for pattern in found if pattern)

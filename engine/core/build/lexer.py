@@ -5,9 +5,11 @@ Source:  the Dockerfile reference, "Format", "Parser directives" and "Here-Docum
 
 from __future__ import annotations
 
+import io
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import islice
 
 from api.errors import InvalidArgument
 from engine.core.build.errors import DockerfileError
@@ -19,8 +21,11 @@ _BYTES = 16 << 20
 _LINES = 100_000
 _STATEMENTS = 10_000
 _LETTERS = 2 << 20  # of all statements together, without comments and here-documents
+_WORDS = 100_000  # counted like the letters
+_WORD = re.compile(r"[^\s,]+")
 
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
+_WINDOWS_LINE = re.compile(rb"[^\n]*+(?<=\r)")
 _UTF_16 = (b"\xff\xfe", b"\xfe\xff")
 _DIRECTIVE = re.compile(r"#\s*([a-zA-Z][a-zA-Z0-9]*)\s*=\s*(\S.*)")
 _DIRECTIVES = frozenset({"syntax", "escape", "check"})
@@ -66,12 +71,17 @@ def read_source(source: bytes) -> Source:
         )
     if source.startswith(_UTF_16) or b"\0" in source:
         raise DockerfileError("the Dockerfile is no UTF-8 text")
-    lines = source.removeprefix(_BYTE_ORDER_MARK).split(b"\n")
-    if lines[0].endswith(b"\r"):  # so the editor wrote all of them, in here-documents too
-        lines = [line.removesuffix(b"\r") for line in lines]
-    if not lines[-1]:
-        lines.pop()
-    return _with_directives([_decoded(line) for line in lines])
+    # One wide character makes Python store four bytes for each character of its text.
+    if len(source) > _BYTES // 4 and not source.removeprefix(_BYTE_ORDER_MARK).isascii():
+        raise DockerfileError(
+            f"Dockerfile exceeds maximum allowed size ({_BYTES >> 22} MiB with non-ASCII text)"
+        )
+    # If the first line ends so, the editor wrote all of them so, in here-documents too.
+    end = b"\r" if _WINDOWS_LINE.match(source) else b""
+    stream = io.BytesIO(source)
+    stream.seek(len(_BYTE_ORDER_MARK) if source.startswith(_BYTE_ORDER_MARK) else 0)
+    lines = [_decoded(line.removesuffix(b"\n").removesuffix(end)) for line in stream]
+    return _with_directives(lines)
 
 
 def _decoded(line: bytes) -> str:
@@ -114,6 +124,7 @@ class _Reader:
         self._at = source.directive_lines
         self._statements = 0
         self._letters = 0
+        self._words = 0
 
     def read(self) -> Iterator[Statement]:
         comments: list[str] = []
@@ -138,6 +149,10 @@ class _Reader:
         self._letters += len(text)
         if self._statements > _STATEMENTS or self._letters > _LETTERS:
             message = f"more than {_STATEMENTS} instructions, or {_LETTERS >> 20} MiB of them"
+            raise DockerfileError(message, lines=[Lines(first, self._at)])
+        self._words += sum(1 for _ in islice(_WORD.finditer(text), _WORDS + 1))
+        if self._words > _WORDS:
+            message = f"the instructions have more than {_WORDS} words"
             raise DockerfileError(message, lines=[Lines(first, self._at)])
         try:
             heredocs = tuple(self._heredoc(each) for each in openings(text, self._escape))
@@ -167,6 +182,6 @@ class _Reader:
             if opening.drops_tabs:
                 line = line.lstrip("\t")
             if line.removesuffix("\r") == opening.name:
-                return Heredoc(opening.name, "".join(content), opening.expand)
-            content.append(line + "\n")
+                return Heredoc(opening.name, "\n".join([*content, ""]), opening.expand)
+            content.append(line)
         raise InvalidArgument("unterminated heredoc")

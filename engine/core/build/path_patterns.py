@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterable
-from itertools import groupby
+from itertools import groupby, islice
 
 import re2
 
@@ -17,6 +17,11 @@ from api.errors import InvalidArgument
 from engine.core.build.wildcards import Expression, translate
 
 _PATTERNS = 20_000
+_EXCEPTIONS = 2_500
+_WILDCARDS = 30_000  # RE2 needs up to a kilobyte for each
+# Matches nothing in a path. It keeps RE2 from building one-pass tables, which are very large.
+_AMBIGUOUS = r"(?:\x00*\x00)?"
+_MAX_LENGTH = 4096  # as of a path
 _AT_ONCE = 200  # patterns in one expression, which RE2 holds in a few megabytes
 
 
@@ -25,13 +30,16 @@ class PathPatterns:
 
     def __init__(self, patterns: Iterable[str]) -> None:
         """Compile patterns; empty ones are passed over. Errors: InvalidArgument."""
-        found = [
-            (is_match, _translated(path))
-            for is_match, path in map(_read, patterns)
-            if path is not None
-        ]
-        if len(found) > _PATTERNS:
+        paths = list(islice((each for each in map(_read, patterns) if each[1]), _PATTERNS + 1))
+        if len(paths) > _PATTERNS:
             raise InvalidArgument(f"more than {_PATTERNS} patterns of paths")
+        if any(len(path) > _MAX_LENGTH for _, path in paths):
+            raise InvalidArgument(f"a pattern of paths is longer than {_MAX_LENGTH} characters")
+        if sum(not is_match for is_match, _ in paths) > _EXCEPTIONS:
+            raise InvalidArgument(f"more than {_EXCEPTIONS} patterns of paths begin with !")
+        if sum(path.count(sign) for _, path in paths for sign in "*?[-") > _WILDCARDS:
+            raise InvalidArgument(f"patterns of paths have more than {_WILDCARDS} wildcards")
+        found = [(is_match, _translated(path)) for is_match, path in paths]
         self._groups: list[tuple[bool, Expression]] = [
             (is_match, expression)
             for is_match, group in groupby(found, key=lambda each: each[0])
@@ -65,7 +73,7 @@ class PathPatterns:
 def _compiled(texts: list[str]) -> list[Expression]:
     parts = (texts[at : at + _AT_ONCE] for at in range(0, len(texts), _AT_ONCE))
     try:
-        return [Expression(f"(?:{'|'.join(part)})(?:/.*)?") for part in parts]
+        return [Expression(f"{_AMBIGUOUS}(?:{'|'.join(part)})(?:/.*)?") for part in parts]
     except re2.error:
         raise InvalidArgument("the patterns of paths are too long") from None
 
@@ -78,13 +86,13 @@ def _translated(path: str) -> str:
     return translate(path, crosses=True)
 
 
-def _read(pattern: str) -> tuple[bool, str | None]:
-    """Return whether a pattern matches or takes back, and its clean path; None for none."""
+def _read(pattern: str) -> tuple[bool, str]:
+    """Return whether a pattern matches or takes back, and its clean path; "" for none."""
     text = pattern.strip()
     is_match = not text.startswith("!")
     text = text.removeprefix("!").strip()
     if not text:
         if not is_match:
             raise InvalidArgument('illegal exclusion pattern: "!"')
-        return True, None
+        return True, ""
     return is_match, posixpath.normpath("/" + text).lstrip("/") or "."

@@ -14,6 +14,11 @@ _MANY_VARIABLES = 1000
 _MANY_FINDINGS = 100
 
 
+def may_suggest(findings: Findings, known: Collection[str]) -> bool:
+    """Return whether a search for a similar name is cheap enough."""
+    return len(known) <= _MANY_VARIABLES and findings.attempts < _MANY_FINDINGS
+
+
 def check_variables(
     findings: Findings, lines: Lines, undefined: Iterable[str], known: Collection[str]
 ) -> None:
@@ -22,9 +27,8 @@ def check_variables(
     `undefined` are names that `expand` did not find, less the stage's ARGs without a value;
     `known` are names that may have been meant.
     """
-    has_near = len(known) <= _MANY_VARIABLES and findings.count < _MANY_FINDINGS
     for name in sorted(undefined):
-        near = suggest(name, known, "$") if has_near else ""
+        near = suggest(name, known, "$") if may_suggest(findings, known) else ""
         text = f"Usage of undefined variable '${name}'{near}"
         findings.add(rules.UNDEFINED_VAR, lines, text)
 

@@ -10,6 +10,8 @@ from api.references import parse_normalized
 from engine.core.build import check_rules as rules
 from engine.core.build.findings import Findings
 from engine.core.build.instructions import Dockerfile, Stage
+from engine.core.build.plan_checks import may_suggest
+from engine.core.dockerfile.budget import Budget
 from engine.core.dockerfile.expand import expand
 from engine.core.dockerfile.suggest import suggest
 
@@ -51,14 +53,15 @@ def check_names(stages: Sequence[Stage], findings: Findings) -> None:
 
 def check_bases(dockerfile: Dockerfile, findings: Findings) -> None:
     """Check the variables and platforms of FROM, with the defaults that the file gives."""
-    names = [name for each in dockerfile.arguments for name, _ in each.variables]
-    defaults = _defaults(dockerfile)
+    names = {name for each in dockerfile.arguments for name, _ in each.variables}
+    budget = Budget()
+    defaults = _defaults(dockerfile, budget)
     for stage in dockerfile.stages:
         undefined: set[str] = set()
-        image = _expanded(stage.image, defaults, dockerfile.escape, undefined)
-        _expanded(stage.platform, defaults, dockerfile.escape, undefined)
-        for name in sorted(undefined - set(names)):
-            near = suggest(name, [*names, *_GIVEN])
+        image = _expanded(stage.image, defaults, dockerfile.escape, undefined, budget)
+        _expanded(stage.platform, defaults, dockerfile.escape, undefined, budget)
+        for name in sorted(undefined - names):
+            near = suggest(name, [*names, *_GIVEN]) if may_suggest(findings, names) else ""
             text = f"FROM argument '{name}' is not declared{near}"
             findings.add(rules.UNDEFINED_ARG_IN_FROM, stage.lines, text)
         if image is not None and not _is_image(image):
@@ -83,20 +86,22 @@ def _check_platform(stage: Stage, findings: Findings) -> None:
             findings.add(rules.CONSTANT_PLATFORM, stage.lines, text)
 
 
-def _defaults(dockerfile: Dockerfile) -> dict[str, str]:
+def _defaults(dockerfile: Dockerfile, budget: Budget) -> dict[str, str]:
     """Return the arguments that FROM may use, as they are without any build argument."""
     values = dict(_GIVEN)
     for argument in dockerfile.arguments:
         for name, default in argument.variables:
             if default is not None:
-                values[name] = _expanded(default, values, dockerfile.escape, set()) or ""
+                values[name] = _expanded(default, values, dockerfile.escape, set(), budget) or ""
     return values
 
 
-def _expanded(word: str, values: dict[str, str], escape: str, undefined: set[str]) -> str | None:
+def _expanded(
+    word: str, values: dict[str, str], escape: str, undefined: set[str], budget: Budget
+) -> str | None:
     """Return a word's meaning, None for a malformed one, which the plan refuses."""
     try:
-        return expand(word, values, escape, undefined=undefined)
+        return expand(word, values, escape, undefined=undefined, budget=budget)
     except InvalidArgument:
         return None
 

@@ -10,11 +10,13 @@ from collections.abc import Mapping
 from functools import cache
 
 from api.errors import InvalidArgument
+from engine.core.dockerfile.budget import Budget
 from engine.core.dockerfile.glob import replace_glob, without_prefix, without_suffix
 from engine.core.dockerfile.words import BACKSLASH
 
 _NAME = re.compile(r"[0-9]+|[@*#?$!-]|\w+")
 _GROWTH = 1 << 20  # characters that variables may add to a word: each ENV could double them
+_PATTERN_BYTES = 512  # for each character of a compiled pattern
 
 
 def expand(
@@ -24,17 +26,23 @@ def expand(
     *,
     keeps_quotes: bool = False,
     undefined: set[str] | None = None,
+    budget: Budget | None = None,
 ) -> str:
     """Return the expanded word. An unknown variable is empty, and its name is added to `undefined`.
 
     Shape:   `$name`, `${name}`, and the shell's `${name:-other}`, also with + and ?, with or
              without the colon; `${name#start}`, `##`, `%end`, `%%`, `/old/new`, `//old/new`.
     Characters in single quotes and after the escape character are literal. With `keeps_quotes`
-    quotes are ordinary characters, as in here-documents.
+    quotes are ordinary characters, as in here-documents. `budget` counts the values that are read.
     Errors:  InvalidArgument.
     """
     reader = _Reader(
-        word, variables, escape, keeps_quotes, set() if undefined is None else undefined
+        word,
+        variables,
+        escape,
+        keeps_quotes,
+        set() if undefined is None else undefined,
+        budget or Budget(),
     )
     try:
         return reader.read("")
@@ -52,12 +60,14 @@ class _Reader:
         escape: str,
         keeps_quotes: bool,
         undefined: set[str],
+        budget: Budget,
     ) -> None:
         self._text = text
         self._variables = variables
         self._escape = escape
         self._quotes = "" if keeps_quotes else "\"'"
         self._undefined = undefined
+        self._budget = budget
         self._growth = 0
         self._at = 0
 
@@ -132,10 +142,11 @@ class _Reader:
         value = self._variables.get(name[0])
         if value is None:
             self._undefined.add(name[0])
+        self._budget.spend_on([value or ""])
         found = self._modified(name[0], value) if is_braced else value or ""
         self._growth += len(found)
         if self._growth > _GROWTH + len(self._text):
-            raise self._error("the result is too long")
+            raise self._error(f"the result is too long: variables may add {_GROWTH >> 20} MiB")
         return found
 
     def _modified(self, name: str, value: str | None) -> str:
@@ -148,13 +159,15 @@ class _Reader:
                 cut = without_prefix if modifier == "#" else without_suffix
                 pattern = self.read("}", keeps_escapes=True)
                 is_longest = pattern.startswith(modifier)
+                self._budget.spend(_PATTERN_BYTES * (len(pattern) + 8))
                 return cut(value or "", pattern[is_longest:], is_longest=is_longest)
             case "/":
                 if is_all := self._text.startswith("/", self._at):
                     self._at += 1
                 pattern = self.read("/", keeps_escapes=True)
                 other = self.read("}", keeps_escapes=True)
-                return replace_glob(value or "", pattern, other, is_all=is_all)
+                self._budget.spend(_PATTERN_BYTES * (len(pattern) + 8))
+                return replace_glob(value or "", pattern, other, self._budget, is_all=is_all)
             case ":" if self._text[self._at : self._at + 1] in {"-", "+", "?"}:
                 return self._conditional(name, value or None, self._next(), "empty")
             case "-" | "+" | "?":

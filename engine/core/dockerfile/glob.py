@@ -8,6 +8,7 @@ from __future__ import annotations
 import re2
 
 from api.errors import InvalidArgument
+from engine.core.dockerfile.budget import Budget
 
 
 def without_prefix(value: str, pattern: str, *, is_longest: bool) -> str:
@@ -23,10 +24,18 @@ def without_suffix(value: str, pattern: str, *, is_longest: bool) -> str:
     return value[: len(value) - found.end()] if found else value
 
 
-def replace_glob(value: str, pattern: str, other: str, *, is_all: bool) -> str:
-    """Return a value with the first match of a pattern replaced, or all matches."""
+def replace_glob(value: str, pattern: str, other: str, budget: Budget, *, is_all: bool) -> str:
+    """Return a value with the first match of a pattern replaced, or all matches.
+
+    Errors:  InvalidArgument, BudgetExceeded.
+    """
+
+    def replacement(_: object) -> str:
+        budget.spend_on([other, "", "", ""])  # a match costs a few objects besides the text
+        return other
+
     compiled = _compiled(_letters(pattern), is_longest=True)
-    return str(compiled.sub(lambda _: other, value, 0 if is_all else 1))
+    return str(compiled.sub(replacement, value, 0 if is_all else 1))
 
 
 def _letters(pattern: str) -> list[str]:

@@ -16,6 +16,7 @@ from api.types.containers import ContainerConfig
 from engine.core.containers.signals import parse_signal
 
 _SHELL = ["/bin/sh", "-c"]
+_MAX_PORTS = 2 * 65535
 _PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/(tcp|udp|sctp)?)?", re.IGNORECASE)
 
 
@@ -60,6 +61,8 @@ def read_ports(words: Iterable[str]) -> list[str]:
         last = int(found[2] or first) if found else 0
         if found is None or not 0 < first <= last <= 65535:
             raise InvalidArgument(f"invalid containerPort: {word[:64]}")
+        if len(ports) + last - first >= _MAX_PORTS:
+            raise InvalidArgument(f"EXPOSE names more than {_MAX_PORTS} ports")
         protocol = (found[3] or "tcp").lower()
         ports += [f"{port}/{protocol}" for port in range(first, last + 1)]
     return ports

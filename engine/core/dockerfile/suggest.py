@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 _NEAR = 3  # words with this many differences are unrelated
+_MAX_LENGTH = 64  # the comparison takes quadratic time
 
 
 def suggest(word: str, options: Iterable[str], sign: str = "") -> str:
@@ -12,6 +13,8 @@ def suggest(word: str, options: Iterable[str], sign: str = "") -> str:
 
     `sign` is put before the option.
     """
+    if len(word) > _MAX_LENGTH:
+        return ""
     near = [(_distance(word, option), option) for option in options]
     distance, option = min(near, default=(_NEAR, ""))
     return f" (did you mean {sign}{option}?)" if 0 < distance < _NEAR else ""
@@ -28,4 +31,6 @@ def _distance(one: str, other: str) -> int:
             row.append(
                 min(last[column + 1] + 1, row[column] + 1, last[column] + (letter != second))
             )
+        if min(row) >= _NEAR:
+            return _NEAR
     return min(row[-1], _NEAR)

@@ -166,3 +166,12 @@ def test_add_sends_the_secret_for_its_host(project: Project, kind: str, sent: st
         server.shutdown()
 
     assert (project.folder / "out/f").read_text() == sent
+
+
+def test_compose_build_gets_no_warning(every_client: Project) -> None:
+    every_client.write(DOCKERFILE, **{"compose.yaml": "services: {app: {build: .}}"})
+
+    printed = every_client.docker("compose", "--progress=plain", "build")
+
+    assert printed.code == 0, printed.err
+    assert "not supported" not in printed.out + printed.err

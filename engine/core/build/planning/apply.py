@@ -30,6 +30,10 @@ from engine.core.dockerfile.settings import with_trigger
 
 def apply(state: StageState, instruction: Instruction) -> StageState:  # noqa: C901, PLR0911  (a row of a table each)
     """Return the stage after an instruction. Errors: InvalidArgument."""
+    if isinstance(instruction, (Words, Pairs, Unset)):  # these may copy a collection
+        config = state.config
+        sizes = (len(each or ()) for each in (config.Labels, config.ExposedPorts, config.Volumes))
+        state.scope.budget.spend(sum(sizes) // 4)
     match instruction:
         case Run():
             return run(state, instruction)

@@ -26,6 +26,8 @@ from engine.core.dockerfile.settings import (
     with_volumes,
 )
 
+_PORT_BYTES = 200
+
 
 def declare(state: StageState, instruction: Arg) -> StageState:
     """ARG: a value is the client's, else the default, else that of the global argument."""
@@ -38,6 +40,7 @@ def declare(state: StageState, instruction: Arg) -> StageState:
         else:
             value = state.scope.arguments.get(name)
         if value is not None:
+            state.scope.budget.spend_on([name, value])
             state.variables[name] = value
         state.arguments[name] = None
         shown.append(name if value is None else f"{name}={value}")
@@ -88,6 +91,7 @@ def set_words(state: StageState, instruction: Words) -> StageState:
     match instruction.name:
         case "EXPOSE":
             ports = read_ports(port for word in words for port in word.split())
+            state.scope.budget.spend(_PORT_BYTES * len(ports))
             config, shown = with_ports(config, ports), f"[{' '.join(ports)}]"
         case "VOLUME":
             config = with_volumes(config, words)
@@ -108,6 +112,7 @@ def command_words(state: StageState, command: Command) -> list[str]:
     """Return the words of a command; a text is run by the stage's shell."""
     if command.shell_text is None:
         return list(command.words)
+    state.scope.budget.spend_on(state.config.Shell or ())
     return in_shell(state.config, command.shell_text)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from itertools import groupby
 
 from api.errors import InvalidArgument
 from engine.core.build.git_address import is_download, is_repository, without_password
@@ -36,6 +37,7 @@ def change_directory(state: StageState, instruction: Words) -> StageState:
         check_workdir(state.scope.findings, instruction.lines, written)
     state = state.configured(with_directory(state.config, written))
     path = absolute("/", state.config.WorkingDir)
+    state.scope.budget.spend_on([path, path])
     state = replace(state, directory=path, has_directory=True)
     if path != "/":
         state = state.stepped(MakeDirectory(path=path, user=state.config.User), instruction)
@@ -71,6 +73,7 @@ def copy(state: StageState, instruction: Copy) -> StageState:
     text = " ".join(
         [instruction.name, *flags, *map(without_password, sources), target, "# buildkit"]
     )
+    state.scope.budget.spend_on([action.destination])
     _check_ignored(state, instruction, action)
     return state.stepped(action, instruction).recorded(text, has_layer=True)
 
@@ -108,17 +111,22 @@ def _parts(
             raise InvalidArgument(f"source can't be {kind} for COPY")
         else:
             part = CopyPart(source=files, paths=(path,))
-        if parts and isinstance(part.source, type(files)) and parts[-1].source == part.source:
-            parts[-1] = replace(parts[-1], paths=parts[-1].paths + part.paths)
+        parts.append(part)
+    merged: list[CopyPart] = []
+    for source, group in groupby(parts, key=lambda part: part.source):
+        if isinstance(source, type(files)):
+            paths = tuple(path for part in group for path in part.paths)
+            merged.append(CopyPart(source=source, paths=paths))
         else:
-            parts.append(part)
-    return tuple(parts)
+            merged += group
+    return tuple(merged)
 
 
 def _document(state: StageState, document: Heredoc) -> CopyPart:
     content = document.content
+    state.scope.budget.spend(len(content))
     if document.expand:
-        content = expand(content, state.variables, keeps_quotes=True)
+        content = expand(content, state.variables, keeps_quotes=True, budget=state.scope.budget)
     return CopyPart(
         source=InlineFiles(((document.name, content.encode()),)), paths=(document.name,)
     )

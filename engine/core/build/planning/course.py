@@ -55,5 +55,8 @@ def _finished(
                 state = apply(state, instruction)
             except InvalidArgument as error:
                 raise DockerfileError(error.message, lines=[instruction.lines]) from error
-        finished[number] = state.completed()
+        try:
+            finished[number] = state.completed()
+        except InvalidArgument as error:
+            raise DockerfileError(error.message, lines=[placed.stage.lines]) from error
     return tuple(finished.values())

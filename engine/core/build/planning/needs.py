@@ -14,6 +14,7 @@ from engine.core.build.planning.origins import Origin, outside
 from engine.core.build.planning.scope import Scope
 from engine.core.build.planning.stages import PlacedStage, find_stage
 from engine.core.build.steps import ImageWanted
+from engine.core.dockerfile.budget import ITEM_BYTES
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +49,7 @@ def origin_of(
     scope: Scope, stages: Sequence[PlacedStage], placed: PlacedStage, name: str
 ) -> Origin:
     """Return what `--from` or a mount's `from` means in a stage. Errors: InvalidArgument."""
+    scope.budget.spend(len(stages))  # the search is linear
     number = find_stage(stages[: placed.number], name)
     if number is not None:
         return number
@@ -81,6 +83,7 @@ def triggers_of(
             texts = scope.images[wanted].config.config.OnBuild or ()
         case _:
             return ()
+    scope.budget.spend(sum(map(len, texts)) * ITEM_BYTES)  # each stage parses them again
     return tuple(parse_trigger(text, placed.stage.lines) for text in texts)
 
 

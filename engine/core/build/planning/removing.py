@@ -43,11 +43,17 @@ def unset(state: StageState, instruction: Unset) -> StageState:
         if instruction.name == "VOLUME":
             raise InvalidArgument("VOLUME specified can not be an empty string")
         raise InvalidArgument(f"{instruction.name} --unset names can not be blank")
+    unwanted = set(names)
+    state.scope.budget.spend(
+        4 * sum(len(each or ()) for each in (config.Env, config.Labels, config.Volumes))
+    )
     match instruction.name:
         case "ENV":
             state = _without_variables(state, names)
         case "LABEL":
-            kept = {name: each for name, each in (config.Labels or {}).items() if name not in names}
+            kept = {
+                name: each for name, each in (config.Labels or {}).items() if name not in unwanted
+            }
             state = state.configured(structs.replace(config, Labels=kept))
         case "VOLUME":
             gone = set(map(posixpath.normpath, names))
@@ -77,6 +83,6 @@ def _without_variables(state: StageState, names: Sequence[str]) -> StageState:
         state.variables.pop(name, None)
         state.arguments.pop(name, None)
         state.environment.pop(name, None)
-    config = state.config
-    kept = [each for each in config.Env or [] if each.partition("=")[0] not in names]
+    config, unwanted = state.config, set(names)
+    kept = [each for each in config.Env or [] if each.partition("=")[0] not in unwanted]
     return state.configured(structs.replace(config, Env=kept))

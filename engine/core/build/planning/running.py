@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import chain
 
 from engine.core.build.builtin_arguments import CACHE_MOUNT_NS
 from engine.core.build.heredocs import script, shell_text
@@ -27,12 +28,15 @@ def run(state: StageState, instruction: Run) -> StageState:
     mounts: list[Mount] = []
     document = script(instruction)
     if document is not None and document.content.startswith("#!"):
+        state.scope.budget.spend_on([document.content])
         command = Command(shell_text=f"{_SCRIPTS}/{document.name}")
         mounts.append(_script_mount(document.name, document.content))
     words = command_words(state, command)
     for flag in read_mounts(instruction.mounts, state.directory, state.fill):
         state, mount = _mount(state, flag)
         mounts.append(mount)
+    # Before the copies are made: in the step, in the text of its id, and in the history.
+    state.scope.budget.spend_on(chain(words, words, state.variables, state.variables.values()))
     action = RunCommand(
         arguments=tuple(words),
         environment=tuple(f"{name}={value}" for name, value in state.variables.items()),
@@ -43,6 +47,7 @@ def run(state: StageState, instruction: Run) -> StageState:
         network=instruction.network,
         is_privileged=instruction.security == "insecure",
     )
+    state.scope.budget.spend_on([state.directory, action.user, *(each.target for each in mounts)])
     secret = {mount.variable: _HIDDEN for mount in mounts if mount.variable}
     text = " ".join(["RUN", *_arguments(state), *words, "# buildkit"])
     return state.stepped(action, instruction, secret).recorded(text, has_layer=True)

@@ -12,6 +12,7 @@ from engine.core.build.findings import Findings
 from engine.core.build.instructions import Dockerfile
 from engine.core.build.options import BuildOptions
 from engine.core.build.steps import BaseImage, ImageWanted
+from engine.core.dockerfile.budget import ITEM_BYTES, Budget
 from engine.core.dockerfile.expand import expand
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import normalized, write_platform
@@ -24,6 +25,7 @@ class Scope:
     """A build for one platform. `arguments` are the global ones: a stage names those it wants.
 
     `findings` hears of what is doubtful; `ignored` has the paths that the client does not send.
+    The platforms of a build share one `budget`.
     """
 
     dockerfile: Dockerfile
@@ -33,6 +35,7 @@ class Scope:
     arguments: Mapping[str, str]
     findings: Findings = field(default_factory=Findings)
     ignored: Container[str] = ()
+    budget: Budget = field(default_factory=Budget)
 
     @property
     def epoch_s(self) -> int | None:
@@ -48,21 +51,26 @@ def scopes_of(
     machine: Platform,
 ) -> list[Scope]:
     """Return what a build asks for, once for each platform. Errors: DockerfileError."""
-    machine = normalized(machine)
+    machine, budget = normalized(machine), Budget()
     return [
         Scope(
             dockerfile=dockerfile,
             options=options,
             images=images,
             platform=platform,
-            arguments=_global_arguments(dockerfile, options, platform, machine),
+            arguments=_global_arguments(dockerfile, options, platform, machine, budget),
+            budget=budget,
         )
         for platform in map(normalized, options.platforms or (machine,))
     ]
 
 
 def _global_arguments(
-    dockerfile: Dockerfile, options: BuildOptions, platform: Platform, machine: Platform
+    dockerfile: Dockerfile,
+    options: BuildOptions,
+    platform: Platform,
+    machine: Platform,
+    budget: Budget,
 ) -> dict[str, str]:
     """Return the arguments that FROM lines see: of the platforms, and those before the first FROM.
 
@@ -83,9 +91,10 @@ def _global_arguments(
                 continue
             if name not in given:
                 try:
-                    value = expand(value, known, dockerfile.escape)
+                    value = expand(value, known, dockerfile.escape, budget=budget)
                 except InvalidArgument as error:
                     raise DockerfileError(error.message, lines=[argument.lines]) from None
+            budget.spend(ITEM_BYTES)
             known[name] = value
     return known
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from api.errors import InvalidArgument
@@ -15,6 +15,8 @@ from engine.core.dockerfile.expand import expand
 from engine.core.dockerfile.suggest import suggest
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import parse_platform
+
+_STAGE_BYTES = 512
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,9 +39,11 @@ class PlacedStage:
 def place_stages(scope: Scope) -> tuple[PlacedStage, ...]:
     """Return the stages in order, each with its base. Errors: DockerfileError."""
     placed: list[PlacedStage] = []
+    by_alias: dict[str, PlacedStage] = {}
     for number, stage in enumerate(scope.dockerfile.stages):
         try:
-            placed.append(_placed(scope, placed, number, stage))
+            placed.append(_placed(scope, by_alias, number, stage))
+            by_alias[stage.alias] = placed[-1]
         except InvalidArgument as error:
             raise DockerfileError(error.message, lines=[stage.lines]) from None
     return tuple(placed)
@@ -67,12 +71,15 @@ def find_target(stages: Sequence[PlacedStage], name: str) -> PlacedStage:
     return stages[number]
 
 
-def _placed(scope: Scope, before: Sequence[PlacedStage], number: int, stage: Stage) -> PlacedStage:
-    image = expand(stage.image, scope.arguments, scope.dockerfile.escape)
+def _placed(
+    scope: Scope, before: Mapping[str, PlacedStage], number: int, stage: Stage
+) -> PlacedStage:
+    image = expand(stage.image, scope.arguments, scope.dockerfile.escape, budget=scope.budget)
     if not image:
         raise InvalidArgument(f"base name ({stage.image[:200]}) should not be blank")
+    scope.budget.spend(_STAGE_BYTES)
     platform = _platform(scope, stage)
-    parent = next((each for each in reversed(before) if each.stage.alias == image.lower()), None)
+    parent = before.get(image.lower())
     is_replaced = bool(stage.alias and context_address(scope.options, stage.alias, platform))
     if is_replaced:
         base = outside(scope.options, stage.alias, platform)
@@ -106,7 +113,7 @@ def _has_labels(dockerfile: Dockerfile) -> bool:
 def _platform(scope: Scope, stage: Stage) -> Platform:
     if not stage.platform:
         return scope.platform
-    text = expand(stage.platform, scope.arguments, scope.dockerfile.escape)
+    text = expand(stage.platform, scope.arguments, scope.dockerfile.escape, budget=scope.budget)
     if not text:
         raise InvalidArgument(f"empty platform value from expression {stage.platform[:200]}")
     try:

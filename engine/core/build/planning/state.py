@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections import ChainMap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -14,12 +15,22 @@ from engine.core.build.plan_checks import check_variables
 from engine.core.build.planning.scope import Scope
 from engine.core.build.planning.stages import PlacedStage
 from engine.core.build.planning.titles import shown_platforms, shown_text, step_name
-from engine.core.build.steps import Action, RunCommand, Step, UseImage
+from engine.core.build.steps import (
+    Action,
+    CopyFiles,
+    CopyPart,
+    InlineFiles,
+    RunCommand,
+    Step,
+    UseImage,
+)
+from engine.core.dockerfile.budget import ITEM_BYTES
 from engine.core.dockerfile.expand import expand
 from engine.core.dockerfile.settings import with_variables
 from engine.core.images.image_config import History, ImageConfigFile
 
 _COMMENT = "buildkit.dockerfile.v0"
+_STEP_BYTES = 1024
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,13 +78,16 @@ class StageState:
         Errors:  InvalidArgument.
         """
         undefined: set[str] = set()
-        found = expand(word, self.variables, self.scope.dockerfile.escape, undefined=undefined)
+        escape, budget = self.scope.dockerfile.escape, self.scope.budget
+        found = expand(word, self.variables, escape, undefined=undefined, budget=budget)
+        budget.spend_on([found])
         if unknown := undefined.difference(self.arguments):
             check_variables(self.scope.findings, self.lines, unknown, self.variables)
         return found
 
     def recorded(self, text: str, *, has_layer: bool = False) -> StageState:
         """Return the state with one more entry in the image's history."""
+        self.scope.budget.spend_on([text])
         entry = History(created_by=text, comment=_COMMENT, empty_layer=not has_layer)
         self.history.append(entry)
         return self
@@ -82,7 +96,22 @@ class StageState:
         """Return the state after the last instruction, with an image that has all of it."""
         config = with_variables(self.config, self.environment)
         history = [*self.image.history, *self.history]
+        self._spend_on_stage(config, len(history))
         return replace(self, image=structs.replace(self.image, config=config, history=history))
+
+    def _spend_on_stage(self, config: ContainerConfig, history_length: int) -> None:
+        """Count what each stage copies from the stage below it. Errors: BudgetExceeded."""
+        self.scope.budget.spend_on(config.Env or ())
+        entries = [
+            config.Labels,
+            config.ExposedPorts,
+            config.Volumes,
+            self.variables,
+            self.arguments,
+        ]
+        self.scope.budget.spend(
+            ITEM_BYTES * sum(len(each or ()) for each in entries) + 8 * history_length
+        )
 
     def configured(self, config: ContainerConfig) -> StageState:
         """Return the state with another configuration of the image."""
@@ -98,9 +127,9 @@ class StageState:
 
         `hidden` has other values for variables in the step's name.
         """
-        shown = shown_text(
-            instruction, {**self.variables, **(hidden or {})}, self.scope.dockerfile.escape
-        )
+        variables = ChainMap(dict(hidden or {}), self.variables)
+        shown = shown_text(instruction, variables, self.scope.dockerfile.escape, self.scope.budget)
+        self.scope.budget.spend(_STEP_BYTES + len(self.layers))  # the tuples are copied
         step = self.step(action, shown)
         return replace(
             self,
@@ -145,4 +174,14 @@ def step_id(action: Action, base: str | None) -> str:
             action = replace(action, reference="")
         case RunCommand():
             action = replace(action, proxies=())
+        case CopyFiles():
+            action = replace(action, parts=tuple(map(_without_content, action.parts)))
     return f"sha256:{hashlib.sha256(repr((action, base)).encode()).hexdigest()}"
+
+
+def _without_content(part: CopyPart) -> CopyPart:
+    """Return a part with digests in place of here-documents, whose `repr` can be very long."""
+    if not isinstance(part.source, InlineFiles):
+        return part
+    files = tuple((name, hashlib.sha256(content).digest()) for name, content in part.source.files)
+    return replace(part, source=replace(part.source, files=files))

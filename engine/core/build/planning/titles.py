@@ -9,6 +9,7 @@ from api.errors import InvalidArgument
 from engine.core.build.git_address import without_password
 from engine.core.build.heredocs import script
 from engine.core.build.instructions import Instruction, Run
+from engine.core.dockerfile.budget import Budget, BudgetExceeded
 from engine.core.dockerfile.expand import expand
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import write_platform
@@ -41,25 +42,35 @@ def shown_platforms(platform: Platform, variables: Mapping[str, str]) -> str:
     return f"{text}->{wanted.removeprefix(f'{platform.os}/')}"
 
 
-def shown_text(instruction: Instruction, variables: Mapping[str, str], escape: str) -> str:
-    """Return an instruction in one line, with variables filled in where that is possible."""
+def shown_text(
+    instruction: Instruction, variables: Mapping[str, str], escape: str, budget: Budget
+) -> str:
+    """Return an instruction in one line, with variables filled in where that is possible.
+
+    Errors:  BudgetExceeded.
+    """
+    budget.spend_on([instruction.text])
     name, _, rest = instruction.text.partition(" ")
     if isinstance(instruction, Run):
-        return f"{name.upper()} {_shown_command(instruction, rest, variables)}"
+        return f"{name.upper()} {_shown_command(instruction, rest, variables, budget)}"
     try:
-        return f"{name.upper()} {expand(rest, variables, escape)}"
+        return f"{name.upper()} {expand(rest, variables, escape, budget=budget)}"
+    except BudgetExceeded:
+        raise
     except InvalidArgument:
         return f"{name.upper()} {rest}"
 
 
-def _shown_command(run: Run, text: str, variables: Mapping[str, str]) -> str:
+def _shown_command(run: Run, text: str, variables: Mapping[str, str], budget: Budget) -> str:
     """Return a command with the variables that the build knows; the shell's own stay."""
 
     def value(found: re.Match[str]) -> str:
-        return variables.get(found[1] or found[2] or "", found[0])
+        shown = variables.get(found[1] or found[2] or "", found[0])
+        budget.spend_on([shown])
+        return shown
 
     document = script(run)
     if document is not None:
-        first, *more = document.content.strip().splitlines() or [""]
-        text = f"{text} ({first}{'...' if more else ''})"
+        first, more, _ = document.content.strip().partition("\n")
+        text = f"{text} ({first.rstrip()}{'...' if more else ''})"
     return _VARIABLE.sub(value, text)

@@ -1,0 +1,40 @@
+"""Limit the memory and work that a Dockerfile causes: a few lines can double a text each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from api.errors import InvalidArgument
+
+LIMIT_BYTES = 40 << 20
+ITEM_BYTES = 64
+"""The approximate overhead of a string, or of an entry of a dictionary."""
+
+
+class BudgetExceeded(InvalidArgument):
+    """A Dockerfile expands to more than the limit."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            f"the Dockerfile expands to more than {LIMIT_BYTES >> 20} MiB of variables, commands, "
+            "ports and history: use shorter values or fewer instructions"
+        )
+
+
+class Budget:
+    """Counts the bytes that one plan reads from variables and produces."""
+
+    def __init__(self) -> None:
+        self._left_bytes = LIMIT_BYTES
+
+    def spend(self, size_bytes: int) -> None:
+        """Count bytes. Errors: BudgetExceeded."""
+        self._left_bytes -= size_bytes
+        if self._left_bytes < 0:
+            raise BudgetExceeded
+
+    def spend_on(self, texts: Iterable[str]) -> None:
+        """Count a copy of each text. Errors: BudgetExceeded."""
+        for text in texts:
+            # One wide character makes Python store four bytes for each character.
+            self.spend(ITEM_BYTES + len(text) * (1 if text.isascii() else 4))
