@@ -1,0 +1,52 @@
+"""`ADD`, Prometheus and webhooks reach servers as Go's HTTP client does."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from engine.adapters.build.downloads import Downloads
+from engine.adapters.build.kept_sources import KeptSources
+from engine.core.build.steps import RemoteFile
+from manager.adapters import http_client
+from process.clock import SystemClock
+from tests.certificates import make_certificates
+
+TARGET = "/file?signature=a%2Fb%3Ac"
+
+
+@pytest.fixture
+async def url(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[str]:
+    """Serve the request's own target over TLS; the host trusts only the intermediate authority."""
+
+    async def echo(request: web.BaseRequest) -> web.Response:
+        return web.Response(text=request.raw_path)
+
+    keys = make_certificates(tmp_path)
+    monkeypatch.setenv("SSL_CERT_FILE", str(keys / "issuing.pem"))
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.load_cert_chain(keys / "below.pem", keys / "below-key.pem")
+    server = RawTestServer(echo, host="127.0.0.1")
+    await server.start_server(ssl=context)
+    http_client._default_context.cache_clear()
+    yield f"https://127.0.0.1:{server.port}{TARGET}"
+    http_client._default_context.cache_clear()
+    await server.close()
+
+
+async def test_download_trusts_an_intermediate_authority(url: str, tmp_path: Path) -> None:
+    kept = KeptSources(tmp_path / "kept", SystemClock())
+
+    lent = await Downloads(kept).lend(RemoteFile(url), lambda *_: None)
+
+    assert (lent.tree.root / "file").read_text() == TARGET
+    kept.close()
+
+
+async def test_manager_trusts_an_intermediate_authority_and_keeps_escapes(url: str) -> None:
+    assert await http_client.request("GET", url, None, 60) == (200, TARGET.encode())
