@@ -170,7 +170,7 @@ def _create_content(new: Daemon, kind: str, spec: Json) -> str:
 
 
 def _skip_job() -> str:
-    return "not created: this job has completed, and would run again (--rerun-jobs)"
+    return "not created: this job has completed tasks, which would run again (--rerun-jobs)"
 
 
 def _create_service(new: Daemon, old: Json, saved: SavedSwarm) -> str:

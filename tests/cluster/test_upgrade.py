@@ -25,6 +25,13 @@ from tests.root.node import wait_until
 
 ANSWER = ("busybox", "sh", "-c", "mkdir /w; echo hello > /w/index.html; exec httpd -f -p 80 -h /w")
 PORT = 8080
+# As the manual advises: on a busy machine a restart can outlast three default heartbeats.
+HEARTBEAT = "1m"
+# Release 0.2.0 cannot read this schedule.
+DAILY = (
+    "service", "create", "-d", "--no-resolve-image", "--mode=replicated-job",
+    "--label=skep.schedule=@daily", "busybox",
+)  # fmt: skip
 _BETWEEN_WRITES_S = 0.1
 
 
@@ -83,7 +90,7 @@ def container_ids(hosts: Sequence[Host]) -> list[str]:
 def test_nodes_are_upgraded_one_by_one_while_services_run(first_release: Path) -> None:
     """Managers and workers of both releases work together, and one is taken back in between."""
     with hosts_on_a_lan(4, partial(UpgradedHost, program=first_release)) as hosts:
-        swarm_of(hosts, managers=3, heartbeat="5s")
+        swarm_of(hosts, managers=3, heartbeat=HEARTBEAT)
         load_busybox(hosts)
         *managers, worker = hosts
         serve(managers[0], "web", "--mode", "global", "-p", f"{PORT}:80", *ANSWER)
@@ -129,7 +136,7 @@ def _rollout(manager: Host) -> tuple[str, int]:
 def test_paused_canary_of_the_second_release_outlasts_the_upgrade(second_release: Path) -> None:
     """One manager returns to 0.2.0 in between; the new version completes rollout and rotation."""
     with hosts_on_a_lan(3, partial(UpgradedHost, program=second_release)) as hosts:
-        swarm_of(hosts, managers=3, heartbeat="5s")
+        swarm_of(hosts, managers=3, heartbeat=HEARTBEAT)
         load_busybox(hosts)
         first = hosts[0]
         first.docker("secret", "create", "token", "-", stdin=b"first")
@@ -154,11 +161,14 @@ def test_paused_canary_of_the_second_release_outlasts_the_upgrade(second_release
                 host.change_release(program)
                 until_managers(host, 3)
                 until_state(host, host, "Ready")
+                if program is None and host is not leader:
+                    assert "newer version of Skep" in host.docker(*DAILY, check=False).stderr
 
         assert account.lost == []
         assert container_ids(hosts) == before
         assert _rollout(first) == ("paused", 50)
         wait_until(lambda: _schema(first) == CLUSTER_SCHEMA, "the new schema")
+        first.docker(*DAILY)
         first.skep("rollout", "promote", "web")
         (first.root / "token").write_text("second")
         first.skep("secret", "rotate", "token", str(first.root / "token"))

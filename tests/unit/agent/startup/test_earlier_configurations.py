@@ -14,6 +14,8 @@ from agent.startup import tls
 from agent.startup.config import DaemonConfig, read_config
 from agent.startup.origin import write_origin
 from api.http.listeners import check_access, tls_context
+from engine.adapters.registry.registry_hosts import RegistryHosts
+from engine.settings import LiveSettings
 from tests.certificates import make_certificates
 
 # The entries by which a release's data root is recognized.
@@ -102,12 +104,17 @@ def test_lost_authority_does_not_open_the_port_again(tmp_path, tls_alone, certif
 @pytest.mark.parametrize(
     ("release", "is_any_port"), [("0.1.0", True), ("0.2.0", False), ("new", True)]
 )
-def test_insecure_registry_without_a_port_keeps_its_meaning(tmp_path, release, is_any_port):
+async def test_insecure_registry_without_a_port_keeps_its_meaning(tmp_path, release, is_any_port):
     keys = {"insecure-registries": ["10.0.0.5"]}
 
     starts = [_start(tmp_path, keys, release), _start(tmp_path, keys)]
 
-    assert [config.settings.is_insecure_on_any_port for config in starts] == [is_any_port] * 2
+    async def lookup(host: str) -> list[str]:
+        return ["10.0.0.5"]
+
+    for config in starts:
+        endpoints = await RegistryHosts(LiveSettings(config.settings), lookup).of("10.0.0.5:5000")
+        assert ("http://10.0.0.5:5000" in [each.url for each in endpoints]) == is_any_port
 
 
 @pytest.mark.parametrize(
