@@ -99,7 +99,10 @@ def test_saved_layers_have_one_form(host: Host, name: str) -> None:
 
 
 def test_wait_gets_the_exit_code_of_an_auto_removed_container(host: Host) -> None:
-    container_id = host.docker("run", "-d", "--rm", "busybox", "sh", "-c", "exit 4").stdout.strip()
+    # Unlike dockerode, `docker run` waits before it starts, and the exit code would go to it.
+    container_id = host.docker("create", "--rm", "busybox", "sh", "-c", "exit 4").stdout.strip()
+    with send(host, "dockerode: start", container_id) as response:
+        assert response.status == 204
     wait_until(lambda: container_id not in str(host.get("/containers/json?all=1")), "the removal")
 
     assert replay(host, "dockerode: wait", container_id)["StatusCode"] == 4
