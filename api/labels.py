@@ -75,6 +75,7 @@ _SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")
 COUNT_LIMIT: Final = 5000
 _UNINDEXED: Final = (Place.CONTAINER, Place.VOLUME, Place.NETWORK_OPTIONS)
 _KEY_LIMIT: Final = 100
+_COMPARED_LIMIT: Final = 48
 _REPORT_LIMIT: Final = 20
 _EVIDENT: Final = 0.85
 _SIMILAR: Final = 0.7
@@ -141,7 +142,7 @@ def _diagnose(key: str, place: Place) -> tuple[str, bool]:
 
 
 def _diagnose_unknown(key: str, place: Place) -> tuple[str, bool]:
-    name, similarity = _closest(key[:_KEY_LIMIT])
+    name, similarity = _closest(key[:_COMPARED_LIMIT])
     places = LABELS[name].places
     where = "" if place in places else f" on {' or '.join(places)}"
     if similarity >= _EVIDENT:

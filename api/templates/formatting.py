@@ -37,6 +37,9 @@ PLAIN = Verb()
 
 def format_value(budget: Budget, value: Value, verb: Verb = PLAIN) -> bytes:
     """Return a value as `verb` shows it; `%!d(string=a)` if they do not fit. Errors: LimitError."""
+    if verb is PLAIN and type(value) is int:
+        budget.spend_steps(1)
+        value = b"%d" % value
     if verb is PLAIN and isinstance(value, bytes):
         budget.spend_text(len(value))
         return value

@@ -57,6 +57,8 @@ def read_number(literal: bytes) -> int | float | complex:
     """Return the value of a number. Errors: TemplateError."""
     if len(literal) > _NUMBER_LIMIT_BYTES:
         raise TemplateError(f"number too long: the limit is {_NUMBER_LIMIT_BYTES} characters")
+    if literal.isdigit() and len(literal) < 10 and not literal.startswith(b"0"):
+        return int(literal)
     text = literal.decode()
     try:
         if parts := text.endswith("i") and _IMAGINARY.fullmatch(text):

@@ -149,6 +149,16 @@ def test_bad_options_are_refused_with_the_words_of_docker(daemon: Node) -> None:
         assert words in done.stderr
 
 
+def test_tag_reads_the_labels_and_a_label_of_services_gets_a_warning(daemon: Node) -> None:
+    created = daemon.docker(
+        "run", "--name", "rot-labels", "--label", "site=north", "--label", "skep.depends_on=db",
+        "--log-opt", "tag={{upper .ContainerLabels.site}}", "busybox", "echo", "hi",
+    )  # fmt: skip
+
+    assert 'label "skep.depends_on" has no effect' in created.stderr
+    assert daemon.docker("logs", "--details", "rot-labels").stdout == "tag=NORTH hi\n"
+
+
 def test_details_show_the_tag_and_the_chosen_labels(daemon: Node) -> None:
     """Docker's `--details`."""
     daemon.docker(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from api.http.bodies import JSON_LIMIT_BYTES
+from api.json_keys import VALUE_LIMIT
 from api.types.configs import ConfigSpec
 from api.types.container_spec import ContainerSpec
 from api.types.objects import Driver
@@ -54,7 +55,7 @@ _WORDS = (
 
 
 def _check_environment(data: bytes) -> None:
-    variables = [f"A={value}" for value in data.decode(errors="replace").split("\0", 50_000)]
+    variables = [f"A={value}" for value in data.decode(errors="replace").split("\0", VALUE_LIMIT)]
     check_container(ContainerSpec(Image="a", Env=variables))
 
 

@@ -59,3 +59,11 @@ async def test_what_services_use_cannot_be_removed(
     await bed.app.ask("DELETE", "/services/user")
     assert (204, None) == await bed.app.ask("DELETE", f"/{noun}s/n")
     assert 404 == (await bed.refusal("GET", f"/{noun}s/n"))[0]
+
+
+async def test_mistyped_label_is_refused_with_its_spelling(bed: Bed) -> None:
+    secret = {"Name": "n", "Data": DATA, "Labels": {"skep.Rotate": "auto"}}
+
+    refusal = await bed.refusal("POST", "/secrets/create", secret)
+
+    assert refusal == (400, 'label "skep.Rotate" has no effect: write skep.rotate')

@@ -130,3 +130,12 @@ async def test_node_without_an_engine_stays_drained() -> None:
         await update_node(cluster.env, "m1", _version(cluster, "m1"), labelled)
 
         assert labelled == cluster.node("m1").spec
+
+
+async def test_role_and_availability_are_read_in_any_case() -> None:
+    async with small_cluster(workers=1) as cluster:
+        spec = NodeSpec(Role="Worker", Availability="DRAIN")
+
+        await update_node(cluster.env, "w1", _version(cluster, "w1"), spec)
+
+        assert cluster.node("w1").spec == NodeSpec(Role="worker", Availability="drain")
