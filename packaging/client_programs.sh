@@ -47,7 +47,7 @@ need_node() {
 
 install_conda() { # Nomad's licence is not open source from 1.7 on
     conda_install "$PWD/env" act=0.2.87 crane=0.21.6 dive=0.13.1 minikube=1.38.1 nomad=1.6.3 \
-        opentofu=1.11.5 syft=1.44.0 terraform-provider-docker=4.2.0 traefik=3.7.1
+        opentofu=1.11.5 redis-server=8.8.0 syft=1.44.0 terraform-provider-docker=4.2.0 traefik=3.7.1
 }
 
 install_prometheus() { # the stable suite keeps this upstream version
