@@ -166,7 +166,16 @@ class OrchestrateLoop:
             return task.desired_state <= TaskState.COMPLETE or self._is_awaited(task)
         if state is TaskState.ASSIGNED and task.desired_state is TaskState.READY:
             return self._awaits(task)
-        return state is TaskState.RUNNING and self._is_updating(task.service_id)
+        if state is not TaskState.RUNNING:
+            return False
+        return self._is_updating(task.service_id) or self._has_predecessor(task)
+
+    def _has_predecessor(self, task: Task) -> bool:
+        """Return whether an older task runs until this one does; its update may be over by now."""
+        return any(
+            other.id != task.id and other.desired_state is TaskState.RUNNING
+            for other in self._slot_of(task)
+        )
 
     def _is_over(self, task: Task) -> bool:
         """Return whether this may have been the last task of a service that is being removed."""

@@ -11,7 +11,7 @@ from collections.abc import Coroutine
 from itertools import count
 from typing import Any
 
-from hypothesis import note
+from hypothesis import currently_in_test_context, note
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
@@ -93,7 +93,8 @@ class ClusterMachine(RuleBasedStateMachine):
         try:
             self.cluster.call(operation)
         except refusals as error:
-            note(f"# refused: {error.message}")
+            if currently_in_test_context():  # not when printed steps are run again
+                note(f"# refused: {error.message}")
             return False
         return True
 
