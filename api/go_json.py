@@ -129,6 +129,8 @@ class _Cleaners:
         def clean(value: Any) -> Any:
             if not isinstance(value, dict):
                 return value
+            if inner is _keep and None not in value.values():
+                return value
             return {key: zero() if held is None else inner(held) for key, held in value.items()}
 
         return clean

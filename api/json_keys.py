@@ -24,16 +24,23 @@ from msgspec.inspect import (
 
 from api.errors import InvalidArgument
 
-# Decoding takes time and memory for each value, however short its text is.
+# Decoding takes time and memory for each value, however short its text is. The members of a map
+# are cheap; each array element and each object is validated later.
 VALUE_LIMIT = 25_000
+MEMBER_LIMIT = 110_000
+_TOO_DEEP = b"[" * 1000
+_MOST_FIELDS = 1000
 _FIELD_NAME_LIMIT = 100
 
 
 class TooManyValues(InvalidArgument):
-    """A document has more elements and members than the limit."""
+    """A document has more values than the limits allow."""
 
     def __init__(self) -> None:
-        super().__init__(f"invalid JSON: too many values: the limit is {VALUE_LIMIT}")
+        super().__init__(
+            f"invalid JSON: too many values: the limit is {VALUE_LIMIT} objects and array "
+            f"elements, and {MEMBER_LIMIT} keys"
+        )
 
 
 class DuplicateKey(InvalidArgument):
@@ -46,19 +53,22 @@ class DuplicateKey(InvalidArgument):
 
 
 def check_value_count(raw: bytes) -> None:
-    """Refuse JSON with too many values, without decoding it. Errors: TooManyValues."""
-    if len(raw) <= VALUE_LIMIT or _count_values(raw) <= VALUE_LIMIT:
+    """Refuse JSON with too many values, without decoding it. Errors: InvalidArgument."""
+    if len(raw) <= VALUE_LIMIT:
         return
-    # Count again without the strings. A value has at most two: its key, and itself.
-    most_quotes = 4 * VALUE_LIMIT
-    pieces = raw.replace(b"\\\\", b"..").replace(b'\\"', b"..").split(b'"', most_quotes + 1)
-    if len(pieces) > most_quotes + 1 or _count_values(b"".join(pieces[::2])) > VALUE_LIMIT:
+    # Count outside the strings. A member has at most two: its key, and its value.
+    most_quotes = 4 * MEMBER_LIMIT + 2 * VALUE_LIMIT
+    unescaped = raw.replace(b"\\\\", b"..").replace(b'\\"', b"..") if b'\\"' in raw else raw
+    if unescaped.count(b'"') > most_quotes:
         raise TooManyValues
-
-
-def _count_values(raw: bytes) -> int:
-    """Count one value after each comma and opening bracket, even in an empty array or object."""
-    return raw.count(b",") + raw.count(b"[") + raw.count(b"{")
+    signs = b"".join(unescaped.split(b'"')[::2])
+    if _TOO_DEEP in signs:
+        raise InvalidArgument("invalid JSON: exceeded max depth")
+    members, objects = signs.count(b":"), signs.count(b"{")
+    # A member or an element follows each comma and each opening bracket.
+    elements = signs.count(b",") + signs.count(b"[") + objects - signs.count(b"{}") - members
+    if members > MEMBER_LIMIT or objects + elements > VALUE_LIMIT:
+        raise TooManyValues
 
 
 def folded(key: str) -> str:
@@ -80,36 +90,40 @@ class KeyScanner:
         # another `Name`, either key may be misspelled where it stands.
         self._names = frozenset(name for name in names if spellings[folded(name)] == 1)
         self._folded_names = frozenset(spellings)
-        # Numbers stay bytes: they are only compared, and 1 must differ from true and "1".
-        self._decoder = json.JSONDecoder(
-            object_pairs_hook=self._check_object,
-            parse_int=str.encode,
-            parse_float=str.encode,
-            parse_constant=str.encode,
-        )
-        self._is_plain = True
 
     def are_plain(self, text: str) -> bool:
-        """Return whether all keys are spelled exactly like their fields.
+        """Return whether all keys are spelled exactly like their fields. Any thread may call it.
 
         Errors:  DuplicateKey; json.JSONDecodeError.
         """
-        self._is_plain = True
-        self._decoder.decode(text)
-        return self._is_plain
+        is_plain = True
 
-    def _check_object(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        members = dict(pairs)
-        if len(members) != len(pairs):
-            self._is_plain = False
-            for key, value in pairs:
-                if members[key] != value:
-                    raise DuplicateKey(key)
-        elif self._is_plain and not self._names.issuperset(members):
-            self._is_plain = self._folded_names.isdisjoint(
-                map(folded, members.keys() - self._names)
-            )
-        return members
+        def check_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+            nonlocal is_plain
+            members = dict(pairs)
+            if len(members) != len(pairs):
+                is_plain = False
+                for key, value in pairs:
+                    if members[key] != value:
+                        raise DuplicateKey(key)
+            is_plain = is_plain and self._has_plain_keys(members)
+            return members
+
+        # Numbers stay bytes: they are only compared, and 1 must differ from true and "1".
+        json.JSONDecoder(
+            object_pairs_hook=check_object,
+            parse_int=str.encode,
+            parse_float=str.encode,
+            parse_constant=str.encode,
+        ).decode(text)
+        return is_plain
+
+    def _has_plain_keys(self, members: dict[str, Any]) -> bool:
+        if len(members) > _MOST_FIELDS:  # a map: cleaning it is cheaper than folding its keys
+            return False
+        return self._names.issuperset(members) or self._folded_names.isdisjoint(
+            map(folded, members.keys() - self._names)
+        )
 
 
 def _field_names(kind: Type, seen: set[type]) -> Iterator[str]:

@@ -1,4 +1,7 @@
-"""JSON bodies of requests: keys, nesting and size."""
+"""JSON bodies of requests: keys, nesting and size.
+
+The time is that of the whole decoding, though a body of over 128 KiB is decoded in a thread.
+"""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from msgspec import UNSET, UnsetType
 from api.errors import InvalidArgument
 from api.go_json import decode_like_go
 from api.http.bodies import JSON_LIMIT_BYTES, json_decoder
-from api.json_keys import VALUE_LIMIT
+from api.json_keys import MEMBER_LIMIT
 from api.types.containers import ContainerCreateRequest
 from api.types.networks import NetworkCreateRequest
 from api.types.services import ServiceSpec
@@ -170,7 +170,7 @@ def test_too_many_values_are_refused_before_they_are_decoded(value: bytes) -> No
 
 
 def test_signs_in_strings_are_no_values() -> None:
-    options = {str(number): '\\",[{\\' for number in range(VALUE_LIMIT - 1)}
+    options = {str(number): '\\",[{\\' for number in range(MEMBER_LIMIT - 1)}
 
     assert _decode(msgspec.json.encode({"Options": options})) == _Tree(Options=options)
 
