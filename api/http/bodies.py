@@ -25,7 +25,7 @@ from process.racing import race
 
 JSON_LIMIT_BYTES = 4 << 20
 # A larger body is decoded in a thread, so that the event loop runs between its passes.
-_INLINE_LIMIT_BYTES = 128 << 10
+INLINE_LIMIT_BYTES = 128 << 10
 
 T = TypeVar("T")
 
@@ -56,7 +56,7 @@ def body(kind: type[Any], *, optional: bool = False) -> Any:
 
     async def read(request: Request) -> Any:
         raw = await read_json(request)
-        if len(raw) > _INLINE_LIMIT_BYTES:
+        if len(raw) > INLINE_LIMIT_BYTES:
             return await asyncio.to_thread(decode, raw)
         if raw:
             return decode(raw)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import resource
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, field, replace
 from typing import cast
 
@@ -106,6 +107,19 @@ class _Fuzzer:
         return error is None, spent_s
 
     def _run(self, data: bytes) -> tuple[type[Exception] | None, float]:
+        inline_limit_bytes = self._target.inline_limit_bytes
+        if inline_limit_bytes is None or len(data) <= inline_limit_bytes:
+            return self._run_inline(data)
+        longest_s, last_s = 0.0, time.process_time()
+        with ThreadPoolExecutor(1) as pool:
+            running, is_done = pool.submit(self._run_inline, data), False
+            while not is_done:
+                now_s = time.process_time()
+                longest_s, last_s = max(longest_s, now_s - last_s), now_s
+                is_done = bool(wait([running], timeout=0.001).done)
+        return running.result()[0], max(longest_s, time.process_time() - last_s)
+
+    def _run_inline(self, data: bytes) -> tuple[type[Exception] | None, float]:
         began_s = time.process_time()
         try:
             result = self._target.run(data)

@@ -47,6 +47,8 @@ class Target:
     limit_bytes:  the largest input that can reach the parser.
     shapes:       inputs that are known to be hard. Random shapes reuse their prefix and suffix.
     words:        pieces of the parser's language, from which random shapes are made.
+    inline_limit_bytes:  larger inputs are parsed in a thread; their time is the longest for which
+                  that thread keeps others from running.
     is_threaded:  the parser runs in a thread, so that it may take seconds.
     times_itself: `run` yields to the event loop, and returns the time of its longest turn.
     """
@@ -59,3 +61,4 @@ class Target:
     refusals: tuple[type[Exception], ...] = (SkepError,)
     is_threaded: bool = False
     times_itself: bool = False
+    inline_limit_bytes: int | None = None

@@ -1,11 +1,8 @@
-"""JSON bodies of requests: keys, nesting and size.
-
-The time is that of the whole decoding, though a body of over 128 KiB is decoded in a thread.
-"""
+"""JSON bodies of requests: keys, nesting and size."""
 
 from __future__ import annotations
 
-from api.http.bodies import JSON_LIMIT_BYTES, json_decoder
+from api.http.bodies import INLINE_LIMIT_BYTES, JSON_LIMIT_BYTES, json_decoder
 from api.types.containers import ContainerCreateRequest
 from api.types.services import ServiceSpec
 from bench.fuzz.target import Shape, Target
@@ -40,6 +37,7 @@ TARGETS = tuple(
         limit_bytes=JSON_LIMIT_BYTES,
         shapes=_SHAPES,
         words=_WORDS,
+        inline_limit_bytes=INLINE_LIMIT_BYTES,
     )
     for name, kind in (("json-container", ContainerCreateRequest), ("json-service", ServiceSpec))
 )

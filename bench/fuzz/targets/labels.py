@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.json_keys import MEMBER_LIMIT
+from api.labels import COUNT_LIMIT
 from api.types.container_spec import ContainerSpec
 from api.types.services import ReplicatedJob, ServiceMode, ServiceSpec
 from api.types.tasks import TaskSpec
@@ -13,7 +13,7 @@ from manager.core.validate.storable import SPEC_LIMIT_BYTES
 
 
 def _check(data: bytes) -> None:
-    lines = data.decode(errors="replace").split("\n", MEMBER_LIMIT)
+    lines = data.decode(errors="replace").split("\n", 2 * COUNT_LIMIT)
     spec = ServiceSpec(
         Name="a",
         Labels={key: value for key, _, value in (line.partition("=") for line in lines)},
