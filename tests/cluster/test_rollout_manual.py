@@ -14,7 +14,8 @@ import pytest
 
 from tests.cluster.host import Host
 from tests.cluster.hosts import Cluster
-from tests.cluster.services import remove_services, running
+from tests.cluster.lan import kill_all
+from tests.cluster.services import remove_services, running, until_running
 from tests.cluster.steady_client import asking
 from tests.cluster.test_overlay import answered, host_space
 from tests.manual import shell
@@ -171,6 +172,30 @@ def test_task_without_health_check_is_ready_when_it_listens(swarm: Cluster, mana
     manager.docker("exec", find_container(), "touch", "/go")
 
     until_served(swarm, 8080, {"slow"})
+
+
+def test_restart_of_a_node_does_not_abort_a_rollout(swarm: Cluster, manager: Host) -> None:
+    worker = swarm[1]
+    manager.docker(
+        "service", "create", "-d", "--name", "web", "--restart-delay", "0s",
+        "--constraint", f"node.hostname=={worker.hostname}",
+        "--label", "skep.rollout.strategy=canary", "--label", "skep.rollout.steps=50:pause",
+        "web:1",
+    )  # fmt: skip
+    manager.docker("service", "update", "-d", "--image", "web:2", "web")
+    shell.run(manager, "skep rollout status --until-paused web")
+    lost = until_running(manager, "web", 2)
+
+    worker.crash()
+    kill_all([task["Status"]["ContainerStatus"]["PID"] for task in lost])
+    worker.start()
+
+    def are_replaced() -> bool:
+        ids = {task["ID"] for task in running(manager, "web")}
+        return len(ids - {task["ID"] for task in lost}) == 2
+
+    wait_until(are_replaced, "new tasks on both sides", 60)
+    assert status(manager, "web")["State"] == "paused"
 
 
 def test_ci_job_gets_the_verdict_of_prometheus(swarm: Cluster, manager: Host) -> None:
