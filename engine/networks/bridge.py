@@ -71,8 +71,6 @@ class BridgeDriver(NetworkDriver):
             await self._env.links.ensure_bridge(bridge_order(network))
             undo.push_async_callback(self._env.firewall.remove_network, network_rules(network))
             await self._env.firewall.add_network(network_rules(network))
-            if not network.icc:
-                await self._env.firewall.isolate_ports()
             await let_forward(self._env, ipv6=network.ipv6)
             undo.pop_all()
         return network
@@ -94,6 +92,11 @@ class BridgeDriver(NetworkDriver):
             return order
         return dataclasses.replace(order, is_isolated=False, group=ISOLATED_GROUP)
 
+    async def join(self, network: NetworkRecord) -> None:
+        """Let the firewall isolate the ports of a network that keeps its containers apart."""
+        if not network.icc:
+            await self._env.firewall.isolate_ports()
+
     async def follow(self, sandbox: SandboxRecord) -> None:
         """Let the sandbox's answers reach outside clients from the subnets of its networks."""
         # The route to a container must exist before the container sends anything.
@@ -104,6 +107,8 @@ class BridgeDriver(NetworkDriver):
 
     async def left(self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]) -> None:
         """Undo `follow`, and delete flows to published UDP ports: the addresses may be reused."""
+        if self._env.firewall.isolates_ports and not _has_isolated_ports(self._env):
+            await self._env.firewall.end_isolation()
         await self.follow(sandbox)
         addresses = [address for each in endpoints for address in each.addresses]
         if not addresses or all(each.protocol != "udp" for each in sandbox.publications):
@@ -118,7 +123,7 @@ class BridgeDriver(NetworkDriver):
         await let_forward(self._env, ipv6=any(each.ipv6 for each in bridges))
         for network in bridges:
             await self._env.links.ensure_bridge(bridge_order(network))
-        if not all(network.icc for network in bridges):
+        if _has_isolated_ports(self._env):
             await self._env.firewall.isolate_ports()
         await narrow_outside_routes(self._env)
         await self._env.firewall.masquerade_clients(masqueraded_clients(self._env))
@@ -150,6 +155,13 @@ class BridgeDriver(NetworkDriver):
         for network in self._env.store.all():
             if network.bridge:
                 await self._env.firewall.remove_network(network_rules(network))
+
+
+def _has_isolated_ports(env: NetworksEnv) -> bool:
+    """Return whether any sandbox is on a network that keeps its containers apart."""
+    return any(
+        not network.icc and env.store.sandboxes_on(network.id) for network in env.store.all()
+    )
 
 
 async def narrow_outside_routes(env: NetworksEnv) -> None:

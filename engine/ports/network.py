@@ -190,7 +190,10 @@ class Firewall(Protocol):
         ...
 
     async def isolate_ports(self) -> None:
-        """Keep the ports of `ISOLATED_GROUP` apart, if possible, until no network needs that."""
+        """Keep the ports of `ISOLATED_GROUP` apart, if possible, until `end_isolation`."""
+
+    async def end_isolation(self) -> None:
+        """Undo `isolate_ports`. Idempotent."""
 
     async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
         """Masquerade exactly these clients, now or from the first `rebuild`. Errors: Internal."""

@@ -19,7 +19,6 @@ from engine.networks.close_sandbox import close_sandbox
 from engine.networks.create import create
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.publish import PublishingFailed
-from engine.networks.remove import remove
 from tests import lane
 from tests.root.network_bed import Bed, new_bed, request, run
 from tests.root.node import PATIENCE, wait_until
@@ -172,9 +171,10 @@ async def test_published_port_is_reached_between_isolated_containers(bed: Bed) -
     assert "lladdr" not in run(*inside, "ip", "neighbour", "show", endpoint.IPAddress).stdout
 
 
-async def test_isolation_table_is_restored_and_ends_with_the_last_network(bed: Bed) -> None:
+async def test_isolation_table_is_restored_and_ends_with_the_last_container(bed: Bed) -> None:
     options = {"com.docker.network.bridge.enable_icc": "false"}
     await create(bed.env, NetworkCreateRequest(Name="apart", Options=options))
+    await open_sandbox(bed.env, request("a1", apart=""))
     table = ("table", "bridge", f"{bed.settings.firewall_table}-icc")
 
     def exists() -> bool:
@@ -182,7 +182,7 @@ async def test_isolation_table_is_restored_and_ends_with_the_last_network(bed: B
 
     run("nft", "delete", *table).check_returncode()
     await asyncio.to_thread(wait_until, exists, "the table to be back")
-    await remove(bed.env, "apart")
+    await close_sandbox(bed.env, "a1")
 
     assert not exists()
 

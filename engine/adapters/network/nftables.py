@@ -121,8 +121,6 @@ class Nftables:
         """Remove the rules of a network, if they exist. Errors: Internal."""
         await self._run(self._content.remove_network, rules)
         await self._run(self._remove, remove_network_text(self._table, rules))
-        if not rules.may_talk_inside:
-            await self._run(self._end_unused_isolation)
         await self._run(self._close_foreign, rules.bridge)
 
     @property
@@ -131,8 +129,12 @@ class Nftables:
         return self._content.isolates_ports
 
     async def isolate_ports(self) -> None:
-        """Keep the ports of `ISOLATED_GROUP` apart, if possible, until no network needs that."""
+        """Keep the ports of `ISOLATED_GROUP` apart, if possible, until `end_isolation`."""
         await self._run(self._isolate_ports)
+
+    async def end_isolation(self) -> None:
+        """Undo `isolate_ports`. Idempotent."""
+        await self._run(self._end_isolation)
 
     async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
         """Masquerade exactly these clients, now or from the first `rebuild`. Errors: Internal."""
@@ -207,10 +209,6 @@ class Nftables:
             )
         else:
             self._content.isolates_ports = True
-
-    def _end_unused_isolation(self) -> None:
-        if not self._content.needs_isolation:
-            self._end_isolation()
 
     def _end_isolation(self) -> None:
         self._content.isolates_ports = False

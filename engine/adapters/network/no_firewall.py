@@ -50,6 +50,9 @@ class NoFirewall:
     async def isolate_ports(self) -> None:
         """Do nothing."""
 
+    async def end_isolation(self) -> None:
+        """Do nothing."""
+
     async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
         """Do nothing."""
 

@@ -39,11 +39,6 @@ class TableContent:
         """The bridges of all networks."""
         return self._networks.keys()
 
-    @property
-    def needs_isolation(self) -> bool:
-        """Whether a network keeps its containers apart."""
-        return not all(rules.may_talk_inside for rules in self._networks.values())
-
     def text(
         self,
         networks: Iterable[NetworkRules],
