@@ -40,7 +40,8 @@ async def test_a_tree_appears_whole_or_not_at_all(tmp_path):
         await snapshotter.unpack(None, tmp_path / "blob")
 
     for call in count():
-        if not is_killed_at(tmp_path, call):
+        # A kill during the last sync comes after the rename, and must leave a whole tree.
+        if not is_killed_at(tmp_path, call) or (tmp_path / "roots/tree").exists():
             break
         with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
             await snapshotter.sweep(snapshotter.layers())
