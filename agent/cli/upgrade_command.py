@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.take_over import is_listening
 from agent.cli.unix_http import ask
@@ -32,11 +34,13 @@ from agent.core.upgrade import (
     Node,
     check_closed_manager,
     check_cluster,
+    check_file_modes,
     check_node,
     schema_read_by,
 )
 from api.errors import InvalidArgument, SkepError
 from api.formats import CLUSTER_SCHEMA, FILES
+from api.types.services import Service
 from api.versions import OWN_COMPONENT
 from engine.settings import Settings
 from process.version import own_version
@@ -140,7 +144,10 @@ def _findings(socket: Path, data_root: Path | None, release: _Release) -> Iterat
         yield from check_start(release.folder, line)
         if release.version != running:
             yield from check_clients(line, running)
-    yield from _swarm_findings(socket, info.get("Swarm") or {}, release)
+    swarm = info.get("Swarm") or {}
+    yield from _swarm_findings(socket, swarm, release)
+    if swarm.get("ControlAvailable") and release.schema > schema_read_by(running):
+        yield from check_file_modes(running, _services(socket))
 
 
 def _swarm_findings(socket: Path, swarm: Mapping[str, Any], release: _Release) -> Iterator[Finding]:
@@ -157,6 +164,15 @@ def _swarm_findings(socket: Path, swarm: Mapping[str, Any], release: _Release) -
         yield Finding(
             "A worker can be upgraded at any time; run this on a manager to check the cluster."
         )
+
+
+def _services(socket: Path) -> list[Service]:
+    """Return the services; none without a quorum, which is a finding of its own."""
+    try:
+        with ask(socket, "GET", "/services") as answer:
+            return msgspec.json.decode(answer.read(), type=list[Service])
+    except SkepError:
+        return []
 
 
 def _info(socket: Path) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import Struct
 
 from api.formats import FIRST_READERS
+from api.types.services import Service
 
 
 class File(Struct, frozen=True):
@@ -114,6 +115,26 @@ def check_tls(running: str, *, had_tls: bool, is_verified_by_default: bool) -> I
             '"tlsverify": false will switch TLS on: remove it to keep plain TCP, or set "tls".',
             is_obstacle=True,
         )
+
+
+def check_file_modes(running: str, services: Iterable[Service]) -> Iterator[Finding]:
+    """Name the services with a secret or config of mode 0, which meant 0444 before 0.3.0."""
+    if running not in (FIRST_READERS[1], FIRST_READERS[2]):
+        return
+    names = [service.Spec.Name for service in services if _has_file_of_mode_zero(service)]
+    if names:
+        yield Finding(
+            f"New tasks of {', '.join(sorted(names))} will get a secret or config with mode 0, as "
+            "with Docker, instead of 0444. Set the mode now if they do not run as root."
+        )
+
+
+def _has_file_of_mode_zero(service: Service) -> bool:
+    spec = service.Spec.TaskTemplate.ContainerSpec
+    if spec is None:
+        return False
+    files = [*(each.File for each in spec.Secrets), *(each.File for each in spec.Configs)]
+    return any(file is not None and file.Mode == 0 for file in files)
 
 
 def check_closed_manager(*, is_locked: bool, is_older: bool) -> Finding:

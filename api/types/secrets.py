@@ -24,12 +24,15 @@ class Secret(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class FileTarget(Struct, frozen=True, kw_only=True):
-    """The file of a secret or config in a task; Mode is as in chmod."""
+    """The file of a secret or config in a task; Mode is as in chmod.
+
+    Without a Mode the file is readable by all. Docker takes 0 then, but our releases never did.
+    """
 
     Name: str = ""
     UID: str = ""
     GID: str = ""
-    Mode: Natural = 0
+    Mode: Natural = 0o444
 
 
 class SecretReference(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 from msgspec.structs import replace
 
 from agent.core.upgrade import (
@@ -11,10 +12,12 @@ from agent.core.upgrade import (
     Node,
     check_closed_manager,
     check_cluster,
+    check_file_modes,
     check_node,
     check_tls,
     schema_read_by,
 )
+from api.types.services import Service
 
 NODE = Node(installed="2", running="1", files=[File("engine.db", 1, 1)], containers=2)
 HERE = Manager("a", "1", 1, is_leader=False, is_reachable=True, is_here=True)
@@ -126,3 +129,19 @@ def test_an_older_version_than_the_clusters_is_refused_beforehand() -> None:
     found = check_cluster(cluster(HERE, OTHER, THIRD, schema=2, installed=1))
 
     assert 1 == len(obstacles(found))
+
+
+def service_with_secret(name: str, file: dict[str, object]) -> Service:
+    template = {"ContainerSpec": {"Secrets": [{"File": file}]}}
+    return msgspec.convert({"ID": name, "Spec": {"Name": name, "TaskTemplate": template}}, Service)
+
+
+def test_services_whose_secrets_lose_their_mode_are_named() -> None:
+    services = [
+        service_with_secret("zero", {"Mode": 0}),
+        service_with_secret("chosen", {"Mode": 0o400}),
+        service_with_secret("omitted", {}),
+    ]
+
+    assert "New tasks of zero will get" in texts(check_file_modes("0.2.0", services))
+    assert texts(check_file_modes("0.3.0", services)) == ""
