@@ -15,7 +15,7 @@ import structlog
 
 from api.errors import Internal
 from engine.adapters.openat2 import open_in_root
-from engine.adapters.syncfs import sync_filesystems
+from engine.adapters.syncfs import fsync_paths, sync_filesystems
 from engine.adapters.tree_copy import copy_tree
 from engine.adapters.tree_copy_process import copy_in_process, is_big
 from engine.adapters.tree_delete import delete_tree
@@ -28,7 +28,6 @@ from engine.core.volume import (
     without_secrets,
 )
 from process.cancelling import finish_in_thread
-from protos.identity.durable import sync_directory
 
 log = structlog.get_logger(__name__)
 
@@ -144,7 +143,7 @@ class LocalVolumeDisk:
             path.rename(discarded)
         except FileNotFoundError:
             return None
-        sync_directory(self._root)  # files that outlived their record would block the name
+        fsync_paths(self._root)  # files that outlived their record would block the name
         return discarded
 
     def _copy_up(self, name: str, subpath: str, root: Path, destination: str, alone: bool) -> None:

@@ -31,11 +31,13 @@ import structlog
 
 from api.errors import Internal, InvalidArgument, NotFound, SkepError
 from engine.adapters.images import docker_layout
+from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.images.unlisted import is_settled, settle
 from engine.adapters.images.unpack_process import UnpackProcesses
 from engine.adapters.mounts import detach, mount, own_mounts, own_working_directory
 from engine.adapters.runtime.mount_namespace import in_own_thread
 from engine.adapters.spread import spread_children
+from engine.adapters.syncfs import fsync_paths
 from engine.adapters.trash import Trash
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.chain import chain_id
@@ -303,10 +305,10 @@ class OverlaySnapshotter:
             if _MARK in marks:  # a container's tree, not a build step's
                 docker_layout.adapt_new_tree(staging, container_id)
             if durable:
-                _fsync(staging / "layers", staging)
+                fsync_paths(staging / "layers", staging)
             staging.rename(self._roots / container_id)
             if durable:  # the next start removes a container that has no tree
-                _fsync(self._roots)
+                fsync_paths(self._roots)
         except OSError:
             self._trash.take(staging)
             raise
@@ -415,15 +417,6 @@ def _translated() -> Iterator[None]:
         raise Internal(f"overlay storage: {error}") from error
 
 
-def _fsync(*paths: Path) -> None:
-    for path in paths:
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
-
-
 def _links_in(file: Path) -> list[str]:
     return file.read_text().split() if file.is_file() else []
 
@@ -446,24 +439,3 @@ def _check_diff_id(expected: str | None, found: str) -> None:
         raise InvalidArgument(
             f"wrong diff id calculated on extraction: expected {expected}, got {found}"
         )
-
-
-def usage_of(top: Path) -> int:
-    """Return the bytes of the files in a tree, those with several names once."""
-    seen: set[int] = set()
-    total = 0
-    pending = [str(top)]
-    while pending:
-        try:
-            with os.scandir(pending.pop()) as items:
-                for item in items:
-                    if item.is_dir(follow_symlinks=False):
-                        pending.append(item.path)
-                        continue
-                    found = item.stat(follow_symlinks=False)
-                    if found.st_nlink == 1 or found.st_ino not in seen:
-                        seen.add(found.st_ino)
-                        total += found.st_size
-        except FileNotFoundError:
-            continue  # a container goes on working in it
-    return total

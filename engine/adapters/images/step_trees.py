@@ -15,7 +15,8 @@ from pathlib import Path
 
 from api.errors import InvalidArgument
 from engine.adapters.images.mount_places import make_places
-from engine.adapters.images.overlayfs import OverlaySnapshotter, staging_in, usage_of
+from engine.adapters.images.overlayfs import OverlaySnapshotter, staging_in
+from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.mounts import detach, mount
 from engine.core.images.manifest import MAX_LAYERS
 from engine.ports.build_files import NewLayer
