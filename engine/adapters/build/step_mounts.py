@@ -15,7 +15,7 @@ from pathlib import Path
 import structlog
 
 from api.errors import Internal, SkepError
-from engine.adapters.images.overlayfs import usage_of
+from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.mounts import mount
 from engine.adapters.trash import Trash
 from engine.core.runtime.id_maps import IdMaps
