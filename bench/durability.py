@@ -21,7 +21,7 @@ from tests.cluster.services import load_busybox
 from tests.root.images import ImageFile, ImageSpec, docker_archive, make_layer
 
 _UNSYNCED = "8131e9b", "0.2.0"
-_ROUNDS = 15
+_ROUNDS = 9
 _STEPS = b"FROM busybox\n" + b"".join(b"RUN echo %d >/%d\n" % (n, n) for n in range(12))
 
 

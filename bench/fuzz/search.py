@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import ctypes
+import gc
 import random
-import resource
+import re
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import cast
 
 from bench.fuzz.target import Shape, Target
@@ -33,7 +36,7 @@ class Report:
 def search(target: Target, seed: int, duration_s: float) -> Report:
     """Try the known shapes, then random ones for `duration_s` of processor time.
 
-    Memory is the growth of the process's peak, so each target needs a fresh process.
+    An input's memory is the peak of the process while it is parsed, above the size before.
     """
     fuzzer = _Fuzzer(target)
     for shape in target.shapes:
@@ -59,7 +62,16 @@ def _random_shape(target: Target, chance: random.Random) -> Shape:
 
 
 def _peak_bytes() -> int:
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
+    (kibibytes,) = re.findall(r"VmHWM:\s*(\d+)", Path("/proc/self/status").read_text())
+    return int(kibibytes) * 1024
+
+
+def _reset_peak() -> int:
+    """Return free memory to the kernel, so that no input reuses it unseen; return the size."""
+    gc.collect()
+    ctypes.CDLL(None).malloc_trim(0)
+    Path("/proc/self/clear_refs").write_text("5")  # proc(5): set the peak to the present size
+    return _peak_bytes()
 
 
 class _Fuzzer:
@@ -67,7 +79,7 @@ class _Fuzzer:
         self._target = target
         self.report = Report()
         self._run(target.shapes[0].build(1))  # imports and caches are no cost of an input
-        self._base_bytes = _peak_bytes()
+        gc.freeze()  # keeps the collection before each input short
 
     def grow(self, shape: Shape) -> None:
         """Try a shape at growing sizes, and close to the size from which it is refused."""
@@ -94,13 +106,15 @@ class _Fuzzer:
     def _measure(self, shape: Shape, count: int) -> tuple[bool, float]:
         report, data = self.report, shape.build(count)
         description = f"{count} x {shape}"
+        base_bytes = _reset_peak()
         error, spent_s = self._run(data)
+        grown_bytes = _peak_bytes() - base_bytes
         if report.processor_s < spent_s < _HOPELESS_S:  # a record may be the machine's noise
             spent_s = min(spent_s, self._run(data)[1], self._run(data)[1])
         report.runs += 1
         if spent_s > report.processor_s:
             report.processor_s, report.slowest = spent_s, description
-        if (grown_bytes := _peak_bytes() - self._base_bytes) > report.memory_bytes:
+        if grown_bytes > report.memory_bytes:
             report.memory_bytes, report.largest = grown_bytes, description
         if error is not None and not issubclass(error, self._target.refusals):
             report.crashes.setdefault(error.__name__, description)
