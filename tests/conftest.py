@@ -26,7 +26,16 @@ settings.load_profile("skep")
 # Daemons and managers are started by the hundred: what Python compiles for one is kept for all.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
-_LONGEST_FIRST = ("cluster", "root", "consensus", "managers", "sim")
+_LONGEST_FIRST = (
+    "cluster",
+    "root/build",
+    "manual",
+    "root",
+    "stateful",
+    "consensus",
+    "managers",
+    "sim",
+)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

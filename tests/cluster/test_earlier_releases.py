@@ -14,6 +14,7 @@ from tests.cluster.swarm import until_managers, until_state
 from tests.docker_plugins import needs_plugins
 from tests.formats import second_release
 from tests.formats.first_release import ARCHIVE, KEPT, hosts_of_the_archive, seen
+from tests.root.node import wait_until
 
 
 def filled(found: Any) -> Any:
@@ -33,6 +34,16 @@ def open_archive(hosts: Cluster, archive: Path) -> None:
         until_state(first, host, "Ready")
 
 
+def read_in_task(host: UpgradedHost, service: str, *paths: str) -> str:
+    """Return files of a task once one runs on the host.
+
+    Ask the engine: managers show the tasks of before the power cut as running until agents report.
+    """
+    listing = ("ps", "-q", "--filter", f"label=com.docker.swarm.service.name={service}")
+    wait_until(lambda: bool(host.docker(*listing).stdout), f"a task of {service}", 60)
+    return host.docker("exec", host.docker(*listing).stdout.split()[0], "cat", *paths).stdout
+
+
 def check_objects(first: UpgradedHost, except_service: str = "") -> None:
     """Compare all objects with the archive's list, and use some of them."""
     expected = json.loads((first.root / "seen.json").read_text())
@@ -48,12 +59,12 @@ def check_objects(first: UpgradedHost, except_service: str = "") -> None:
     docker = first.docker
     assert "3" == docker("inspect", "-f", "{{.State.ExitCode}}", "ended").stdout.strip()
     assert "out\n" == docker("logs", "ended").stdout
+    wait_until(lambda: first.inspect("running")["State"]["Running"], "the restart at boot", 60)
     assert "kept\n" == docker("exec", "running", "cat", "/rows/file").stdout
     docker("run", "--rm", "committed:1", "ls", "/own")
     for service, count in (("web", 2), ("everywhere", 1)):
         until_running(first, service, count)
-    web = until_running(first, "web", 2)[0]["Status"]["ContainerStatus"]["ContainerID"]
-    files = docker("exec", web, "cat", "/run/secrets/password", "/settings").stdout
+    files = read_in_task(first, "web", "/run/secrets/password", "/settings")
     assert "hush\ncolour = blue\n" == files
 
 
@@ -93,8 +104,7 @@ def test_data_of_the_second_release_opens_with_histories_caches_and_journal() ->
             keys += [] if name == "paused" else ["State", "Since"]
             assert [now[route][key] for key in keys] == [before[route][key] for key in keys]
 
-        task = until_running(first, "rotated", 1)[0]["Status"]["ContainerStatus"]["ContainerID"]
-        assert first.docker("exec", task, "cat", "/run/secrets/token").stdout == "second"
+        assert read_in_task(first, "rotated", "/run/secrets/token") == "second"
         until_running(first, "dependent", 1)
 
         assert "Completed" in second_release.buildx(first, "history", "ls")

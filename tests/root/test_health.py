@@ -43,6 +43,7 @@ def test_health_follows_what_the_probe_finds(daemon: Node) -> None:
     failed = health_of(daemon, "ill")["Log"]
     daemon.docker("exec", "ill", "touch", "/ok")
     becomes(daemon, "ill", "healthy")
+    daemon.docker("exec", "-d", "ill", "sleep", "1000")
     own_execs = daemon.inspect("ill")["ExecIDs"]
 
     status = daemon.docker("ps", "--filter", "health=healthy", "--format", "{{.Status}}").stdout
