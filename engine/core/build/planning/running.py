@@ -36,7 +36,7 @@ def run(state: StageState, instruction: Run) -> StageState:
         state, mount = _mount(state, flag)
         mounts.append(mount)
     # Before the copies are made: in the step, in the text of its id, and in the history.
-    state.scope.budget.spend_on(chain(words, words, state.variables, state.variables.values()))
+    state.scope.budget.spend_on(chain(words * 3, state.variables, state.variables.values()))
     action = RunCommand(
         arguments=tuple(words),
         environment=tuple(f"{name}={value}" for name, value in state.variables.items()),
