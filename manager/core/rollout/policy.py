@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from enum import StrEnum
+from fractions import Fraction
 from itertools import pairwise
 from typing import Any, Final
 
@@ -280,9 +281,9 @@ def _duration(key: str, text: str) -> int:
 
 
 def _part_ns(number: str, unit: str) -> int | None:
-    if unit in _DAYS:
-        return 24 * (duration_ns(f"{number}h") or 0)
-    return duration_ns(number + _UNITS.get(unit, unit))
+    """Multiply here: `duration_ns` refuses a duration that overflows Go's, and we cap it."""
+    unit_ns = duration_ns("24h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}")
+    return None if unit_ns is None else int(Fraction(number) * unit_ns)
 
 
 def _on_fail(key: str, text: str) -> bool:
