@@ -28,6 +28,9 @@ def open_archive(hosts: Cluster, archive: Path) -> None:
     """Start three managers after a power cut: with a dump, and a log behind it."""
     first = hosts[0]
     run("tar", "-C", str(first.root.parent), "--xattrs", "-xJf", str(archive))
+    for host in hosts:
+        # A reboot empties /run. The archived process id may now belong to another test's daemon.
+        (host.root / "skep.pid").unlink(missing_ok=True)
     start_all(hosts)
     until_managers(first, 3)
     for host in hosts:
