@@ -23,6 +23,7 @@ from engine.ports.build_sources import GitAccess, LentFiles
 from process.clock import SystemClock
 from tests.root.build_servers import CONTENT, GitServer, Site, listening, serving, serving_git
 from tests.root.build_tree import fill, listing
+from tests.root.node import wait_until
 from tests.root.test_images_unpack import entry, packed
 
 DIGEST = f"sha256:{hashlib.sha256(CONTENT).hexdigest()}"
@@ -327,6 +328,8 @@ async def test_redirect_loop_is_refused(site: Site, sources: BuildSourcesOnDisk)
 
 def files_containing(root: Path, text: bytes) -> list[Path]:
     """Return the regular files below a directory that contain a text."""
+    # A thread deletes discarded checkouts; the search must not run beside it.
+    wait_until(lambda: not any((root / "trash").iterdir()), "the trash to be empty")
     return [path for path in root.rglob("*") if path.is_file() and text in path.read_bytes()]
 
 
