@@ -18,7 +18,6 @@ class FakeRecords:
         self.on_apply = on_apply
         self.documents: dict[tuple[str, str], bytes] = {}
         self.is_failing = False
-        self.syncs = 0
 
     async def load(self, kind: Kind) -> dict[str, bytes]:
         """Return every document of a kind by key."""
@@ -36,5 +35,4 @@ class FakeRecords:
                 self.documents[change.kind, change.key] = change.document
 
     async def sync_files(self) -> None:
-        """Count the call."""
-        self.syncs += 1
+        """Do nothing: there are no files."""
