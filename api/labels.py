@@ -40,6 +40,12 @@ _CHECK: Final = "skep.rollout.check."
 
 LABELS: Final[Mapping[str, Label]] = {
     "skep.depends_on": Label(),
+    "skep.http.drain": Label(),
+    "skep.http.host": Label(),
+    "skep.http.port": Label(),
+    "skep.http.preview-host": Label(),
+    "skep.http.protocol": Label(),
+    "skep.http.trusted-proxies": Label(),
     "skep.ingress.health-port": Label(),
     "skep.ingress.policy": Label(),
     "skep.overlay.key-rotation": Label((Place.SWARM,)),
@@ -48,7 +54,9 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.replaced-at": Label((Place.NODE,), is_internal=True),
     "skep.rollout.bake": Label(),
     f"{_CHECK}NAME": Label(),
+    "skep.rollout.cookie": Label(),
     "skep.rollout.deadline": Label(),
+    "skep.rollout.header": Label(),
     "skep.rollout.interval": Label(),
     "skep.rollout.max-failed-connections": Label(),
     "skep.rollout.on-fail": Label(),
@@ -56,6 +64,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.rollout.replicas": Label(),
     "skep.rollout.smoke": Label(),
     "skep.rollout.steps": Label(),
+    "skep.rollout.sticky": Label(),
     "skep.rollout.strategy": Label(),
     "skep.rollout.webhook": Label(),
     "skep.rotate": Label((Place.SECRET,), is_switch=True),
@@ -67,7 +76,7 @@ LABELS: Final[Mapping[str, Label]] = {
 }
 
 # Any other label of these families is a mistake.
-_FAMILIES: Final = ("skep.rollout.", "skep.schedule.")
+_FAMILIES: Final = ("skep.http.", "skep.rollout.", "skep.schedule.")
 _OFF: Final = frozenset({"off", "false", "no", "0", "never", "none", "manual", "disabled", ""})
 _PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNORECASE)
 _SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")

@@ -44,6 +44,7 @@ from manager.consensus.consensus import Consensus
 from manager.core.network_keys import SECRET_BYTES
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import Match
+from manager.gateway.core.reports import GatewayReports
 from manager.gauges import gauges
 from manager.joining import join_cluster
 from manager.keeping import follow_raft_spec
@@ -256,6 +257,7 @@ class Manager:
         self._broker: LogBroker | None = None
         self._overlays: OverlayLoop | None = None
         self._keys: NetworkKeyLoop | None = None
+        self._reports: GatewayReports | None = None
         self._env = ClusterEnv(
             node_id=self.identity.node_id,
             store=self._store,
@@ -365,8 +367,10 @@ class Manager:
         self._dispatch = dispatch = DispatchLoop(self._store, self._clock, sessions)
         self._broker = broker = LogBroker(self._store, self._clock, sessions)
         self._overlays = overlays = OverlayLoop(self._store, self._clock, sessions)
+        self._reports = GatewayReports()
 
         def close() -> None:
+            self._reports = None
             self._sessions = self._dispatch = self._broker = self._overlays = self._keys = None
             broker.close()
             sessions.close()
@@ -417,7 +421,13 @@ class Manager:
             dispatcher=Dispatcher(
                 lambda: self._sessions, lambda: self._dispatch, self._view.leader
             ),
-            overlays=Overlays(lambda: self._overlays, lambda: self._keys, self._store, self._clock),
+            overlays=Overlays(
+                lambda: self._overlays,
+                lambda: self._keys,
+                self._store,
+                self._clock,
+                lambda: self._reports,
+            ),
             authority=Authority(
                 self._env, self._consensus, GrpcLeaderAuthority(lambda: self._standing.credentials)
             ),

@@ -32,10 +32,11 @@ need tini has_init
 need curl has curl
 need ca-certificates test -d /etc/ssl/certs
 has_server() { has "$1" || [ -x "/usr/sbin/$1" ]; }
+need haproxy has_server haproxy
 if [ "$purpose" = bench ]; then
     need wrk has wrk
     need iperf3 has iperf3
-    need nginx-light has_server nginx
+    need nghttp2-client has h2load
 fi
 if [ "$purpose" != run ]; then
     need crun has crun
@@ -47,6 +48,8 @@ if [ "$purpose" != run ]; then
     need iptables has iptables
     need git has git
     need prometheus has prometheus
+    need pebble has pebble
+    need nginx-light has_server nginx
     need debootstrap has debootstrap
     need e2fsprogs has_server mkfs.ext4
     need xfsprogs has_server mkfs.xfs

@@ -8,6 +8,7 @@ import msgspec
 
 from api.errors import Unsupported
 from api.types.cluster_networks import ClusterNetwork, PortConfig
+from api.types.gateway import GatewayReport, HttpRoute
 from api.types.overlay import (
     Member,
     NetworkUpdate,
@@ -51,6 +52,19 @@ def place_to_wire(place: Place) -> overlay_pb2.AttachResponse:
 def place_from_wire(answer: overlay_pb2.AttachResponse) -> Place:
     """Return a container's place on a network. Errors: Unsupported when the managers are newer."""
     return Place(_network_from_wire(answer.network), tuple(answer.addresses))
+
+
+def report_to_wire(session_id: str, report: GatewayReport) -> overlay_pb2.ReportRequest:
+    """Return the message of a gateway's report."""
+    return overlay_pb2.ReportRequest(session_id=session_id, report=msgspec.msgpack.encode(report))
+
+
+def report_from_wire(request: overlay_pb2.ReportRequest) -> GatewayReport:
+    """Return a gateway's report. Errors: Unsupported."""
+    try:
+        return msgspec.msgpack.decode(request.report, type=GatewayReport)
+    except msgspec.MsgspecError as error:
+        raise Unsupported(f"a gateway's report cannot be read: {error}") from error
 
 
 def _change_to_wire(change: NetworkUpdate) -> overlay_pb2.NetworkChange:
@@ -135,6 +149,7 @@ def _service_to_wire(service: OverlayService) -> overlay_pb2.ServiceEndpoint:
         ],
         local_only=service.is_local_only,
         health_port=service.health_port,
+        http=b"" if service.http is None else msgspec.msgpack.encode(service.http),
     )
 
 
@@ -150,7 +165,16 @@ def _service_from_wire(service: overlay_pb2.ServiceEndpoint) -> OverlayService:
         ),
         is_local_only=service.local_only,
         health_port=service.health_port,
+        http=_route_from_wire(service.http),
     )
+
+
+def _route_from_wire(data: bytes) -> HttpRoute | None:
+    """Return a route; None if this node cannot read it, and so balances by connection."""
+    try:
+        return msgspec.msgpack.decode(data, type=HttpRoute) if data else None
+    except msgspec.MsgspecError:
+        return None
 
 
 def _targets_to_wire(change: TargetsChange) -> overlay_pb2.TargetsChange:

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from api.types.cluster_networks import ClusterNetwork, PortConfig
+from api.types.gateway import HttpRoute
 
 
 class Member(Struct, frozen=True, kw_only=True):
@@ -31,7 +32,8 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     `targets` are the members that may receive traffic, with their weights. Without a virtual
     address, the names resolve to the targets in turn. `ports` are published on all nodes; only
     services on the ingress network have them. With `is_local_only`, a node sends its clients only
-    to its own targets. On `health_port`, each node reports their number; 0 for none.
+    to its own targets. On `health_port`, each node reports their number; 0 for none. With `http`,
+    a node's gateway takes the connections to that port; a node without one uses the weights.
     """
 
     id: str
@@ -41,6 +43,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     ports: tuple[PortConfig, ...] = ()
     is_local_only: bool = False
     health_port: int = 0
+    http: HttpRoute | None = None
 
 
 class TargetsChange(Struct, frozen=True, kw_only=True):

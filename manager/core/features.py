@@ -87,6 +87,10 @@ FEATURES: Final = (
         label="skep.rollout",
         is_used=policy.has_new_spelling,
     ),
+    Feature(name="HTTP routes", schema=3, label="skep.http"),
+    Feature(name="canaries by header", schema=3, label="skep.rollout.header"),
+    Feature(name="canaries by cookie", schema=3, label="skep.rollout.cookie"),
+    Feature(name="sticky canaries", schema=3, label="skep.rollout.sticky"),
 )
 
 

@@ -2,9 +2,48 @@
 
 from __future__ import annotations
 
+import re
+from fractions import Fraction
+from typing import Final
+
+from process.durations import duration_ns
+
+_MAX_DURATION_NS: Final = 100 * 365 * 24 * 3600 * 10**9
+_DURATION_PART = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?)\s*+([a-z]++)\s*+")
+_UNITS: Final = {
+    **dict.fromkeys(("sec", "secs", "second", "seconds"), "s"),
+    **dict.fromkeys(("min", "mins", "minute", "minutes"), "m"),
+    **dict.fromkeys(("hr", "hrs", "hour", "hours"), "h"),
+}
+_DAYS: Final = ("d", "day", "days")
+
 
 def unquote(text: str) -> str:
     """Remove blanks, and the quotes that YAML's list form leaves in `- name="value"`."""
     text = text.strip()
     is_quoted = len(text) > 1 and text[0] == text[-1] and text[0] in "\"'"
     return text[1:-1].strip() if is_quoted else text
+
+
+def parse_duration(text: str) -> int | None:
+    """Return the nanoseconds of a duration, or None if the text is none.
+
+    Accepts Go's form, and also blanks, longer names of units, and days.
+    """
+    lowered, position, total_ns = text.lower(), 0, 0
+    if lowered == "0":
+        return 0
+    while position < len(lowered) or not position:
+        part = _DURATION_PART.match(lowered, position)
+        part_ns = None if part is None else _part_ns(part[1], part[2])
+        if part is None or part_ns is None:
+            return None
+        position, total_ns = part.end(), total_ns + part_ns
+    # A longer time is as good as this one, and would not fit into a stored number.
+    return min(total_ns, _MAX_DURATION_NS)
+
+
+def _part_ns(number: str, unit: str) -> int | None:
+    """Multiply here: `duration_ns` refuses a duration that overflows Go's, and we cap it."""
+    unit_ns = duration_ns("24h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}")
+    return None if unit_ns is None else int(Fraction(number) * unit_ns)

@@ -22,6 +22,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import NETWORKS, NODES, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
+from manager.gateway.allocate import GatewayAllocator
 from manager.loops.feed import NEVER, follow
 from manager.ports.store import Store
 from process.clock import Clock
@@ -29,6 +30,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _CHUNK = 200
+_GATEWAY_RETRY_S = 5.0
 
 
 class AllocateLoop:
@@ -38,6 +40,7 @@ class AllocateLoop:
         self._store = store
         self._clock = clock
         self._given = Allocation(store.view())
+        self._gateways = GatewayAllocator(store.view(), self._given)
         self._services: dict[str, None] = {}
         self._tasks: dict[str, None] = {}
         self._nodes: dict[str, None] = {}
@@ -52,6 +55,7 @@ class AllocateLoop:
     def look(self, view: View) -> None:
         """Read all allocations; schedule objects that lack one."""
         self._given = Allocation(view)
+        self._gateways = GatewayAllocator(view, self._given)
         self._look_at_services(view)
         self._tasks = {each.id: None for each in view.tasks if _is_new(each)}
         self._nodes = {each.id: None for each in view.nodes}
@@ -82,6 +86,7 @@ class AllocateLoop:
                     self._refused_nodes.pop(node.id, None)
                 elif not self._given.is_node_complete(node):
                     self._nodes[node.id] = None
+        self._gateways.take(event, self._store.view())
 
     async def act(self) -> float:
         """Allocate what is requested."""
@@ -91,10 +96,12 @@ class AllocateLoop:
         if self._services:
             services, self._services = self._services, {}
             await self._store.batch(self._service_changes(services))
+        if gateways := self._gateways.changes(self._store.view()):
+            await self._store.batch(gateways)
         if self._tasks:
             tasks, self._tasks = [*self._tasks], {}
             await self._store.batch(self._task_change(each) for each in _chunks(tasks))
-        return NEVER
+        return _GATEWAY_RETRY_S if self._gateways.is_waiting else NEVER
 
     def _look_at_services(self, view: View) -> None:
         for service in view.services:

@@ -12,6 +12,7 @@ from manager.core.dispatcher.overlays import (
     NodeOverlays,
     Touched,
     touched_by,
+    touched_by_gateway,
     touched_by_node,
     touched_by_service,
 )
@@ -77,6 +78,8 @@ class OverlayLoop:
                     self._note({network.id: Touched()})
             case Node() as node:
                 is_gone = event.action is Action.REMOVE
+                before, after = (node, None) if is_gone else (event.old, node)
+                self._note(touched_by_gateway(before, after), node.id)
                 self._take_node(None if is_gone else event.old, node)
             case Cluster() as cluster if keys_of(cluster) != keys_of(event.old):
                 networks = self._store.view().networks

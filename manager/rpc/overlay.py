@@ -11,13 +11,14 @@ from msgspec.structs import replace
 from api.types.overlay import NetworkUpdate, OverlayUpdate, Place
 from manager.cluster.attachments import Wish, attach, keep
 from manager.core.cluster_network import network_to_api
+from manager.gateway.core.reports import GatewayReports
 from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
 from manager.ports.outcomes import NotLeader
 from manager.ports.store import Store
 from manager.rpc.guard import caller
 from process.clock import Clock
-from protos.overlay import place_to_wire, to_wire
+from protos.overlay import place_to_wire, report_from_wire, to_wire
 from protos.skep.v1 import overlay_pb2 as wire
 from protos.skep.v1.overlay_pb2_grpc import OverlayServicer
 
@@ -29,7 +30,7 @@ _LONGEST_S = 30.0
 
 
 class Overlays(OverlayServicer):
-    """Serves agents while this manager leads; `loop` and `keys` are None while another one does."""
+    """Serves agents while this manager leads; the functions return None while another one does."""
 
     def __init__(
         self,
@@ -37,7 +38,9 @@ class Overlays(OverlayServicer):
         keys: Callable[[], NetworkKeyLoop | None],
         store: Store,
         clock: Clock,
+        reports: Callable[[], GatewayReports | None] = lambda: None,
     ) -> None:
+        self._reports = reports
         self._loop = loop
         self._keys = keys
         self._store = store
@@ -62,6 +65,15 @@ class Overlays(OverlayServicer):
         """Record that the caller's node has applied its updates. Errors: NoSession, NotLeader."""
         self._led().confirm(caller().node_id, request.session_id, request.sequence)
         return wire.ConfirmResponse()
+
+    async def Report(self, request: wire.ReportRequest, context: Context) -> wire.ReportResponse:
+        """Record the report of the caller's gateway. Errors: NoSession, NotLeader, Unsupported."""
+        self._led().check(caller().node_id, request.session_id)
+        reports = self._reports()
+        if reports is None:
+            raise NotLeader
+        reports.add(caller().node_id, report_from_wire(request))
+        return wire.ReportResponse()
 
     async def Settled(self, request: wire.SettledRequest, context: Context) -> wire.SettledResponse:
         """Return when all nodes have the present state. Errors: NoSession, NotLeader."""

@@ -29,6 +29,7 @@ METHODS: Mapping[str, frozenset[Role]] = {
     "/skep.v1.Logs/Publish": _NODES,
     "/skep.v1.Overlay/Watch": _NODES,
     "/skep.v1.Overlay/Confirm": _NODES,
+    "/skep.v1.Overlay/Report": _NODES,
     "/skep.v1.Overlay/Settled": _NODES,
     "/skep.v1.Overlay/Attach": _NODES,
     "/skep.v1.Overlay/Keep": _NODES,

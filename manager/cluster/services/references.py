@@ -22,6 +22,7 @@ from manager.core.objects.service import Service
 from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
 from manager.core.validate.networks import NODE_LOCAL_DRIVERS
+from manager.gateway.core.admission import check_hosts
 
 _Port = tuple[str, int]
 
@@ -73,10 +74,12 @@ def _name_of(found: Secret | Config | None) -> str | None:
 
 
 def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
-    """Refuse ports that another service publishes on all nodes. Errors: PublishedPortTaken.
+    """Refuse ports that another service publishes on all nodes, and host names that it has.
 
     Ports published only on a task's own node may be shared: the scheduler separates the tasks.
+    Errors:  PublishedPortTaken, HostTaken, GatewayPortTaken.
     """
+    check_hosts(tx, spec, service_id)
     ports = [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
     ports = [*ports, *health_ports(spec)]
     everywhere = {_key(port) for port in ports if port.PublishedPort and not _is_host(port)}

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from api.cluster_errors import FailedPrecondition
 from api.types.cluster_networks import Endpoint, NetworkAttachmentConfig
+from api.types.gateway import gateway_id
 from api.types.tasks import TaskState
 from manager.core.allocator.addresses import Addresses
 from manager.core.allocator.node_local import NODE_LOCAL
@@ -99,8 +100,9 @@ class Allocation:
 
     def note_node(self, node: Node, *, is_gone: bool = False) -> None:
         """Record a node's addresses; a removed node releases them."""
-        attachments = {} if is_gone else {each.network_id: each.addresses for each in node.networks}
-        self.addresses.take(node.id, attachments)
+        for owner, owned in (node.id, node.networks), (gateway_id(node.id), node.gateway_networks):
+            attachments = {} if is_gone else {each.network_id: each.addresses for each in owned}
+            self.addresses.take(owner, attachments)
 
     def is_complete(self, service: Service) -> bool:
         """Return whether the service has all allocations that its spec needs."""

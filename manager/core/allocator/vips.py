@@ -15,6 +15,7 @@ from api.types.services import ServiceSpec
 from manager.core.allocator.addresses import Addresses, Attachments
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.objects.service import Service
+from manager.gateway.core.labels import http_settings
 
 
 def attachments_of(spec: ServiceSpec) -> list[NetworkAttachmentConfig]:
@@ -23,9 +24,15 @@ def attachments_of(spec: ServiceSpec) -> list[NetworkAttachmentConfig]:
 
 
 def is_on_ingress(spec: ServiceSpec) -> bool:
-    """Return whether the service publishes a port on all nodes."""
+    """Return whether the service is on the ingress network: for published ports, or host names."""
     ports = spec.EndpointSpec.Ports if spec.EndpointSpec is not None else []
-    return any(port.PublishMode != PublishMode.HOST for port in ports)
+    return any(port.PublishMode != PublishMode.HOST for port in ports) or has_hosts_only(spec)
+
+
+def has_hosts_only(spec: ServiceSpec) -> bool:
+    """Return whether a service has host names, but no network on which gateways reach its tasks."""
+    settings = None if attachments_of(spec) else http_settings(spec.Labels)
+    return settings is not None and bool(settings.hosts)
 
 
 def networks_of(spec: ServiceSpec, ingress_id: str) -> list[str]:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from api.types.cluster_networks import PortConfig, PublishMode
+from api.types.gateway import gateway_id
 from api.types.overlay import Member, OverlayService
 from api.types.tasks import UNHEALTHY, TaskState
 from manager.core.allocator.vips import attachments_of, bare_by_network
@@ -22,6 +23,7 @@ from manager.core.objects.task import Task, TaskNetwork
 from manager.core.orchestrator.view import is_up
 from manager.core.rollout.traffic import side_of, split_id, weights_of
 from manager.core.store.query import View
+from manager.gateway.core.routes import route_of
 
 
 def is_member(task: Task) -> bool:
@@ -47,7 +49,7 @@ def is_target_of(view: View, task: Task, service_id: str, network_id: str) -> bo
 
 
 def member_of(view: View, network_id: str, member_id: str) -> Member | None:
-    """Return a member of a network by the id of its task or node; None where it is none."""
+    """Return a member of a network by the id of its task, node or gateway; None if it is none."""
     task = view.tasks.get(member_id)
     if task is not None:
         node = view.nodes.get(task.node_id)
@@ -58,10 +60,11 @@ def member_of(view: View, network_id: str, member_id: str) -> Member | None:
         is_ingress = network is not None and network.spec.Ingress
         names = names_of(task, network_id) if is_ingress else dns_names(task, network_id, node)
         return _member(task.id, names, task.networks, network_id, node)
-    node = view.nodes.get(member_id)
+    node = view.nodes.get(member_id.removesuffix(gateway_id("")))
     if node is None:
         return None
-    return _member(node.id, (), node.networks, network_id, node)
+    attachments = node.networks if member_id == node.id else node.gateway_networks
+    return _member(member_id, (), attachments, network_id, node)
 
 
 def endpoint_of(view: View, network: Network, endpoint_id: str) -> OverlayService | None:
@@ -79,7 +82,8 @@ def endpoint_of(view: View, network: Network, endpoint_id: str) -> OverlayServic
     ]
     targets = weights_of(view, service, tasks)
     addresses = bare_by_network(service.endpoint.VirtualIPs).get(network.id, ())
-    if not targets and not addresses:
+    route = route_of(view, service, network, targets)
+    if not targets and not addresses and (route is None or not route.hosts):
         return None
     is_ingress = network.spec.Ingress
     return OverlayService(
@@ -90,6 +94,7 @@ def endpoint_of(view: View, network: Network, endpoint_id: str) -> OverlayServic
         ports=tuple(_ingress_ports(service)) if is_ingress else (),
         is_local_only=is_local_only(service.spec),
         health_port=health_port(service.spec) if is_ingress else 0,
+        http=route,
     )
 
 

@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from api.types.gateway import gateway_id
 from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService, TargetsChange
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.allocator.vips import networks_of
@@ -28,6 +29,7 @@ from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout
 from manager.core.rollout.traffic import side_ids
 from manager.core.store.query import View
+from manager.gateway.core.labels import PORT as HTTP_PORT_LABEL
 
 T = TypeVar("T")
 
@@ -151,7 +153,9 @@ def _sides(told: _Told, view: View, service_id: str) -> set[str]:
     After a rollout this is so while the node still has the sides; otherwise the set is empty.
     """
     ids = side_ids(service_id)
-    if active_rollout(view, service_id) is None and not any(each in told.services for each in ids):
+    route = told.services[service_id].http if service_id in told.services else None
+    has_sides = any(each in told.services for each in ids) or (route and route.split)
+    if active_rollout(view, service_id) is None and not has_sides:
         return set()
     return {service_id, *ids}
 
@@ -196,6 +200,8 @@ def touched_by_node(view: View, node: Node, *, has_moved: bool) -> dict[str, Tou
     which adds or removes its tasks as targets.
     """
     touched = {each.network_id: Touched({node.id}) for each in node.networks} if has_moved else {}
+    for each in node.gateway_networks if has_moved else ():
+        touched.setdefault(each.network_id, Touched()).members.add(gateway_id(node.id))
     for task in view.tasks.by(node=node.id):
         for each in task.networks:
             found = touched.setdefault(each.network_id, Touched())
@@ -204,6 +210,15 @@ def touched_by_node(view: View, node: Node, *, has_moved: bool) -> dict[str, Tou
             if task.service_id:
                 found.targets.setdefault(task.service_id, set()).add(task.id)
     return touched
+
+
+def touched_by_gateway(old: Node | None, node: Node | None) -> dict[str, Touched]:
+    """Return the networks that a node's gateway has joined or left; None stands for no node."""
+    before, after = (
+        {(each.network_id, *each.addresses, at.id) for each in at.gateway_networks} if at else set()
+        for at in (old, node)
+    )
+    return {key[0]: Touched({gateway_id(key[-1])}) for key in before ^ after}
 
 
 def touched_by_service(service: Service, ingress_id: str) -> dict[str, Touched]:
@@ -216,7 +231,8 @@ def touched_by_service(service: Service, ingress_id: str) -> dict[str, Touched]:
 def networks_of_node(view: View, node_id: str) -> list[str]:
     """Return the networks of a node, those of its own attachments first."""
     node = view.nodes.get(node_id)
-    own = [each.network_id for each in node.networks] if node is not None else []
+    attachments = [*node.networks, *node.gateway_networks] if node is not None else []
+    own = [each.network_id for each in attachments]
     of_tasks = (
         each.network_id
         for task in view.tasks.by(node=node_id)
@@ -233,11 +249,13 @@ def all_of(network: Network, view: View) -> Touched:
     members = {each.id for each in tasks}
     if network.spec.Ingress:
         members |= {each.id for each in view.nodes}
+    members |= {gateway_id(each.id) for each in view.nodes if each.gateway_networks}
     services = {each.service_id for each in tasks if each.service_id}
     services |= {
         service.id
         for service in view.services
         if any(each.NetworkID == network.id for each in service.endpoint.VirtualIPs)
+        or (HTTP_PORT_LABEL in service.spec.Labels and network.id in networks_of(service.spec, ""))
     }
     return Touched(members, services)
 

@@ -43,7 +43,7 @@ class Node(StoredObject, frozen=True, kw_only=True):
 
     `manager` is set while the node is a raft member. Leader and reachability change too often to be
     stored: ask the consensus. `networks` are the node's own attachments, such as the ingress
-    network.
+    network; `gateway_networks` are those of its HTTP gateway.
     """
 
     spec: NodeSpec = field(default_factory=NodeSpec)
@@ -54,3 +54,4 @@ class Node(StoredObject, frozen=True, kw_only=True):
     certificate: NodeCertificate = field(default_factory=NodeCertificate)
     data_path_address: str = ""
     networks: list[TaskNetwork] = field(default_factory=list)
+    gateway_networks: list[TaskNetwork] = field(default_factory=list)

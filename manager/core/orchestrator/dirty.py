@@ -5,7 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.types.services import ServiceSpec
-from api.types.tasks import Placement, TaskSpec
+from api.types.tasks import Placement, TaskSpec, TaskState
+from manager.core.allocator.vips import has_hosts_only
 from manager.core.content_references import content_ids, without_versions
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -26,6 +27,8 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
         return False
     if task.endpoint.Spec != (service.spec.EndpointSpec or NO_ENDPOINT):
         return True
+    if not task.networks and task.status.State > TaskState.NEW and has_hosts_only(service.spec):
+        return True  # the gateway cannot reach it
     before, after = task.spec, service.spec.TaskTemplate
     if before is after or before == after:
         return False

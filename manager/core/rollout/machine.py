@@ -108,9 +108,13 @@ def _await_replicas(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollou
 def is_watched(rollout: Rollout) -> bool:
     """Tell whether failures of the new tasks matter: not after they were kept for inspection."""
     if rollout.state is S.PAUSED:
-        is_kept = rollout.pauses_on_failure and not rollout.share and reasons.is_halted(rollout)
-        return not is_kept
+        return not is_kept_for_inspection(rollout)
     return rollout.state in (S.HOLDING, S.BAKING)
+
+
+def is_kept_for_inspection(rollout: Rollout) -> bool:
+    """Return whether the new tasks have failed, and `on-fail=pause` keeps them without traffic."""
+    return rollout.pauses_on_failure and not rollout.share and reasons.is_halted(rollout)
 
 
 def needs_smoke_test(rollout: Rollout) -> bool:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from enum import StrEnum
-from fractions import Fraction
 from itertools import pairwise
 from typing import Any, Final
 
@@ -14,9 +13,9 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
+from manager.core.label_values import parse_duration, unquote
 from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Analysis, ConnectionLimit, Step
 from manager.core.rollout.checks import parse_check, validate_check
-from process.durations import duration_ns
 
 PREFIX: Final = "skep.rollout."
 MATCH, FULL = 0, -1
@@ -25,7 +24,6 @@ MAX_CHECKS: Final = 20
 MAX_CHECKS_LENGTH: Final = 8192
 _SECOND_NS: Final = 10**9
 _MINUTE_NS: Final = 60 * _SECOND_NS
-_MAX_DURATION_NS: Final = 100 * 365 * 24 * 60 * _MINUTE_NS
 _CHECK: Final = "check."
 _WHOLE: Final = 100
 _UNSEEN: Final = Step(0, 0)
@@ -35,13 +33,6 @@ _GATE = "pause"
 _CONNECTIONS: Final = "max-failed-connections"
 _USUAL_LIMIT: Final = ConnectionLimit(5.0, 20)
 _LIMIT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)\s*+%?\s*+(?::\s*+([0-9]{1,9}))?")
-_DURATION_PART = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?)\s*+([a-z]++)\s*+")
-_UNITS: Final = {
-    **dict.fromkeys(("sec", "secs", "second", "seconds"), "s"),
-    **dict.fromkeys(("min", "mins", "minute", "minutes"), "m"),
-    **dict.fromkeys(("hr", "hrs", "hour", "hours"), "h"),
-}
-_DAYS: Final = ("d", "day", "days")
 _OLD_DURATION: Final = r"(?:[0-9.]++(?:h|ms|us|ns|m|s))++"
 _OLD_SPELLINGS: Final = {
     "strategy": "rolling|canary|blue-green",
@@ -97,7 +88,7 @@ def validate_labels(labels: Mapping[str, str], *stored: Mapping[str, str]) -> No
             f"with {MAX_CHECKS_LENGTH} characters together",
         )
     for key in checks:
-        validate_check(PREFIX + key, _unquote(changed[key]))
+        validate_check(PREFIX + key, unquote(changed[key]))
 
 
 def has_new_spelling(spec: ServiceSpec) -> bool:
@@ -110,7 +101,7 @@ def has_new_spelling(spec: ServiceSpec) -> bool:
     if any(len(text) > MAX_LABEL_LENGTH for text in given.values()):
         return False
     is_new = (given.get("strategy") == Strategy.ROLLING and len(given) > 1) or any(
-        text != _unquote(text) or not re.fullmatch(_OLD_SPELLINGS.get(key, "(?s).*"), text)
+        text != unquote(text) or not re.fullmatch(_OLD_SPELLINGS.get(key, "(?s).*"), text)
         for key, text in given.items()
     )
     if not is_new or len(given) > MAX_CHECKS + len(_READERS):
@@ -122,20 +113,13 @@ def has_new_spelling(spec: ServiceSpec) -> bool:
     return True
 
 
-def _unquote(text: str) -> str:
-    """Remove the quotes that YAML's list form leaves in `- name="value"`."""
-    text = text.strip()
-    is_quoted = len(text) > 1 and text[0] == text[-1] and text[0] in "\"'"
-    return text[1:-1].strip() if is_quoted else text
-
-
 def policy_of(spec: ServiceSpec) -> Policy:
     """Return a service's rollout policy.
 
     Errors:  InvalidSpec, with the name of an invalid label.
     """
     given = {
-        name.removeprefix(PREFIX): _unquote(text)
+        name.removeprefix(PREFIX): unquote(text)
         for name, text in spec.Labels.items()
         if name.startswith(PREFIX)
     }
@@ -266,24 +250,10 @@ def _canaries(key: str, text: str) -> int:
 
 
 def _duration(key: str, text: str) -> int:
-    """Parse a duration in Go's form, or with blanks, longer names of units, and days."""
-    lowered, position, total_ns = text.lower(), 0, 0
-    if lowered == "0":
-        return 0
-    while position < len(lowered) or not position:
-        part = _DURATION_PART.match(lowered, position)
-        part_ns = None if part is None else _part_ns(part[1], part[2])
-        if part is None or part_ns is None:
-            raise _refused(key, f"{text!r} is not a duration: write 90s, 5m or 1h30m")
-        position, total_ns = part.end(), total_ns + part_ns
-    # A longer time is as good as this one, and would not fit into a stored number.
-    return min(total_ns, _MAX_DURATION_NS)
-
-
-def _part_ns(number: str, unit: str) -> int | None:
-    """Multiply here: `duration_ns` refuses a duration that overflows Go's, and we cap it."""
-    unit_ns = duration_ns("24h" if unit in _DAYS else f"1{_UNITS.get(unit, unit)}")
-    return None if unit_ns is None else int(Fraction(number) * unit_ns)
+    found = parse_duration(text)
+    if found is None:
+        raise _refused(key, f"{text!r} is not a duration: write 90s, 5m or 1h30m")
+    return found
 
 
 def _on_fail(key: str, text: str) -> bool:

@@ -11,11 +11,13 @@ from typing import Any, Final
 from msgspec import Struct
 
 from api.additions import Additions, version_needed
+from manager.core.objects.node import Node
 from manager.core.objects.service import JobRun
 from manager.core.store.tables import Table
 
 FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     JobRun: {"is_waiting": 2, "considered_ns": 2},
+    Node: {"gateway_networks": 3},
 }
 """The added fields and their schemas, by Struct (stored objects and Structs inside them)."""
 

@@ -42,30 +42,48 @@ class NetworkKey(_message.Message):
     def __init__(self, secret: _Optional[bytes] = ..., lamport_time: _Optional[int] = ...) -> None: ...
 
 class ConfirmRequest(_message.Message):
-    __slots__ = ("session_id", "sequence")
+    __slots__ = ("session_id", "sequence", "draining")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    DRAINING_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     sequence: int
-    def __init__(self, session_id: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
+    draining: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, session_id: _Optional[str] = ..., sequence: _Optional[int] = ..., draining: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ConfirmResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class ReportRequest(_message.Message):
+    __slots__ = ("session_id", "report")
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    REPORT_FIELD_NUMBER: _ClassVar[int]
+    session_id: str
+    report: bytes
+    def __init__(self, session_id: _Optional[str] = ..., report: _Optional[bytes] = ...) -> None: ...
+
+class ReportResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class SettledRequest(_message.Message):
-    __slots__ = ("session_id", "limit_ms")
+    __slots__ = ("session_id", "limit_ms", "task_id")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     LIMIT_MS_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     limit_ms: int
-    def __init__(self, session_id: _Optional[str] = ..., limit_ms: _Optional[int] = ...) -> None: ...
+    task_id: str
+    def __init__(self, session_id: _Optional[str] = ..., limit_ms: _Optional[int] = ..., task_id: _Optional[str] = ...) -> None: ...
 
 class SettledResponse(_message.Message):
-    __slots__ = ("settled",)
+    __slots__ = ("settled", "draining")
     SETTLED_FIELD_NUMBER: _ClassVar[int]
+    DRAINING_FIELD_NUMBER: _ClassVar[int]
     settled: bool
-    def __init__(self, settled: _Optional[bool] = ...) -> None: ...
+    draining: bool
+    def __init__(self, settled: _Optional[bool] = ..., draining: _Optional[bool] = ...) -> None: ...
 
 class AttachRequest(_message.Message):
     __slots__ = ("session_id", "container_id", "names", "network", "addresses")
@@ -166,7 +184,7 @@ class Member(_message.Message):
     def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., node_id: _Optional[str] = ..., node_address: _Optional[str] = ...) -> None: ...
 
 class ServiceEndpoint(_message.Message):
-    __slots__ = ("id", "names", "addresses", "targets", "ports", "local_only", "health_port")
+    __slots__ = ("id", "names", "addresses", "targets", "ports", "local_only", "health_port", "http")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
@@ -174,6 +192,7 @@ class ServiceEndpoint(_message.Message):
     PORTS_FIELD_NUMBER: _ClassVar[int]
     LOCAL_ONLY_FIELD_NUMBER: _ClassVar[int]
     HEALTH_PORT_FIELD_NUMBER: _ClassVar[int]
+    HTTP_FIELD_NUMBER: _ClassVar[int]
     id: str
     names: _containers.RepeatedScalarFieldContainer[str]
     addresses: _containers.RepeatedScalarFieldContainer[str]
@@ -181,7 +200,8 @@ class ServiceEndpoint(_message.Message):
     ports: _containers.RepeatedCompositeFieldContainer[Port]
     local_only: bool
     health_port: int
-    def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., local_only: _Optional[bool] = ..., health_port: _Optional[int] = ...) -> None: ...
+    http: bytes
+    def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., local_only: _Optional[bool] = ..., health_port: _Optional[int] = ..., http: _Optional[bytes] = ...) -> None: ...
 
 class Target(_message.Message):
     __slots__ = ("member_id", "weight")

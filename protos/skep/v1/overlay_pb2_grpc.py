@@ -44,6 +44,11 @@ class OverlayStub:
                 request_serializer=protos_dot_skep_dot_v1_dot_overlay__pb2.ConfirmRequest.SerializeToString,
                 response_deserializer=protos_dot_skep_dot_v1_dot_overlay__pb2.ConfirmResponse.FromString,
                 _registered_method=True)
+        self.Report = channel.unary_unary(
+                '/skep.v1.Overlay/Report',
+                request_serializer=protos_dot_skep_dot_v1_dot_overlay__pb2.ReportRequest.SerializeToString,
+                response_deserializer=protos_dot_skep_dot_v1_dot_overlay__pb2.ReportResponse.FromString,
+                _registered_method=True)
         self.Settled = channel.unary_unary(
                 '/skep.v1.Overlay/Settled',
                 request_serializer=protos_dot_skep_dot_v1_dot_overlay__pb2.SettledRequest.SerializeToString,
@@ -82,6 +87,14 @@ class OverlayServicer:
     def Confirm(self, request, context):
         """Confirm that the node's tables include a message and all earlier ones.
         Errors: NOT_FOUND if the session has ended.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Report(self, request, context):
+        """Report the requests that the node's gateway has counted for rollouts.
+        Errors: as Watch.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -136,6 +149,11 @@ def add_OverlayServicer_to_server(servicer, server):
                     servicer.Confirm,
                     request_deserializer=protos_dot_skep_dot_v1_dot_overlay__pb2.ConfirmRequest.FromString,
                     response_serializer=protos_dot_skep_dot_v1_dot_overlay__pb2.ConfirmResponse.SerializeToString,
+            ),
+            'Report': grpc.unary_unary_rpc_method_handler(
+                    servicer.Report,
+                    request_deserializer=protos_dot_skep_dot_v1_dot_overlay__pb2.ReportRequest.FromString,
+                    response_serializer=protos_dot_skep_dot_v1_dot_overlay__pb2.ReportResponse.SerializeToString,
             ),
             'Settled': grpc.unary_unary_rpc_method_handler(
                     servicer.Settled,
@@ -212,6 +230,33 @@ class Overlay:
             '/skep.v1.Overlay/Confirm',
             protos_dot_skep_dot_v1_dot_overlay__pb2.ConfirmRequest.SerializeToString,
             protos_dot_skep_dot_v1_dot_overlay__pb2.ConfirmResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Report(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/skep.v1.Overlay/Report',
+            protos_dot_skep_dot_v1_dot_overlay__pb2.ReportRequest.SerializeToString,
+            protos_dot_skep_dot_v1_dot_overlay__pb2.ReportResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1,0 +1,155 @@
+"""HTTP routes as managers describe them to nodes, and the reports of the nodes' gateways.
+
+Only managers and agents use these types. Their texts come from users' labels: they are data, and
+never part of a proxy's syntax.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from itertools import zip_longest
+from typing import Final
+
+from msgspec import Struct
+
+HTTP_PORT: Final = 80
+HTTPS_PORT: Final = 443
+LATENCY_BOUNDS_MS: Final = (
+    *(1, 2, 3, 5, 7, 10, 15, 20, 30, 50, 75, 100, 150, 200, 250, 300, 400, 500, 750),
+    *(1000, 1500, 2000, 3000, 5000, 10000, 30000),
+)
+"""Inclusive upper bounds of the latency buckets; one more bucket holds slower requests."""
+
+
+def gateway_id(node_id: str) -> str:
+    """Return the id of a node's gateway as a member of overlay networks."""
+    return f"{node_id}+gateway"
+
+
+class TaskProtocol(StrEnum):
+    """The protocol in which the gateway speaks to tasks."""
+
+    AUTO = "auto"
+    HTTP1 = "http1"
+    H2C = "h2c"
+
+
+class Side(StrEnum):
+    """A side of a rollout."""
+
+    STABLE = "stable"
+    CANARY = "canary"
+
+
+class RequestField(Struct, frozen=True, kw_only=True):
+    """A header or cookie of a request. With a `value`, only that exact value matches."""
+
+    name: str
+    is_cookie: bool = False
+    value: str = ""
+
+
+class Split(Struct, frozen=True, kw_only=True):
+    """The division of a route's requests between the sides of a rollout.
+
+    canaries:  the targets on the new side; all others are stable.
+    share:     the percentage of requests for the new side.
+    matches:   requests with one of these fields go to the new side, whatever the share.
+    sticky:    a field that identifies a user; its hash with `salt` decides the side.
+    sets_sticky_cookie: the gateway gives `sticky` a random value where a request has none.
+    period:    the name under which requests are counted; a new one starts new counts.
+
+    Without new targets, all requests go to the stable side. Without stable targets, all go to the
+    new side, unless the share is 0.
+    """
+
+    period: str
+    share: int
+    canaries: tuple[str, ...] = ()
+    matches: tuple[RequestField, ...] = ()
+    sticky: RequestField | None = None
+    sets_sticky_cookie: bool = False
+    salt: str = ""
+
+
+class HostRule(Struct, frozen=True, kw_only=True):
+    """A host name in lower case, and a path prefix, on ports 80 and 443.
+
+    The name may begin with `*.`, which stands for one label. The prefix is "" or begins with a
+    slash, and matches whole segments. An exact name wins over `*.`, then the longest prefix.
+    is_preview: requests go to the new side while it has targets.
+    """
+
+    name: str
+    path: str = ""
+    is_preview: bool = False
+
+
+class HostCertificate(Struct, frozen=True, kw_only=True):
+    """A certificate chain and its private key in one PEM text, and the host names it serves."""
+
+    names: tuple[str, ...]
+    pem: bytes
+
+    def __repr__(self) -> str:
+        return f"HostCertificate(names={self.names})"
+
+
+class HttpRoute(Struct, frozen=True, kw_only=True):
+    """A service's HTTP port, whose requests the gateway balances one by one.
+
+    Only one of a service's networks has its `hosts`, `certificates` and `acme_thumbprint`.
+    certificates:    plain requests for a name with a certificate are redirected to HTTPS.
+    acme_thumbprint: the gateway answers HTTP challenges for the hosts with this account key.
+    trusted_proxies: subnets whose `Forwarded` and `X-Forwarded-…` headers are kept.
+    """
+
+    port: int
+    protocol: TaskProtocol = TaskProtocol.AUTO
+    split: Split | None = None
+    hosts: tuple[HostRule, ...] = ()
+    certificates: tuple[HostCertificate, ...] = ()
+    acme_thumbprint: str = ""
+    trusted_proxies: tuple[str, ...] = ()
+
+
+class RequestCount(Struct, frozen=True, gc=False):
+    """Requests, the failed ones among them, and the answered ones by latency bucket.
+
+    A request has failed if its status is 5xx, its gRPC status blames the server, or its task gave
+    no answer. Latency is the time to the head of the answer; missing buckets are empty.
+    """
+
+    requests: int = 0
+    errors: int = 0
+    latencies: tuple[int, ...] = ()
+
+    def __add__(self, other: RequestCount) -> RequestCount:
+        buckets = zip_longest(self.latencies, other.latencies, fillvalue=0)
+        return RequestCount(
+            self.requests + other.requests, self.errors + other.errors, tuple(map(sum, buckets))
+        )
+
+
+class SideCount(Struct, frozen=True, kw_only=True):
+    """The requests to one side in one period, since the node's proxy started.
+
+    is_chosen: they came by a match or a preview host, not by the share.
+    """
+
+    service_id: str
+    period: str
+    side: Side
+    is_chosen: bool = False
+    count: RequestCount
+
+
+class GatewayReport(Struct, frozen=True, kw_only=True):
+    """A node's counts for rollouts in progress, and why its gateway does not work ("" if it does).
+
+    instance: changes whenever the counts start again at zero.
+    """
+
+    instance: str = ""
+    counts: tuple[SideCount, ...] = ()
+    problem: str = ""

@@ -1,0 +1,1 @@
+"""The HTTP gateway of a node: its sandbox, its routes, and the proxy that serves them."""

@@ -1,0 +1,1 @@
+"""Decisions of the gateway on a node, free of I/O."""

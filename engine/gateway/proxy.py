@@ -1,0 +1,50 @@
+"""The port to the HTTP proxy of a node."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Protocol
+
+from api.types.gateway import GatewayReport
+from engine.gateway.core.route import Route
+
+
+class Proxy(Protocol):
+    """A proxy process in the gateway's sandbox. It outlives the daemon.
+
+    It serves host names on ports 80 and 443 of every address; the sandbox's firewall decides who
+    reaches them.
+    """
+
+    async def start(self, namespace_path: str) -> None:
+        """Adopt the running proxy with its routes, or start one; restart it whenever it dies.
+
+        Errors:  Unsupported if the program is missing or too old; Internal.
+        """
+
+    async def apply(
+        self, changes: Mapping[str, Route | None], *, is_complete: bool = False
+    ) -> None:
+        """Set routes by key, and remove those given as None; a complete change replaces all.
+
+        On return, new requests follow the change. A route that cannot be served is named in the
+        report's problem, and does not affect the others. Errors: Internal.
+        """
+
+    def port_of(self, key: str) -> int:
+        """Return a route's port, which stays the same while the route exists; 0 if it has none."""
+        ...
+
+    async def draining(self) -> frozenset[str]:
+        """Return the tasks that have left their routes, but still have requests in progress."""
+        ...
+
+    async def report(self) -> GatewayReport:
+        """Return the counts of the routes with a split, for all periods of that rollout."""
+        ...
+
+    async def detach(self) -> None:
+        """Stop watching the proxy, and leave it running."""
+
+    async def stop(self) -> None:
+        """End the proxy and remove its files, also those that an earlier daemon left."""

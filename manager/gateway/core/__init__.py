@@ -1,0 +1,1 @@
+"""Decisions of the gateway on managers, free of I/O."""

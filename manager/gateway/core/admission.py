@@ -1,0 +1,94 @@
+"""Refuse a route that cannot work, or that would take a host name or port from another service."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from api.errors import Conflict
+from api.types.gateway import HTTP_PORT, HTTPS_PORT
+from api.types.services import ServiceSpec
+from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.allocator.vips import attachments_of
+from manager.core.ingress_labels import health_ports
+from manager.core.needed_specs import needed_specs
+from manager.core.objects.service import Service
+from manager.core.store.transaction import Transaction
+from manager.gateway.core import split
+from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels, refused
+
+
+class HostTaken(Conflict):
+    """Another service has the host name and path."""
+
+    def __init__(self, host: str, service: str) -> None:
+        super().__init__(
+            f"host {host} is already in use by service '{service}': "
+            f"choose another name or path in {HOST}, or remove it there first"
+        )
+
+
+class GatewayPortTaken(Conflict):
+    """Host names and a published port would both need port 80 or 443."""
+
+    def __init__(self, port: int, publisher: str, with_hosts: str) -> None:
+        super().__init__(
+            f"service '{publisher}' cannot publish port {port} while service '{with_hosts}' has "
+            f"the label {HOST}: host names are served on ports {HTTP_PORT} and {HTTPS_PORT} of "
+            "every node"
+        )
+
+
+def check_http_labels(spec: ServiceSpec) -> None:
+    """Refuse invalid labels of the gateway. Errors: InvalidSpec."""
+    settings = parse_http_labels(spec.Labels)
+    if settings is None:
+        return
+    if any(each.Target in NODE_LOCAL for each in attachments_of(spec)):
+        raise refused(PORT, "the gateway reaches tasks on overlay networks only")
+
+
+def check_audience_labels(spec: ServiceSpec) -> None:
+    """Refuse invalid labels that choose requests for a rollout. Errors: InvalidSpec."""
+    split.parse_audience(spec.Labels)
+    for label in split.LABELS:
+        if label in spec.Labels and PORT not in spec.Labels:
+            raise refused(label, f"it needs {PORT}, so that the gateway sees the requests")
+
+
+def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
+    """Refuse host names, and ports 80 and 443, that are in use. Errors: Conflict."""
+    hosts, ports = _hosts(spec), _gateway_ports(spec)
+    if hosts and ports:
+        raise GatewayPortTaken(ports[0], spec.Name, spec.Name)
+    if not hosts and not ports:
+        return
+    for other, other_spec in _other_specs(tx, service_id):
+        other_hosts = _hosts(other_spec)
+        if taken := hosts & other_hosts:
+            raise HostTaken(min(taken), other.spec.Name)
+        if ports and other_hosts:
+            raise GatewayPortTaken(ports[0], spec.Name, other.spec.Name)
+        if hosts and (other_ports := _gateway_ports(other_spec)):
+            raise GatewayPortTaken(other_ports[0], other.spec.Name, spec.Name)
+
+
+def _other_specs(tx: Transaction, service_id: str) -> Iterator[tuple[Service, ServiceSpec]]:
+    """Yield the specs of other services, also those that a failed update would bring back."""
+    for other in tx.services:
+        if other.id != service_id and not other.is_removed:
+            for spec in needed_specs(tx, other):
+                yield other, spec
+
+
+def _hosts(spec: ServiceSpec) -> set[str]:
+    settings = http_settings(spec.Labels)
+    return set() if settings is None else {rule.name + rule.path for rule in settings.hosts}
+
+
+def _gateway_ports(spec: ServiceSpec) -> list[int]:
+    ports = [*(spec.EndpointSpec.Ports if spec.EndpointSpec else ()), *health_ports(spec)]
+    return [
+        port.PublishedPort
+        for port in ports
+        if port.PublishedPort in (HTTP_PORT, HTTPS_PORT) and port.Protocol in ("", "tcp")
+    ]

@@ -1,0 +1,158 @@
+"""The labels `skep.http.…`: a service's HTTP port, its host names, and how long tasks drain."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from ipaddress import ip_network
+from typing import Final
+
+from msgspec import Struct
+
+from api.cluster_errors import InvalidSpec
+from api.types.gateway import HostRule, TaskProtocol
+from manager.core.label_values import parse_duration, unquote
+
+PREFIX: Final = "skep.http."
+PORT: Final = f"{PREFIX}port"
+HOST: Final = f"{PREFIX}host"
+PREVIEW_HOST: Final = f"{PREFIX}preview-host"
+PROTOCOL: Final = f"{PREFIX}protocol"
+TRUSTED_PROXIES: Final = f"{PREFIX}trusted-proxies"
+DRAIN: Final = f"{PREFIX}drain"
+
+MAX_LABEL_LENGTH: Final = 4096
+MAX_ENTRIES: Final = 100
+_MAX_PATH_LENGTH: Final = 200
+_MAX_NAME_LENGTH: Final = 253
+_DEFAULT_DRAIN_NS: Final = 30 * 10**9
+_MAX_DRAIN_NS: Final = 3600 * 10**9
+_LAST_PORT: Final = 65535
+_NAME_PART = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
+_PATH = re.compile(r"(?:/(?:[A-Za-z0-9._~@+=-]|%[0-9A-Fa-f]{2})++)*+")
+_SCHEME = re.compile(r"https?://", re.IGNORECASE)
+
+
+class HttpSettings(Struct, frozen=True, kw_only=True):
+    """The settings from the labels. drain_ns: how long a stopping task may finish its requests."""
+
+    port: int
+    protocol: TaskProtocol = TaskProtocol.AUTO
+    hosts: tuple[HostRule, ...] = ()
+    trusted_proxies: tuple[str, ...] = ()
+    drain_ns: int = _DEFAULT_DRAIN_NS
+
+
+def http_settings(labels: Mapping[str, str]) -> HttpSettings | None:
+    """Return a stored service's settings; None without them, or with invalid ones."""
+    if PORT not in labels:
+        return None
+    try:
+        return parse_http_labels(labels)
+    except InvalidSpec:
+        return None
+
+
+def parse_http_labels(labels: Mapping[str, str]) -> HttpSettings | None:
+    """Return a service's settings; None without them. Errors: InvalidSpec, naming the label."""
+    given = {name: text for name, text in labels.items() if name.startswith(PREFIX)}
+    if not given:
+        return None
+    for name, text in given.items():
+        if len(text) > MAX_LABEL_LENGTH:
+            raise refused(name, f"it has {len(text)} characters; the limit is {MAX_LABEL_LENGTH}")
+        given[name] = unquote(text)
+    if PORT not in given:
+        raise refused(min(given), f"it needs {PORT}, the port on which the tasks speak HTTP")
+    return HttpSettings(
+        port=_port(given[PORT]),
+        protocol=_protocol(given.get(PROTOCOL, TaskProtocol.AUTO)),
+        hosts=_hosts(given),
+        trusted_proxies=tuple(map(_subnet, _entries(given, TRUSTED_PROXIES))),
+        drain_ns=_drain(given[DRAIN]) if DRAIN in given else _DEFAULT_DRAIN_NS,
+    )
+
+
+def refused(label: str, why: str) -> InvalidSpec:
+    """Return the error for an invalid label."""
+    return InvalidSpec(f"label {label}: {why}")
+
+
+def _port(text: str) -> int:
+    digits = text.lower().removesuffix("/tcp")
+    if not re.fullmatch("[0-9]{1,5}", digits) or not 0 < int(digits) <= _LAST_PORT:
+        raise refused(PORT, f"{text!r} is not a port from 1 to {_LAST_PORT}")
+    return int(digits)
+
+
+def _protocol(text: str) -> TaskProtocol:
+    try:
+        return TaskProtocol(text.lower())
+    except ValueError:
+        raise refused(PROTOCOL, f"expected {' or '.join(TaskProtocol)}, not {text!r}") from None
+
+
+def _entries(given: Mapping[str, str], label: str) -> list[str]:
+    """Split a list at its commas. Line breaks may surround an entry, as in a YAML block."""
+    if label not in given:
+        return []
+    entries = [entry for part in given[label].split(",") if (entry := part.strip())]
+    if not entries:
+        raise refused(label, "it is empty: give it a value, or remove it")
+    if len(entries) > MAX_ENTRIES:
+        raise refused(label, f"it has {len(entries)} entries; the limit is {MAX_ENTRIES}")
+    return entries
+
+
+def _hosts(given: Mapping[str, str]) -> tuple[HostRule, ...]:
+    rules: dict[tuple[str, str], HostRule] = {}
+    for label in (HOST, PREVIEW_HOST):
+        for entry in _entries(given, label):
+            rule = _host_rule(label, entry)
+            if rules.setdefault((rule.name, rule.path), rule) != rule:
+                raise refused(label, f"{entry!r} is also in {HOST}")
+    return tuple(rules.values())
+
+
+def _host_rule(label: str, entry: str) -> HostRule:
+    scheme = _SCHEME.match(entry)
+    name, slash, rest = entry[scheme.end() if scheme else 0 :].partition("/")
+    path = (slash + rest).removesuffix("/*").rstrip("/")
+    is_plain = _PATH.fullmatch(path) and not {".", ".."} & set(path.split("/"))
+    if not is_plain or len(path) > _MAX_PATH_LENGTH:
+        raise refused(
+            label,
+            f"{entry!r} has an invalid path: use up to {_MAX_PATH_LENGTH} letters, digits, "
+            "%XX and /._~@+=-",
+        )
+    return HostRule(name=_host_name(label, name), path=path, is_preview=label == PREVIEW_HOST)
+
+
+def _host_name(label: str, text: str) -> str:
+    name = text.lower().removesuffix(".")
+    if not name.isascii():
+        raise refused(label, f"{text!r} is not ASCII: write the name in Punycode (xn--…)")
+    parts = name.removeprefix("*.").split(".")
+    if len(name) > _MAX_NAME_LENGTH or not all(map(_NAME_PART.fullmatch, parts)):
+        raise refused(
+            label,
+            f"{text!r} is not a host name: write shop.example.com or shop.example.com/api, "
+            "without a port, and commas between several",
+        )
+    return name
+
+
+def _subnet(text: str) -> str:
+    try:
+        if "%" not in text:  # an IPv6 zone may be any text
+            return str(ip_network(text, strict=False))
+    except ValueError:
+        pass
+    raise refused(TRUSTED_PROXIES, f"{text!r} is not an address or a subnet such as 10.1.0.0/16")
+
+
+def _drain(text: str) -> int:
+    drain_ns = parse_duration(text)
+    if drain_ns is None or drain_ns > _MAX_DRAIN_NS:
+        raise refused(DRAIN, f"{text!r} is not a duration of at most 1h: write 30s or 5m")
+    return drain_ns

@@ -1,0 +1,96 @@
+"""The networks that each node's gateway joins, so that it reaches the tasks of its routes.
+
+Host names and published ports are served on every node, so every gateway joins their networks.
+A virtual address is served where its clients are: a gateway joins its network with the node's
+first container on it, and stays while the network has an HTTP service.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from msgspec import Struct
+
+from api.types.cluster_networks import PublishMode
+from api.types.services import ServiceSpec
+from manager.core.allocator.vips import networks_of
+from manager.core.objects.node import Node
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.gateway.core.labels import http_settings
+
+
+def publishes_port(spec: ServiceSpec, target_port: int) -> bool:
+    """Return whether a service publishes a TCP port of its tasks on all nodes."""
+    return any(
+        port.TargetPort == target_port
+        and port.Protocol in ("", "tcp")
+        and port.PublishMode != PublishMode.HOST
+        for port in (spec.EndpointSpec.Ports if spec.EndpointSpec is not None else ())
+    )
+
+
+def host_network(service: Service, ingress_id: str) -> str:
+    """Return the network over which requests for a service's host names reach its tasks.
+
+    It is one of the service's own, if possible one that the tasks from before an update have too.
+    """
+    own = networks_of(service.spec, "")
+    earlier = own if service.previous_spec is None else networks_of(service.previous_spec, "")
+    return min(own, key=lambda each: (each not in earlier, each), default=ingress_id)
+
+
+class _Needs(Struct, frozen=True):
+    everywhere: frozenset[str] = frozenset()
+    near_clients: frozenset[str] = frozenset()
+
+
+class GatewayNetworks:
+    """The networks that the services need gateways on."""
+
+    def __init__(self, services: Iterable[Service], ingress_id: str) -> None:
+        self._ingress_id = ingress_id
+        self._needs: dict[str, _Needs] = {}
+        self._everywhere: Counter[str] = Counter()
+        self._near_clients: Counter[str] = Counter()
+        for service in services:
+            self.note_service(service)
+
+    def note_service(self, service: Service, *, is_gone: bool = False) -> bool:
+        """Record a changed service; return whether its needs have changed."""
+        before = self._needs.pop(service.id, _Needs())
+        after = _Needs() if is_gone else self._needs_of(service)
+        if after != _Needs():
+            self._needs[service.id] = after
+        if after == before:
+            return False
+        self._everywhere.update(after.everywhere)
+        self._everywhere -= Counter(before.everywhere)
+        self._near_clients.update(after.near_clients)
+        self._near_clients -= Counter(before.near_clients)
+        return True
+
+    def is_client(self, task: Task) -> bool:
+        """Return whether a task is on a network with the virtual address of an HTTP service."""
+        return any(each.network_id in self._near_clients for each in task.networks)
+
+    def of_node(self, node: Node, members: Iterable[Task]) -> list[str]:
+        """Return the networks of a node's gateway; `members` are the node's live tasks."""
+        wanted = set(self._everywhere)
+        if self._near_clients:
+            present = {each.network_id for task in members for each in task.networks}
+            present.update(each.network_id for each in node.gateway_networks)
+            wanted.update(each for each in present if each in self._near_clients)
+        return sorted(wanted)
+
+    def _needs_of(self, service: Service) -> _Needs:
+        # A removed service needs its gateways until its last task has finished its requests.
+        settings = http_settings(service.spec.Labels)
+        if settings is None:
+            return _Needs()
+        everywhere = {host_network(service, self._ingress_id)} if settings.hosts else set()
+        if publishes_port(service.spec, settings.port):
+            everywhere.add(self._ingress_id)
+        virtual = {each.NetworkID for each in service.endpoint.VirtualIPs} - {self._ingress_id}
+        return _Needs(frozenset(everywhere - {""}), frozenset(virtual))

@@ -1,0 +1,48 @@
+"""A service's HTTP route on each of its networks."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
+from api.types.gateway import HttpRoute, Split
+from manager.core.objects.network import Network
+from manager.core.objects.service import Service
+from manager.core.rollout.changes import active_rollout, sides
+from manager.core.store.query import View
+from manager.gateway.core.certificates import with_certificates
+from manager.gateway.core.labels import http_settings
+from manager.gateway.core.networks import host_network, publishes_port
+from manager.gateway.core.split import split_of
+
+
+def route_of(
+    view: View, service: Service, network: Network, targets: Collection[str]
+) -> HttpRoute | None:
+    """Return a service's route on a network, given its targets there; None if it has none."""
+    settings = http_settings(service.spec.Labels)
+    if settings is None:
+        return None
+    is_ingress = network.spec.Ingress
+    ingress_id = network.id if is_ingress else ""
+    has_hosts = bool(settings.hosts) and host_network(service, ingress_id) == network.id
+    if is_ingress and not has_hosts and not publishes_port(service.spec, settings.port):
+        return None
+    route = HttpRoute(
+        port=settings.port,
+        protocol=settings.protocol,
+        split=_split(view, service, targets),
+        trusted_proxies=settings.trusted_proxies,
+    )
+    if not has_hosts:
+        return route
+    return with_certificates(view, service, replace(route, hosts=settings.hosts))
+
+
+def _split(view: View, service: Service, targets: Collection[str]) -> Split | None:
+    rollout = active_rollout(view, service.id)
+    if rollout is None:
+        return None
+    new, _ = sides(view, service)
+    return split_of(rollout, service.spec.Labels, [task.id for task in new if task.id in targets])
