@@ -42,6 +42,7 @@ from manager.cluster.own import ManagerEnv
 from manager.collector import spared
 from manager.consensus.consensus import Consensus
 from manager.core.network_keys import SECRET_BYTES
+from manager.core.rollout.results import CheckBoard
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import Match
 from manager.gateway.core.reports import GatewayReports
@@ -390,6 +391,7 @@ class Manager:
                 self._store.now_ns,
                 HttpMeasurements(),
                 sessions.connections,
+                CheckBoard(),
             ),
         }
         return Term(loops, close)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from manager.core.rollout.connections import ConnectionReports
+from manager.core.rollout.results import CheckBoard
 from manager.leader import Loop
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
@@ -27,6 +28,7 @@ def services_loops(
     now_ns: Callable[[], int],
     measurements: Measurements,
     connections: ConnectionReports,
+    board: CheckBoard,
 ) -> Mapping[str, Loop]:
     """Return them by name, for one term of leadership; now_ns tells the time of day."""
     return {
@@ -39,5 +41,5 @@ def services_loops(
         "timetables": TimetableLoop(store, clock, now_ns).run,
         "rollouts": RolloutLoop(store, clock, now_ns).run,
         "connections": ConnectionLoop(store, clock, now_ns, connections).run,
-        "analysis": AnalysisLoop(store, clock, measurements, connections).run,
+        "analysis": AnalysisLoop(store, clock, measurements, connections, board).run,
     }

@@ -15,6 +15,7 @@ from manager.core.rollout.checks import holds, uses_stable, with_tasks
 from manager.core.rollout.connections import ConnectionReports
 from manager.core.rollout.machine import Verdict, is_watched, needs_smoke_test
 from manager.core.rollout.reasons import to_line
+from manager.core.rollout.results import CheckBoard
 from manager.core.rollout.smoke import begin, is_begun, outcome
 from manager.core.store.apply import Event
 from manager.core.store.query import View
@@ -42,11 +43,13 @@ class AnalysisLoop:
         clock: Clock,
         measurements: Measurements,
         connections: ConnectionReports,
+        board: CheckBoard,
     ) -> None:
         self._store = store
         self._clock = clock
         self._measurements = measurements
         self._connections = connections
+        self._board = board
         self._due_s: dict[str, float] = {}
 
     async def run(self) -> None:

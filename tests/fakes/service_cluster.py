@@ -20,6 +20,7 @@ from manager.core.dispatcher.assign import AssignmentChange, Item, Key
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
+from manager.core.rollout.results import CheckBoard
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
@@ -122,6 +123,7 @@ class ServiceCluster:
         self.behind_s = 0.0
         self.sessions = AgentSessions("m1", cluster.store, self.clock)
         self.dispatch = DispatchLoop(cluster.store, self.clock, self.sessions)
+        self.board = CheckBoard()
         self.measurements = FakeMeasurements()
         self.agents: dict[str, PretendAgent] = {}
         self._running: list[asyncio.Task[None]] = []
@@ -151,7 +153,9 @@ class ServiceCluster:
             TimetableLoop(store, clock, store.now_ns).run,
             RolloutLoop(store, clock, store.now_ns).run,
             ConnectionLoop(store, clock, store.now_ns, self.sessions.connections).run,
-            AnalysisLoop(store, clock, self.measurements, self.sessions.connections).run,
+            AnalysisLoop(
+                store, clock, self.measurements, self.sessions.connections, self.board
+            ).run,
         ]
         self._running = [asyncio.create_task(loop()) for loop in loops]
 

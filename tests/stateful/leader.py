@@ -8,6 +8,7 @@ from collections.abc import Coroutine
 from dataclasses import replace
 from typing import Any
 
+from manager.core.rollout.results import CheckBoard
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.loops.overlays import OverlayLoop
@@ -49,7 +50,9 @@ class Leader(SmallCluster):
         self.dispatch = DispatchLoop(store, clock, self.sessions)
         self.overlays = OverlayLoop(store, clock, self.sessions)
         reports = self.sessions.connections
-        loops = services_loops(store, clock, store.now_ns, FakeMeasurements(), reports)
+        loops = services_loops(
+            store, clock, store.now_ns, FakeMeasurements(), reports, CheckBoard()
+        )
         for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):
             self._spawn(loop())
 

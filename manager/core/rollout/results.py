@@ -1,0 +1,68 @@
+"""The latest result of each check of a rollout. The leader keeps them in memory."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from enum import StrEnum
+from math import isfinite
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from manager.core.objects.rollout import Rollout
+from manager.core.rollout.reasons import to_line
+
+
+class CheckState(StrEnum):
+    """The state of a check. A pending check has too little data, or has not run yet."""
+
+    PENDING = "pending"
+    PASSING = "passing"
+    FAILING = "failing"
+
+
+class CheckResult(Struct, frozen=True, kw_only=True):
+    """The latest result of one check, with its numbers in words (`message`) and as `values`.
+
+    name: unique in a rollout, such as `webhook`, `smoke` or `check.errors`.
+    """
+
+    name: str
+    state: CheckState
+    message: str = ""
+    values: dict[str, float] = field(default_factory=dict)
+
+
+class CheckBoard:
+    """The results of each service's latest rollout, for one term of leadership."""
+
+    def __init__(self) -> None:
+        self._results: dict[str, tuple[int, dict[str, CheckResult]]] = {}
+
+    def record(self, rollout: Rollout, result: CheckResult) -> None:
+        """Replace a check's result. Record a failure before you store its verdict."""
+        revision, results = self._results.get(rollout.id, (0, {}))
+        if rollout.canary < revision:
+            return  # a slow check of a rollout that was replaced
+        if rollout.canary > revision:
+            results = {}
+            self._results[rollout.id] = rollout.canary, results
+        # JSON has no infinity.
+        values = {name: float(value) for name, value in result.values.items() if isfinite(value)}
+        results[result.name] = replace(result, message=to_line(result.message), values=values)
+
+    def discard(self, rollout: Rollout, name: str) -> None:
+        """Remove the result of a check that the service no longer has."""
+        self._of(rollout).pop(name, None)
+
+    def results(self, rollout: Rollout) -> list[CheckResult]:
+        """Return a rollout's results, in the order of their first recording."""
+        return [*self._of(rollout).values()]
+
+    def keep_only(self, service_ids: Collection[str]) -> None:
+        """Forget the results of all other services."""
+        self._results = {key: self._results[key] for key in self._results if key in service_ids}
+
+    def _of(self, rollout: Rollout) -> dict[str, CheckResult]:
+        revision, results = self._results.get(rollout.id, (0, {}))
+        return results if revision == rollout.canary else {}
