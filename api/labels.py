@@ -72,6 +72,7 @@ LABELS: Final[Mapping[str, Label]] = {
     "skep.schedule.missed": Label(),
     "skep.schedule.overlap": Label(),
     "skep.schedule.timezone": Label(),
+    "skep.stop-delay": Label(),
     "skep.version-of": Label((Place.SECRET,), is_internal=True),
 }
 

@@ -87,6 +87,7 @@ FEATURES: Final = (
         label="skep.rollout",
         is_used=policy.has_new_spelling,
     ),
+    Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),
     Feature(name="canaries by header", schema=3, label="skep.rollout.header"),
     Feature(name="canaries by cookie", schema=3, label="skep.rollout.cookie"),

@@ -10,12 +10,14 @@ from api.types.services import ServiceSpec
 from manager.core import dependencies, timetable
 from manager.core.ingress_labels import check_ingress_labels
 from manager.core.rollout.policy import policy_of, validate_labels
+from manager.gateway.core import stop_delay
 from manager.gateway.core.admission import check_audience_labels, check_http_labels
 
 # The loops tolerate invalid values of these labels, which an older release may have stored.
 _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
     dependencies.LABEL: dependencies.check_dependencies,
     timetable.LABEL: timetable.timetable_of,
+    stop_delay.LABEL: stop_delay.parse_stop_delay,
     "skep.http.": check_http_labels,
     "skep.rollout.": check_audience_labels,
 }

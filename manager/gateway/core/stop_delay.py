@@ -1,0 +1,44 @@
+"""How long a task keeps running after it is told to stop, for proxies that poll for tasks."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from api.cluster_errors import InvalidSpec
+from api.types.services import ServiceSpec
+from manager.core.label_values import parse_duration, unquote
+from manager.gateway.core.labels import refused
+from manager.gateway.core.traefik_labels import traefik_labels
+
+LABEL: Final = "skep.stop-delay"
+
+# Traefik polls every 15 s, and may take 2 s more to apply the result.
+_TRAEFIK_DELAY_NS: Final = 18 * 10**9
+_MAX_DELAY_NS: Final = 3600 * 10**9
+_MAX_LENGTH: Final = 100
+
+
+def stop_delay_ns(spec: ServiceSpec) -> int:
+    """Return the delay of a stored service: its label, or the default without a valid one."""
+    try:
+        delay_ns = parse_stop_delay(spec)
+    except InvalidSpec:  # an older release stored the label without reading it
+        delay_ns = None
+    if delay_ns is not None:
+        return delay_ns
+    traefik = traefik_labels(spec.Labels)
+    is_polled = traefik is not None and (traefik.uses_http_provider or not traefik.has_lbswarm)
+    return _TRAEFIK_DELAY_NS if is_polled else 0
+
+
+def parse_stop_delay(spec: ServiceSpec) -> int | None:
+    """Return the value of the label; None without it. Errors: InvalidSpec."""
+    text = spec.Labels.get(LABEL)
+    if text is None:
+        return None
+    delay_ns = parse_duration(unquote(text)) if len(text) <= _MAX_LENGTH else None
+    if delay_ns is None or delay_ns > _MAX_DELAY_NS:
+        raise refused(
+            LABEL, f"{text[:_MAX_LENGTH]!r} is not a duration of at most 1h: write 20s, or 0"
+        )
+    return delay_ns
