@@ -17,10 +17,12 @@ from manager.cluster.services.update import next_spec_version, updated
 from manager.core.content_names import VERSION_OF, name_in_references, old_name
 from manager.core.content_references import content_ids, with_versions
 from manager.core.objects.rollout import Rollout
+from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.orchestrator.dirty import has_distinct_sides
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, change_service, stable_service
+from manager.core.secret_labels import check_new_version, label_users
 from manager.core.store.transaction import Transaction
 
 _UNFINISHED = (UpdateState.UPDATING, UpdateState.PAUSED)
@@ -44,13 +46,17 @@ async def rotate_contents(
 
     def change(tx: Transaction) -> Rotated:
         newest, is_new = _store_version(tx, kind, ref, data, labels)
+        names = set()
+        if is_new and isinstance(newest, Secret):
+            check_new_version(tx, newest)
+            names = set(label_users(tx, newest))
         new_ids = dict.fromkeys(older_version_ids(tx, kind, newest.spec.Name), newest.id)
         users = [service for service in tx.services if _uses(tx, service, new_ids)]
         for service in users:
             _rotate_service(tx, service, new_ids, author)
         return Rotated(
             ID=newest.id,
-            Services=sorted(service.spec.Name for service in users),
+            Services=sorted(names | {service.spec.Name for service in users}),
             Jobs=sorted(service.spec.Name for service in users if service.job is not None),
             Unchanged=not is_new,
         )

@@ -24,6 +24,7 @@ from manager.core.needed_specs import needed_task_specs
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
+from manager.core.secret_labels import label_users
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 
@@ -97,7 +98,7 @@ async def update_contents(
 
 
 async def remove_contents(env: ClusterEnv, kind: Kind[T], ref: str) -> None:
-    """Remove an object that no service, running task or unfinished update needs.
+    """Remove an object that no service, label, running task or unfinished update needs.
 
     The newest version also stays while an older one is in use: it has the name that the services
     show, and that the next rotation needs.
@@ -108,7 +109,10 @@ async def remove_contents(env: ClusterEnv, kind: Kind[T], ref: str) -> None:
         rows = tx.rows(kind.table)
         found: T = resolve(kind.table, rows, ref)
         ids = {found.id, *older_version_ids(tx, kind, found.spec.Name)}
-        if names := [service.spec.Name for service in tx.services if _needs(tx, service, ids)]:
+        names = [service.spec.Name for service in tx.services if _needs(tx, service, ids)]
+        if isinstance(found, Secret):
+            names += [name for name in label_users(tx, found) if name not in names]
+        if names:
             raise UsedByServices(kind.table.kind, found.spec.Name, names)
         rows.remove(found.id)
 

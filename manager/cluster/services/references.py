@@ -19,6 +19,7 @@ from manager.core.needed_specs import needed_specs
 from manager.core.objects.config import Config
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
+from manager.core.secret_labels import check_named_secrets
 from manager.core.store.tables import NETWORKS
 from manager.core.store.transaction import Transaction
 from manager.core.validate.networks import NODE_LOCAL_DRIVERS
@@ -53,8 +54,10 @@ def bound(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
 def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     """Refuse references to missing networks, secrets or configs; both id and name must match.
 
-    Errors:  ReferencesMissing.
+    Errors:  ReferencesMissing; InvalidSpec, for a label that names a secret.
     """
+    stored = tx.services.find(name=spec.Name)
+    check_named_secrets(tx, spec.Labels, {} if stored is None else stored.spec.Labels)
     targets = [each.Target for each in (*spec.TaskTemplate.Networks, *spec.Networks)]
     if missing := [id_ for id_ in targets if find_network(tx, id_) is None]:
         raise ReferencesMissing("network", missing)

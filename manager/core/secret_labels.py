@@ -1,0 +1,97 @@
+"""Labels that name secrets which the managers read themselves.
+
+A label refers to a secret by name, so it always means the newest version. Such a secret cannot be
+removed, and a rotation to content that the label cannot use is refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final, TypeAlias
+
+from api.cluster_errors import InvalidSpec
+from manager.core.label_values import unquote
+from manager.core.objects.secret import Secret
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+
+Labels: TypeAlias = Mapping[str, str]
+Validator: TypeAlias = Callable[[bytes, Labels], object]
+"""Takes a secret's content and its user's labels. Raises ValueError, which never quotes content."""
+
+SECRET_LABELS: Final[Mapping[str, Validator]] = {}
+"""The labels whose value is a secret's name, or several names with commas between them."""
+
+_STACK: Final = "com.docker.stack.namespace"
+
+
+def find_secret(view: View | Transaction, labels: Labels, name: str) -> Secret | None:
+    """Return the secret with this name, preferring one of the stack that `labels` belong to."""
+    stack = labels.get(_STACK, "")
+    for full_name in (f"{stack}_{name}", name) if stack else (name,):
+        secret = view.secrets.find(name=full_name)
+        if secret is not None and not secret.is_internal:
+            return secret
+    return None
+
+
+def secret_names(labels: Labels, label: str) -> list[str]:
+    """Return the names of secrets in one label."""
+    return [name for part in unquote(labels.get(label, "")).split(",") if (name := part.strip())]
+
+
+def check_named_secrets(view: View | Transaction, labels: Labels, stored: Labels) -> None:
+    """Refuse a label that names a missing or unusable secret.
+
+    stored: the object's present labels. They pass unchanged: an older release did not check them.
+    Errors:  InvalidSpec.
+    """
+    for label, name in _references(labels):
+        if _family(labels, label) == _family(stored, label):
+            continue
+        secret = find_secret(view, labels, name)
+        if secret is None:
+            raise InvalidSpec(f"label {label}: secret not found: {name}")
+        _validate(label, secret, labels)
+
+
+def label_users(view: View | Transaction, secret: Secret) -> list[str]:
+    """Return the names of the services whose labels name a secret; "(the swarm)" for its labels."""
+    return sorted({user for user, _, _ in _uses(view, secret)})
+
+
+def check_new_version(view: View | Transaction, secret: Secret) -> None:
+    """Refuse a secret's content if a label that names it cannot use it. Errors: InvalidSpec."""
+    for user, label, labels in _uses(view, secret):
+        _validate(label, secret, labels, f" of {user}")
+
+
+def _validate(label: str, secret: Secret, labels: Labels, owner: str = "") -> None:
+    try:
+        SECRET_LABELS[label](secret.spec.Data, labels)
+    except ValueError as error:
+        raise InvalidSpec(
+            f"label {label}{owner}: cannot use secret {secret.spec.Name}: {error}"
+        ) from None
+
+
+def _family(labels: Labels, label: str) -> tuple[str | None, ...]:
+    """Return the values of a label such as `a.b.secret`, and of the label `a.b` that it serves."""
+    return labels.get(label), labels.get(label.rpartition(".")[0])
+
+
+def _references(labels: Labels) -> Iterator[tuple[str, str]]:
+    for label in SECRET_LABELS:
+        if label in labels:
+            yield from ((label, name) for name in secret_names(labels, label))
+
+
+def _uses(view: View | Transaction, secret: Secret) -> Iterator[tuple[str, str, Labels]]:
+    """Yield the user's name, the label and all of the user's labels, for each use of a secret."""
+    users = [(s.spec.Name, s.spec.Labels) for s in view.services if not s.is_removed]
+    users += [("(the swarm)", cluster.spec.Labels) for cluster in view.clusters]
+    for user, labels in users:
+        for label, name in _references(labels):
+            named = find_secret(view, labels, name)
+            if named is not None and named.id == secret.id:
+                yield user, label, labels
