@@ -46,7 +46,7 @@ async def rotate_contents(
 
     def change(tx: Transaction) -> Rotated:
         newest, is_new = _store_version(tx, kind, ref, data, labels)
-        names = set()
+        names: set[str] = set()
         if is_new and isinstance(newest, Secret):
             check_new_version(tx, newest)
             names = set(label_users(tx, newest))
