@@ -22,7 +22,7 @@ from agent.ports.dispatcher import (
 from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
 from api.types.nodes import NodeAvailability, NodeRole
-from api.types.overlay import OverlayUpdate, Place
+from api.types.overlay import OverlayUpdate, Place, Settled
 from api.types.tasks import TaskStatus
 from protos.connections import to_wire as connections_to_wire
 from protos.errors import raised_here
@@ -132,12 +132,14 @@ class _GrpcDispatcher:
         with raised_here():
             await OverlayStub(self._channel).Confirm(request, timeout=_UPDATE_TIMEOUT_S)
 
-    async def settle_overlays(self, session_id: str, limit_s: float) -> bool:
-        """Wait until all nodes have the managers' present state."""
-        request = overlay_wire.SettledRequest(session_id=session_id, limit_ms=round(limit_s * 1000))
+    async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
+        """Wait until all nodes have the managers' present state, and a task has drained."""
+        request = overlay_wire.SettledRequest(
+            session_id=session_id, limit_ms=round(limit_s * 1000), task_id=task_id
+        )
         with raised_here():
             answer = await OverlayStub(self._channel).Settled(request, timeout=limit_s + 1)
-        return bool(answer.settled)
+        return Settled(answer.settled, answer.draining)
 
     async def attach(
         self,

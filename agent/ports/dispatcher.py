@@ -10,7 +10,7 @@ from agent.core.assignments import Piece
 from api.types.connections import ConnectionCounts
 from api.types.logs import LogOptions, LogPosition
 from api.types.nodes import NodeAvailability, NodeDescription, NodeRole
-from api.types.overlay import OverlayUpdate, Place
+from api.types.overlay import OverlayUpdate, Place, Settled
 from api.types.tasks import TaskStatus
 
 if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
@@ -114,8 +114,8 @@ class Dispatcher(Protocol):
         """Confirm that this node has applied updates of networks up to this number."""
         ...
 
-    async def settle_overlays(self, session_id: str, limit_s: float) -> bool:
-        """Wait until all nodes have the managers' present state; return False after the limit."""
+    async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
+        """Wait until all nodes have the managers' present state, and a task has drained."""
         ...
 
     async def attach(

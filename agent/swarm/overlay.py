@@ -17,7 +17,7 @@ from agent.swarm.connections import CountedConnections
 from agent.swarm.session import NoNews
 from api.errors import SkepError, Unavailable, Unsupported
 from api.types.cluster_networks import ClusterNetwork
-from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate, Place
+from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate, Place, Settled
 from process.backoff import Backoff
 from process.clock import Clock
 
@@ -34,6 +34,8 @@ _LOOK_AT_KEYS_S = 60.0
 # How long the end of a task waits for nodes that do not confirm it. This must exceed the time until
 # a node with a broken connection returns or counts as down.
 _SETTLE_S = 5.0
+_DRAIN_AGAIN_S = 0.5
+_DRAIN_ATTEMPTS = 30
 
 
 class NoManagers(Unavailable):
@@ -77,19 +79,36 @@ class NodeOverlays:
         """Whether managers send network updates, and accept requests."""
         return self._session is not None
 
-    async def settle(self) -> None:
-        """Wait until all nodes know that a task gets no new connections, for a limited time.
+    async def settle(self, task_id: str = "", *, serves_http: bool = False) -> None:
+        """Wait until all nodes know that a task gets no new connections, and it has drained.
 
-        Call it when the managers want the task to stop. Returns at once without a session.
+        Call it when the managers want the task to stop; they limit the time. Without managers it
+        returns at once, but a task with HTTP requests waits some seconds for the next leader.
         """
+        failures = 0
+        while failures < (_DRAIN_ATTEMPTS if serves_http else 1):
+            if failures:
+                await self._clock.sleep(_DRAIN_AGAIN_S)
+            answer = await self._ask_settled(task_id)
+            if answer is None:
+                failures += 1
+            elif answer.is_draining:
+                failures, serves_http = 0, True
+            else:
+                return
+
+    async def _ask_settled(self, task_id: str) -> Settled | None:
         if self._session is None:
-            return
+            return None
         dispatcher, session_id = self._session
         try:
-            if not await dispatcher.settle_overlays(session_id, _SETTLE_S):
-                log.info("overlay.not_settled", after_s=_SETTLE_S)
+            answer = await dispatcher.settle_overlays(session_id, _SETTLE_S, task_id)
         except SkepError as error:
             log.info("overlay.not_settled", reason=error.message)
+            return None
+        if not answer.is_settled:
+            log.info("overlay.not_settled", after_s=_SETTLE_S)
+        return answer
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str] = ()

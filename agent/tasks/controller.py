@@ -6,6 +6,7 @@ container's present state.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
@@ -18,11 +19,14 @@ from agent.ports.executor import Executor, Exit, Running
 from agent.ports.task_files import TaskFiles
 from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
+from api.types.gateway import PORT_LABEL
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
 from process.durations import duration_ns
 from process.racing import race
 
 log = structlog.get_logger(__name__)
+
+_HTTP_TIMEOUT = "30s"
 
 
 class TaskFailed(SkepError):
@@ -57,7 +61,7 @@ class ControllerEnv:
     files: TaskFiles
     container: Callable[[AssignedTask], TaskContainer]
     contents: Callable[[AssignedTask], Sequence[TaskFile]]
-    settle: Callable[[str], Awaitable[None]]
+    settle: Callable[[AssignedTask], Awaitable[None]]
     hold_networks: Callable[[AssignedTask], AbstractAsyncContextManager[None]]
 
 
@@ -142,10 +146,13 @@ class Controller:
             raise NonZeroExit(exit_, cause)
 
     async def _await_ports(self, container_id: str) -> None:
-        """Keep traffic away from a rollout's new task until it listens."""
-        timeout_ns = duration_ns(self._task.ServiceLabels.get(PORT_TIMEOUT_LABEL, ""))
+        """Keep traffic away from an HTTP task, or a rollout's new task, until it listens."""
+        labels = self._task.ServiceLabels
+        ports = set(map(int, re.findall("[0-9]{1,5}", labels.get(PORT_LABEL, ""))[:1]))
+        timeout_ns = duration_ns(labels.get(PORT_TIMEOUT_LABEL, _HTTP_TIMEOUT if ports else ""))
+        if PORT_TIMEOUT_LABEL in labels:
+            ports |= {port.TargetPort for port in self._task.Ports if port.Protocol in ("", "tcp")}
         if timeout_ns:
-            ports = {port.TargetPort for port in self._task.Ports if port.Protocol in ("", "tcp")}
             await self._env.executor.listening(container_id, ports, timeout_ns / 1e9)
 
     async def _report_earlier_exit(self, container_id: str) -> None:
@@ -182,7 +189,7 @@ class Controller:
         """Keep new connections away from a running container before it is stopped."""
         is_on_networks = any(each.Addresses for each in self._task.Networks)
         if is_on_networks and self._env.executor.running(container_id).pid:
-            await self._env.settle(self._task.ID)
+            await self._env.settle(self._task)
             await self._env.executor.drained(container_id)
 
     async def remove(self) -> None:

@@ -36,6 +36,7 @@ from agent.tasks.runner import TaskRunner
 from api.errors import SkepError, Unsupported
 from api.types.assignments import AssignedTask
 from api.types.cluster_networks import ClusterNetwork
+from api.types.gateway import PORT_LABEL
 from api.types.tasks import TaskState, TaskStatus
 from process.backoff import Backoff
 from process.clock import Clock
@@ -170,12 +171,12 @@ class Worker:
             self._due_tasks.clear()
             self._due_networks.clear()
 
-    async def _settle(self, task_id: str) -> None:
-        """Wait, for a limited time, until all nodes know a task's last status."""
+    async def _settle(self, task: AssignedTask) -> None:
+        """Wait, for a limited time, until all nodes know a task's status, and it has drained."""
         if not self._env.networks.is_connected:
             return
-        await first_to_end(self._reporter.sent(task_id), self._env.clock.sleep(_TOLD_WITHIN_S))
-        await self._env.networks.settle()
+        await first_to_end(self._reporter.sent(task.ID), self._env.clock.sleep(_TOLD_WITHIN_S))
+        await self._env.networks.settle(task.ID, serves_http=PORT_LABEL in task.ServiceLabels)
 
     async def _put_networks(self, networks: Sequence[ClusterNetwork]) -> None:
         for network in networks:

@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec import Struct
 
+PORT_LABEL: Final = "skep.http.port"
 HTTP_PORT: Final = 80
 HTTPS_PORT: Final = 443
 LATENCY_BOUNDS_MS: Final = (

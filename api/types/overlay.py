@@ -103,6 +103,13 @@ class OverlayUpdate(Struct, frozen=True, kw_only=True):
     sequence: int = 0
 
 
+class Settled(Struct, frozen=True):
+    """Whether all nodes have the present state, and whether a task must still finish requests."""
+
+    is_settled: bool
+    is_draining: bool = False
+
+
 class Place(Struct, frozen=True):
     """A container's place on a network: its addresses there in CIDR form."""
 

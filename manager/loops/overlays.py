@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 
 from api.errors import SkepError
 from api.types.overlay import OverlayUpdate
@@ -28,6 +28,7 @@ from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NETWORKS, NODES, SERVICES, TASKS
 from manager.core.store.watch import Match
+from manager.gateway.drain import Drains
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.feed import NEVER, follow
 from manager.ports.store import Store
@@ -48,6 +49,7 @@ class OverlayLoop:
         self._sessions = sessions
         self._outboxes: dict[str, _Outbox] = {}
         self._ingress_id = ""
+        self.drains = Drains(store, clock, self._has_requests)
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
@@ -95,11 +97,20 @@ class OverlayLoop:
         """Refuse callers without a session. Errors: NoSession."""
         self._sessions.attach(node_id, session_id)
 
-    def confirm(self, node_id: str, session_id: str, sequence: int) -> None:
-        """Record that a node has applied its updates so far. Errors: NoSession."""
+    def confirm(
+        self, node_id: str, session_id: str, sequence: int, draining: Iterable[str] = ()
+    ) -> None:
+        """Record that a node has applied its updates so far.
+
+        draining: former targets to which its gateway still has requests. Errors: NoSession.
+        """
         self._sessions.attach(node_id, session_id)
         if (outbox := self._outboxes.get(node_id)) is not None:
+            outbox.draining = frozenset(draining)
             outbox.confirm(sequence)
+
+    def _has_requests(self, task_id: str) -> bool:
+        return any(task_id in outbox.draining for outbox in self._outboxes.values())
 
     async def settled(self, node_id: str, session_id: str, limit_s: float) -> bool:
         """Wait until all nodes have confirmed the present state; False if that takes too long.
@@ -177,6 +188,7 @@ class _Outbox:
 
     def __init__(self) -> None:
         self.sent: NodeOverlays | None = None
+        self.draining: frozenset[str] = frozenset()
         self._touched: dict[str, Touched] = {}
         self._is_all = False
         self._end: SkepError | None = None

@@ -63,7 +63,9 @@ class Overlays(OverlayServicer):
 
     async def Confirm(self, request: wire.ConfirmRequest, context: Context) -> wire.ConfirmResponse:
         """Record that the caller's node has applied its updates. Errors: NoSession, NotLeader."""
-        self._led().confirm(caller().node_id, request.session_id, request.sequence)
+        self._led().confirm(
+            caller().node_id, request.session_id, request.sequence, request.draining
+        )
         return wire.ConfirmResponse()
 
     async def Report(self, request: wire.ReportRequest, context: Context) -> wire.ReportResponse:
@@ -76,10 +78,18 @@ class Overlays(OverlayServicer):
         return wire.ReportResponse()
 
     async def Settled(self, request: wire.SettledRequest, context: Context) -> wire.SettledResponse:
-        """Return when all nodes have the present state. Errors: NoSession, NotLeader."""
+        """Return when all nodes have the present state, and the task has finished its requests.
+
+        Errors:  NoSession, NotLeader.
+        """
+        loop, began_s = self._led(), self._clock.now_s()
         limit_s = min(request.limit_ms / 1000, _LONGEST_S)
-        is_settled = await self._led().settled(caller().node_id, request.session_id, limit_s)
-        return wire.SettledResponse(settled=is_settled)
+        is_settled = await loop.settled(caller().node_id, request.session_id, limit_s)
+        is_draining = await loop.drains.is_draining(
+            request.task_id, began_s + limit_s, is_settled=is_settled
+        )
+        self._led()  # a former leader no longer hears of requests
+        return wire.SettledResponse(settled=is_settled, draining=is_draining)
 
     async def Attach(self, request: wire.AttachRequest, context: Context) -> wire.AttachResponse:
         """Give a container of the caller's node a place on a network.

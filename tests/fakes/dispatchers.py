@@ -19,7 +19,7 @@ from agent.ports.dispatcher import (
 from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
 from api.types.nodes import NodeAvailability, NodeRole
-from api.types.overlay import OverlayUpdate, Place
+from api.types.overlay import OverlayUpdate, Place, Settled
 from api.types.tasks import TaskStatus
 from protos.identity.channels import Credentials
 
@@ -66,6 +66,8 @@ class FakeManager:
     beat_error: SkepError | None = None
     pieces: asyncio.Queue[Piece] = field(default_factory=asyncio.Queue)
     overlay_streams: int = 0
+    settled_tasks: list[str] = field(default_factory=list)
+    settled_answers: list[Settled | SkepError] = field(default_factory=list)
     confirmed: list[int] = field(default_factory=list)
     places: list[Place] = field(default_factory=list)
     kept: list[set[tuple[str, str]]] = field(default_factory=list)
@@ -121,10 +123,14 @@ class FakeManager:
         del session_id
         self.confirmed.append(sequence)
 
-    async def settle_overlays(self, session_id: str, limit_s: float) -> bool:
-        """Return at once."""
+    async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
+        """Give the next prepared answer; without one, the task may stop."""
         del session_id, limit_s
-        return True
+        self.settled_tasks.append(task_id)
+        answer = self.settled_answers.pop(0) if self.settled_answers else Settled(is_settled=True)
+        if isinstance(answer, SkepError):
+            raise answer
+        return answer
 
     async def attach(
         self,

@@ -10,11 +10,11 @@ from typing import Final
 from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
-from api.types.gateway import HostRule, TaskProtocol
+from api.types.gateway import PORT_LABEL, HostRule, TaskProtocol
 from manager.core.label_values import parse_duration, unquote
 
 PREFIX: Final = "skep.http."
-PORT: Final = f"{PREFIX}port"
+PORT: Final = PORT_LABEL
 HOST: Final = f"{PREFIX}host"
 PREVIEW_HOST: Final = f"{PREFIX}preview-host"
 PROTOCOL: Final = f"{PREFIX}protocol"

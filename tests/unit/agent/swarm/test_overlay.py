@@ -10,8 +10,9 @@ import pytest
 
 from agent.swarm.overlay import NodeOverlays, NoManagers
 from agent.swarm.session import NoNews
+from api.errors import Unavailable
 from api.types.cluster_networks import ClusterNetwork, NetworkSpec
-from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate, Place
+from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate, Place, Settled
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import FakeOverlayPlane
@@ -253,3 +254,27 @@ async def test_held_network_is_dropped_only_after_its_release() -> None:
             await until(lambda: advance_until_only("held"))
 
         await until(advance_until_only)
+
+
+@pytest.mark.parametrize(
+    ("answers", "serves_http", "questions"),
+    [
+        ([Unavailable("no leader")], False, 1),
+        ([Unavailable("no leader")] * 3, True, 4),
+        ([Unavailable("no leader")] * 100, True, 30),
+        ([Settled(is_settled=True, is_draining=True), Unavailable("no leader")], False, 3),
+    ],
+)
+async def test_draining_task_asks_until_it_may_stop_and_waits_for_the_next_leader(
+    answers, serves_http, questions
+) -> None:
+    bed = Bed()
+    bed.manager.settled_answers += answers
+    async with bed.session():
+        bed.tell(1, whole("a"), is_complete=True)
+        await until(lambda: bed.overlays.is_connected)
+
+        settling = asyncio.ensure_future(bed.overlays.settle("task", serves_http=serves_http))
+        await until(lambda: bed.clock.advance(0.5) or settling.done())
+
+    assert bed.manager.settled_tasks == ["task"] * questions

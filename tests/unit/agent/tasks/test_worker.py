@@ -393,6 +393,17 @@ async def test_new_task_of_a_rollout_is_starting_until_it_listens(bed: Bed) -> N
     await bed.told(TaskState.RUNNING)
 
 
+async def test_http_task_is_starting_until_it_listens_on_its_http_port(bed: Bed) -> None:
+    ports = [PortConfig(TargetPort=9000, Protocol="tcp")]
+    bed.assign(replace(TASK, ServiceLabels={"skep.http.port": '"8080"'}, Ports=ports))
+    await bed.told(TaskState.STARTING)
+    await until(lambda: bed.container.awaited_ports == ({8080}, 30))
+
+    bed.container.listens.set()
+
+    await bed.told(TaskState.RUNNING)
+
+
 async def test_networks_of_former_tasks_are_forgotten_at_a_restart() -> None:
     bed = Bed()
     task = replace(TASK, Networks=[AssignedNetwork(NetworkID="used", Addresses=["10.0.1.2/24"])])

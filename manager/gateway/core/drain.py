@@ -1,0 +1,40 @@
+"""How long a task that is told to stop lives on for the requests of proxies."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from api.types.tasks import TaskState
+from manager.core.store.query import View
+from manager.gateway.core.labels import http_settings
+from manager.gateway.core.stop_delay import stop_delay_ns
+
+_NS = 1e9
+
+
+class Drain(Struct, frozen=True):
+    """Times from the moment at which a task's node first asks whether it may stop the task.
+
+    delay_s: the task lives at least this long, since another proxy may still send to it.
+    limit_s: it lives at most this long for requests that gateways have in progress.
+    """
+
+    delay_s: float = 0.0
+    limit_s: float = 0.0
+
+    def is_over(self, elapsed_s: float, *, has_requests: bool) -> bool:
+        """Return whether the task may stop."""
+        return elapsed_s >= self.delay_s and (not has_requests or elapsed_s >= self.limit_s)
+
+
+def drain_of(view: View, task_id: str) -> Drain:
+    """Return the drain of a task. An unhealthy task, which its node stops by itself, has none."""
+    task = view.tasks.get(task_id)
+    service = None if task is None else view.services.get(task.service_id)
+    if task is None or service is None or task.desired_state <= TaskState.RUNNING:
+        return Drain()
+    settings = http_settings(service.spec.Labels)
+    return Drain(
+        delay_s=0 if service.is_removed else stop_delay_ns(service.spec) / _NS,
+        limit_s=0 if settings is None else settings.drain_ns / _NS,
+    )

@@ -1,0 +1,45 @@
+"""Tell a node when a stopping task has finished the requests of all gateways."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from manager.gateway.core.drain import Drain, drain_of
+from manager.ports.store import Store
+from process.clock import Clock
+
+_POLL_S: Final = 0.05
+
+
+class Drains:
+    """The tasks that are draining in this term of leadership; a new leader starts the time anew.
+
+    has_requests: tells whether some node's gateway has requests in progress to a task.
+    """
+
+    def __init__(self, store: Store, clock: Clock, has_requests: Callable[[str], bool]) -> None:
+        self._store = store
+        self._clock = clock
+        self._has_requests = has_requests
+        self._since_s: dict[str, float] = {}
+
+    async def is_draining(self, task_id: str, until_s: float, *, is_settled: bool) -> bool:
+        """Wait until a task may stop; return True if it still may not at `until_s`.
+
+        is_settled: all nodes know that the task is no target. Otherwise some may still send to it.
+        """
+        view = self._store.view()
+        drain = drain_of(view, task_id)
+        if drain == Drain():
+            return False
+        self._since_s = {key: at_s for key, at_s in self._since_s.items() if key in view.tasks}
+        since_s = self._since_s.setdefault(task_id, self._clock.now_s())
+        while True:
+            has_requests = not is_settled or self._has_requests(task_id)
+            if drain.is_over(self._clock.now_s() - since_s, has_requests=has_requests):
+                self._since_s.pop(task_id, None)
+                return False
+            if self._clock.now_s() >= until_s:
+                return True
+            await self._clock.sleep(_POLL_S)
