@@ -1,6 +1,6 @@
 # The verbs to know. Each does its own set-up; see packaging/ for how.
 .DEFAULT_GOAL := help
-.PHONY: help up down upgrade test test-environment test-long flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up down upgrade test test-environment test-long test-soak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -39,6 +39,9 @@ test: test-environment ## run all tests; TESTS=tests/unit for some
 test-long: test-environment ## run the property tests with fresh seeds and FACTOR=20 times the examples; TESTS=...
 	@$(WITH_DOCKER) SKEP_EXAMPLES_FACTOR=$(or $(FACTOR),20) \
 		$(BIN)/pytest $(SPREAD) -m hypothesis $(TESTS)
+
+test-soak: test-environment ## run the tests that take minutes each: the package on Debian 13, a context of 100,000 files
+	@$(WITH_DOCKER) SKEP_SOAK=1 $(BIN)/pytest $(SPREAD) -m soak $(TESTS)
 
 flaky: test-environment ## repeat tests under CPU load and list those that failed; RUNS=10 LOAD=2 TESTS=...
 	@$(WITH_DOCKER) $(BIN)/python -m tests.flaky --runs $(or $(RUNS),10) --load $(or $(LOAD),2) \

@@ -44,4 +44,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     place = {here / name: number for number, name in enumerate(_LONGEST_FIRST)}
     for item in items if IS_LONG else ():
         item.add_marker(pytest.mark.timeout(0), append=False)
+    for item in items:
+        if item.get_closest_marker("soak") and not os.environ.get("SKEP_SOAK"):
+            item.add_marker(pytest.mark.skip(reason="takes minutes: make test-soak"))
     items.sort(key=lambda item: place.get(item.path.parent, len(place)))

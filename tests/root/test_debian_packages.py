@@ -13,7 +13,7 @@ from tests.cluster.releases import FIRST_RELEASE, unpack
 from tests.manual.pages import example
 from tests.root.booted import Booted
 from tests.root.conftest import new_node, with_busybox
-from tests.root.debian import RELEASES, booted, build_image
+from tests.root.debian import booted, build_image
 from tests.root.images import busybox_archive
 from tests.root.node import Node, answers_ping, wait_until
 
@@ -32,7 +32,9 @@ def _docker(machine: Booted, *words: str, stdin: bytes | None = None) -> str:
     return done.stdout.decode().strip()
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(
+    scope="module", params=["debian12", pytest.param("debian13", marks=pytest.mark.soak)]
+)
 def machine(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Booted]:

@@ -109,7 +109,7 @@ def test_folder_with_odd_entries(project: Project) -> None:
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("count", [100_000])
+@pytest.mark.parametrize("count", [5000, pytest.param(100_000, marks=pytest.mark.soak)])
 def test_many_files(project: Project, count: int) -> None:
     project.timeout_s = 600
     project.write("FROM busybox\nCOPY d /d\n")
