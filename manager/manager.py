@@ -392,6 +392,7 @@ class Manager:
                 HttpMeasurements(),
                 sessions.connections,
                 CheckBoard(),
+                self._reports,
             ),
         }
         return Term(loops, close)

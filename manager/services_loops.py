@@ -6,6 +6,8 @@ from collections.abc import Callable, Mapping
 
 from manager.core.rollout.connections import ConnectionReports
 from manager.core.rollout.results import CheckBoard
+from manager.gateway.core.reports import GatewayReports
+from manager.gateway.judge_requests import RequestLoop
 from manager.leader import Loop
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
@@ -29,6 +31,7 @@ def services_loops(
     measurements: Measurements,
     connections: ConnectionReports,
     board: CheckBoard,
+    reports: GatewayReports,
 ) -> Mapping[str, Loop]:
     """Return them by name, for one term of leadership; now_ns tells the time of day."""
     return {
@@ -39,7 +42,8 @@ def services_loops(
         "enforce": EnforceLoop(store, clock).run,
         "orphans": OrphanLoop(store, clock, now_ns).run,
         "timetables": TimetableLoop(store, clock, now_ns).run,
-        "rollouts": RolloutLoop(store, clock, now_ns).run,
+        "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
+        "requests": RequestLoop(store, clock, reports).run,
         "connections": ConnectionLoop(store, clock, now_ns, connections).run,
         "analysis": AnalysisLoop(store, clock, measurements, connections, board).run,
     }

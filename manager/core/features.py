@@ -92,6 +92,11 @@ FEATURES: Final = (
     Feature(name="canaries by header", schema=3, label="skep.rollout.header"),
     Feature(name="canaries by cookie", schema=3, label="skep.rollout.cookie"),
     Feature(name="sticky canaries", schema=3, label="skep.rollout.sticky"),
+    Feature(name="comparisons of requests", schema=3, label="skep.rollout.compare"),
+    Feature(name="limits on errors", schema=3, label="skep.rollout.max-errors"),
+    Feature(name="limits on latency", schema=3, label="skep.rollout.max-latency"),
+    Feature(name="minimums of requests", schema=3, label="skep.rollout.min-requests"),
+    Feature(name="warm-up times", schema=3, label="skep.rollout.warm-up"),
 )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 
 import structlog
+from msgspec.structs import replace
 
 from api.errors import Unavailable
 from manager.core.dispatcher.network_members import is_target
@@ -20,6 +21,7 @@ from manager.core.store.apply import Event
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS, SERVICES, TASKS
 from manager.core.store.watch import Match
+from manager.gateway.core.reports import GatewayReports
 from manager.loops.feed import NEVER, follow
 from manager.ports.store import Store
 from process.clock import Clock
@@ -33,10 +35,13 @@ _NS = 1e9
 class RolloutLoop:
     """Runs while this manager leads. now_ns tells the leader's time of day."""
 
-    def __init__(self, store: Store, clock: Clock, now_ns: Callable[[], int]) -> None:
+    def __init__(
+        self, store: Store, clock: Clock, now_ns: Callable[[], int], reports: GatewayReports
+    ) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
+        self._reports = reports
         self._active: dict[str, None] = {}
 
     async def run(self) -> None:
@@ -73,7 +78,8 @@ class RolloutLoop:
         if rollout is None or rollout.is_over or service_id not in view.services:
             return NEVER
         now_ns = self._now_ns()
-        after, due_ns = advance(rollout, facts(view, rollout), now_ns)
+        requests = self._reports.judge_step(view, rollout, now_ns)
+        after, due_ns = advance(rollout, replace(facts(view, rollout), requests=requests), now_ns)
         if after is rollout:
             return max(due_ns - now_ns, 0) / _NS if due_ns else NEVER
         log.info("rollout.changed", service_id=service_id, state=describe(after))

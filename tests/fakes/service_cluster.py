@@ -21,6 +21,8 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.results import CheckBoard
+from manager.gateway.core.reports import GatewayReports
+from manager.gateway.judge_requests import RequestLoop
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
@@ -142,6 +144,7 @@ class ServiceCluster:
     def lead(self) -> None:
         """Begin the leader's loops."""
         store, clock = self.store, self.clock
+        self.reports = GatewayReports()
         loops = [
             self.dispatch.run,
             OrchestrateLoop(store, clock, store.now_ns).run,
@@ -151,7 +154,8 @@ class ServiceCluster:
             EnforceLoop(store, clock).run,
             OrphanLoop(store, clock, store.now_ns).run,
             TimetableLoop(store, clock, store.now_ns).run,
-            RolloutLoop(store, clock, store.now_ns).run,
+            RolloutLoop(store, clock, store.now_ns, self.reports).run,
+            RequestLoop(store, clock, self.reports).run,
             ConnectionLoop(store, clock, store.now_ns, self.sessions.connections).run,
             AnalysisLoop(
                 store, clock, self.measurements, self.sessions.connections, self.board

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from manager.core.rollout.results import CheckBoard
+from manager.gateway.core.reports import GatewayReports
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.loops.overlays import OverlayLoop
@@ -49,9 +50,15 @@ class Leader(SmallCluster):
         self.sessions = AgentSessions("m1", store, clock)
         self.dispatch = DispatchLoop(store, clock, self.sessions)
         self.overlays = OverlayLoop(store, clock, self.sessions)
-        reports = self.sessions.connections
+        self.reports = GatewayReports()
         loops = services_loops(
-            store, clock, store.now_ns, FakeMeasurements(), reports, CheckBoard()
+            store,
+            clock,
+            store.now_ns,
+            FakeMeasurements(),
+            self.sessions.connections,
+            CheckBoard(),
+            self.reports,
         )
         for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):
             self._spawn(loop())

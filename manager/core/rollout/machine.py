@@ -24,17 +24,7 @@ from manager.core.rollout.policy import FULL, MATCH
 
 S = RolloutState
 _WHOLE = 100
-
-
-class Facts(Struct, frozen=True, kw_only=True):
-    """The state of a service's tasks: the wanted number, and how many new ones can take traffic.
-
-    failure: the first failed new task and the reason; "" for none.
-    """
-
-    replicas: int
-    ready: int
-    failure: str = ""
+_REQUESTS_POLL_NS = 500_000_000
 
 
 class Verdict(Struct, frozen=True, kw_only=True):
@@ -48,6 +38,19 @@ class Verdict(Struct, frozen=True, kw_only=True):
     lack: str = ""
     is_early: bool = False
     is_untested: bool = False
+
+
+class Facts(Struct, frozen=True, kw_only=True):
+    """The state of a service's tasks: the wanted number, and how many new ones can take traffic.
+
+    failure: the first failed new task and the reason; "" for none.
+    requests: the gateways' verdict on a step whose time is over; early before that time.
+    """
+
+    replicas: int
+    ready: int
+    failure: str = ""
+    requests: Verdict = Verdict()
 
 
 class Verb(StrEnum):
@@ -90,7 +93,7 @@ def advance(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
     if rollout.state is S.PAUSED:
         return rollout, 0
     if rollout.state is S.BAKING:
-        return _bake(rollout, now_ns)
+        return _bake(rollout, facts, now_ns)
     if not facts.replicas or rollout.reason == reasons.NO_REPLICAS:
         return _await_replicas(rollout, facts, now_ns)
     return (_start if rollout.state is S.STARTING else _hold)(rollout, facts, now_ns)
@@ -110,6 +113,11 @@ def is_watched(rollout: Rollout) -> bool:
     if rollout.state is S.PAUSED:
         return not is_kept_for_inspection(rollout)
     return rollout.state in (S.HOLDING, S.BAKING)
+
+
+def may_fail(rollout: Rollout) -> bool:
+    """Return whether a failed check counts: also while a step starts and the last share stays."""
+    return is_watched(rollout) or (rollout.state is S.STARTING and rollout.share > 0)
 
 
 def is_kept_for_inspection(rollout: Rollout) -> bool:
@@ -145,10 +153,10 @@ def judge(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     A failure ends it at once. Success, or missing data, counts at the end of the step: new tasks
     have no data at first. A planned pause shows the missing data to the user who must decide.
     """
+    if verdict.failure and may_fail(rollout):
+        return _fail(rollout, verdict.failure, now_ns)
     if not is_watched(rollout):
         return rollout
-    if verdict.failure:
-        return _fail(rollout, verdict.failure, now_ns)
     if reasons.is_planned_pause(rollout):
         reason = reasons.with_note(rollout, verdict.lack)
         return rollout if reason == rollout.reason else replace(rollout, reason=reason)
@@ -177,10 +185,12 @@ def _lacks_check(rollout: Rollout) -> bool:
     return is_required and rollout.checked_ns < _end_ns(rollout)
 
 
-def _bake(rollout: Rollout, now_ns: int) -> tuple[Rollout, int]:
+def _bake(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
     due_ns = _end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
+    if waiting := _await_requests(rollout, facts.requests, now_ns):
+        return waiting
     if _lacks_check(rollout):
         return rollout, 0  # until the analysis has a result
     return _enter(rollout, S.COMPLETED, now_ns), 0
@@ -199,7 +209,33 @@ def _hold(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
     due_ns = _end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
-    return (rollout if _lacks_check(rollout) else _next(rollout, rollout.step + 1, now_ns)), 0
+    after = rollout if _lacks_check(rollout) else _next(rollout, rollout.step + 1, now_ns)
+    return _await_requests(rollout, facts.requests, now_ns) or (after, 0)
+
+
+def is_time_over(rollout: Rollout, now_ns: int) -> bool:
+    """Return whether a timed step, or the time for which old tasks are kept, is over."""
+    step = rollout.steps[rollout.step]
+    is_timed = rollout.state is S.HOLDING and step.hold_ns is not None and step.share < _WHOLE
+    return (is_timed or rollout.state is S.BAKING) and now_ns >= _end_ns(rollout)
+
+
+def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Rollout, int] | None:
+    """Prolong a step until it has had enough requests; None if it may end."""
+    if verdict.failure:
+        return _fail(rollout, verdict.failure, now_ns), 0
+    if verdict.is_early:
+        return rollout, now_ns + _REQUESTS_POLL_NS
+    if verdict.lack and now_ns >= _end_ns(rollout) + rollout.deadline_ns:
+        reason = f"the step needs {verdict.lack}, and did not get them in time"
+        return _enter(rollout, S.PAUSED, now_ns, reason=reason), 0
+    if verdict.lack:
+        reason = f"{reasons.REQUESTS} {verdict.lack}"
+        waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
+        return waiting, now_ns + _REQUESTS_POLL_NS
+    if rollout.reason.startswith(reasons.REQUESTS) and _lacks_check(rollout):
+        return replace(rollout, reason=""), 0
+    return None
 
 
 def _await_smoke_test(rollout: Rollout, now_ns: int) -> tuple[Rollout, int]:

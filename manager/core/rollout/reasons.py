@@ -9,6 +9,7 @@ from manager.core.objects.rollout import Rollout, RolloutState
 GATE: Final = "waits to be promoted"
 BY_HAND: Final = "paused by hand"
 NO_REPLICAS: Final = "the service has no replicas"
+REQUESTS: Final = "waits until this step has had"
 SMOKE_TEST: Final = "waits for the smoke test"
 
 _MAX_LENGTH: Final = 500

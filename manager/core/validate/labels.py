@@ -12,6 +12,13 @@ from manager.core.ingress_labels import check_ingress_labels
 from manager.core.rollout.policy import policy_of, validate_labels
 from manager.gateway.core import stop_delay
 from manager.gateway.core.admission import check_audience_labels, check_http_labels
+from manager.gateway.core.criteria import check_criteria_labels
+
+
+def _check_request_labels(spec: ServiceSpec) -> None:
+    check_audience_labels(spec)
+    check_criteria_labels(spec)
+
 
 # The loops tolerate invalid values of these labels, which an older release may have stored.
 _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
@@ -19,7 +26,7 @@ _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
     timetable.LABEL: timetable.timetable_of,
     stop_delay.LABEL: stop_delay.parse_stop_delay,
     "skep.http.": check_http_labels,
-    "skep.rollout.": check_audience_labels,
+    "skep.rollout.": _check_request_labels,
 }
 
 

@@ -44,8 +44,18 @@ def parse_audience(labels: Mapping[str, str]) -> Audience:
 
 
 def period_of(rollout: Rollout) -> str:
-    """Return the name under which nodes count requests while this share is in effect."""
-    return f"{rollout.canary}-{rollout.share}"
+    """Return the name under which nodes count requests: a new one for each share and attempt."""
+    return f"{rollout.canary}-{rollout.share}-{rollout.watched_ns:x}"
+
+
+def is_period_of(rollout: Rollout, period: str) -> bool:
+    """Return whether a period belongs to this rollout, and not to another one of its service."""
+    return period.startswith(f"{rollout.canary}-")
+
+
+def is_sticky(labels: Mapping[str, str]) -> bool:
+    """Return whether a service's labels keep each user on one side."""
+    return unquote(labels.get(STICKY, "off")).lower() not in _OFF
 
 
 def split_of(rollout: Rollout, labels: Mapping[str, str], canaries: Collection[str]) -> Split:

@@ -1,0 +1,164 @@
+"""Judge one rollout by the requests that the nodes' gateways count."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from api.types.gateway import SideCount
+from manager.core.objects.rollout import Rollout
+from manager.core.rollout.machine import Verdict
+from manager.core.rollout.results import CheckResult, CheckState
+from manager.gateway.core.comparison import ErrorComparison, LatencyComparison
+from manager.gateway.core.criteria import ERRORS, LATENCY, criteria_of
+from manager.gateway.core.histogram import count_answers
+from manager.gateway.core.limits import Limit, limits_of
+from manager.gateway.core.split import is_period_of, is_sticky, period_of
+from manager.gateway.core.tally import Batch, Tally
+
+_WHOLE: Final = 100
+_LATENCY_BATCH_NS: Final = 10**9
+
+
+class RequestJudge:
+    """The tests of one rollout. Call `follow` with its present state before any other method.
+
+    Only requests of the present period are judged, so a failure that a user has resumed from does
+    not count again. A new leader starts with the counts of that period.
+    """
+
+    def __init__(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
+        self.tally = Tally()
+        self.rollout = rollout
+        self._labels = labels
+        self._criteria = criteria_of(labels)
+        self._first_request_ns: int | None = None
+        self._start_comparisons()
+        self._start_period()
+
+    def follow(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
+        """Adopt the rollout's present state, and its service's present labels."""
+        before, self.rollout = self.rollout, rollout
+        if labels != self._labels:
+            self._relabel(labels)
+        is_resumed = rollout.watched_ns != before.watched_ns
+        if self._failures():
+            if not is_resumed:
+                return  # the numbers of the failure stay for inspection
+            self._start_comparisons()
+        if period_of(rollout) != period_of(before) or is_resumed:
+            self._start_period()
+
+    def add(self, node_id: str, instance: str, counts: Iterable[SideCount], now_ns: int) -> None:
+        """Record a node's cumulative counts for the service."""
+        own = [entry for entry in counts if is_period_of(self.rollout, entry.period)]
+        batch = self.tally.add(node_id, instance, own).get(period_of(self.rollout))
+        if batch is None or self._failures():
+            return
+        canary = batch.canary + batch.chosen_canary
+        if canary.requests and self._first_request_ns is None:
+            self._first_request_ns = now_ns
+        first_ns = self._first_request_ns
+        is_warm = first_ns is not None and now_ns >= first_ns + self._criteria.warm_up_ns
+        for limit in self._limits:
+            if is_warm or not limit.latency_ms:
+                limit.add(canary)
+        self._compare_errors(node_id, batch)
+        if is_warm:
+            self._compare_latency(batch, now_ns)
+
+    def failure(self) -> str:
+        """Return why the new version has failed; "" if it has not."""
+        results = (check.result() for check in self._failures())
+        return next((f"{result.name}: {result.message}" for result in results), "")
+
+    def end_step(self) -> Verdict:
+        """Return the verdict on a step whose time is over."""
+        if not self.failure() and self._counted() < self._minimum():
+            return Verdict(lack=f"{self._minimum()} requests to the new tasks")
+        for limit in self._limits:
+            limit.end_step()
+        return Verdict(failure=self.failure())
+
+    def results(self) -> list[CheckResult]:
+        """Return the state and the numbers of each check."""
+        results = [check.result() for check in self._checks()]
+        if minimum := self._minimum():
+            counted = self._counted()
+            results.append(
+                CheckResult(
+                    name="min-requests",
+                    state=CheckState.PASSING if counted >= minimum else CheckState.PENDING,
+                    message=f"{counted} requests to the new tasks in this step; it needs {minimum}",
+                    values={"requests": counted, "min_requests": minimum},
+                )
+            )
+        return results
+
+    def _start_comparisons(self) -> None:
+        self._errors = ErrorComparison(is_sticky=is_sticky(self._labels))
+        self._latency = LatencyComparison()
+
+    def _start_period(self) -> None:
+        self._limits = limits_of(self._criteria)
+        self._error_batches: dict[str, Batch] = {}
+        self._latency_batch = Batch()
+        self._latency_due_ns = 0
+        self._first_request_ns = None
+
+    def _relabel(self, labels: Mapping[str, str]) -> None:
+        """Start a corrected limit or comparison again, and keep the others."""
+        compared = self._criteria.compared
+        is_changed = is_sticky(labels) != is_sticky(self._labels)
+        self._labels, self._criteria = labels, criteria_of(labels)
+        if is_changed or compared != self._criteria.compared:
+            self._start_comparisons()
+        kept = {(old.name, old.percent, old.latency_ms): old for old in self._limits}
+        self._limits = [
+            kept.get((new.name, new.percent, new.latency_ms), new)
+            for new in limits_of(self._criteria)
+        ]
+
+    def _compare_errors(self, node_id: str, batch: Batch) -> None:
+        """Compare within each node, so that a node's own faults count against both sides."""
+        if self.rollout.share == _WHOLE:
+            self._errors.add_alone(batch.canary, self.tally.total.stable)
+            return
+        pending = self._error_batches.setdefault(node_id, Batch())
+        pending.add(batch)
+        if pending.canary.requests and pending.stable.requests:
+            self._errors.add(pending.canary, pending.stable)
+            del self._error_batches[node_id]
+
+    def _compare_latency(self, batch: Batch, now_ns: int) -> None:
+        """Compare all nodes together, so that the number of batches follows the time."""
+        pending = self._latency_batch
+        pending.add(batch)
+        if now_ns < self._latency_due_ns or not count_answers(pending.canary):
+            return
+        if self.rollout.share == _WHOLE:
+            self._latency.add_alone(pending.canary, self.tally.total.stable)
+        elif count_answers(pending.stable):
+            self._latency.add(pending.canary, pending.stable)
+        else:
+            return
+        self._latency_batch, self._latency_due_ns = Batch(), now_ns + _LATENCY_BATCH_NS
+
+    def _checks(self) -> Iterator[ErrorComparison | LatencyComparison | Limit]:
+        if ERRORS in self._criteria.compared:
+            yield self._errors
+        if LATENCY in self._criteria.compared:
+            yield self._latency
+        yield from self._limits
+
+    def _failures(self) -> list[ErrorComparison | LatencyComparison | Limit]:
+        return [check for check in self._checks() if check.is_failing]
+
+    def _minimum(self) -> int:
+        return self._criteria.min_requests if self.rollout.share else 0
+
+    def _counted(self) -> int:
+        """Return the step's requests to the new tasks that every check has seen."""
+        step = self.tally.periods[period_of(self.rollout)]
+        chosen = step.chosen_canary.requests if self.rollout.share == _WHOLE else 0
+        return min([step.canary.requests + chosen, *(limit.requests for limit in self._limits)])

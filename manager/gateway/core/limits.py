@@ -1,0 +1,84 @@
+"""Absolute limits on the errors and the latency of a rollout's new version.
+
+A limit fails as soon as the sequential test shows that it is exceeded. At the end of a step, the
+plain ratio of that step decides too.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from api.types.gateway import RequestCount
+from manager.core.rollout.results import CheckResult
+from manager.gateway.core.comparison import evidence_values, state_of
+from manager.gateway.core.criteria import Criteria
+from manager.gateway.core.evidence import Evidence
+from manager.gateway.core.histogram import count_answers, count_slower
+
+_WHOLE: Final = 100
+_MIN_BAD_REQUESTS: Final = 3
+
+
+class Limit:
+    """The percentage of a step's requests that may fail, or take longer than `latency_ms`."""
+
+    def __init__(self, name: str, percent: float, latency_ms: int = 0) -> None:
+        self.name = name
+        self.percent = percent
+        self.latency_ms = latency_ms
+        self.requests = 0
+        self._bad = 0
+        self._evidence = Evidence()
+        self._is_exceeded_at_end = False
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether the limit is exceeded."""
+        is_clear = self._evidence.is_conclusive and self._bad >= _MIN_BAD_REQUESTS
+        return is_clear or self._is_exceeded_at_end
+
+    def add(self, batch: RequestCount) -> None:
+        """Add a batch of requests to the new tasks."""
+        bad, requests = batch.errors, batch.requests
+        if self.latency_ms:
+            bad, requests = count_slower(batch, self.latency_ms), count_answers(batch)
+        self._evidence.add(bad, requests, self.percent / _WHOLE)
+        self._bad += bad
+        self.requests += requests
+
+    def end_step(self) -> None:
+        """Judge the step's plain ratio, which needs no proof: the user has set the limit."""
+        is_exceeded = self._bad * _WHOLE > self.percent * self.requests
+        self._is_exceeded_at_end = is_exceeded and self._bad >= _MIN_BAD_REQUESTS
+
+    def result(self) -> CheckResult:
+        """Return the state and the numbers of the limit."""
+        percent = _WHOLE * self._bad / max(self.requests, 1)
+        fault = f"took over {self.latency_ms} ms" if self.latency_ms else "failed"
+        return CheckResult(
+            name=self.name,
+            state=state_of(is_failing=self.is_failing, has_data=bool(self.requests)),
+            message=(
+                f"{self._bad} of {self.requests} requests ({percent:.3g} %) to the new tasks "
+                f"{fault}: at most {self.percent:g} % may"
+            ),
+            values={
+                "requests": self.requests,
+                "percent": round(percent, 4),
+                "max_percent": self.percent,
+                **evidence_values(self._evidence.value),
+            },
+        )
+
+
+def limits_of(criteria: Criteria) -> list[Limit]:
+    """Return new limits, without any requests."""
+    limits = [
+        Limit(
+            f"max-latency.p{each.percentile:g}", round(_WHOLE - each.percentile, 3), each.limit_ms
+        )
+        for each in criteria.latency_limits
+    ]
+    if criteria.max_error_percent is not None:
+        limits.insert(0, Limit("max-errors", criteria.max_error_percent))
+    return limits

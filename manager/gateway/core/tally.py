@@ -1,0 +1,61 @@
+"""Add up the cumulative counts that nodes report for one rollout."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.gateway import RequestCount, Side, SideCount
+from manager.gateway.core.histogram import increase
+
+_NONE: Final = RequestCount()
+# A delayed report of a proxy that has since restarted must not be counted again.
+_INSTANCES_KEPT: Final = 3
+
+_Counts = dict[tuple[str, Side, bool], RequestCount]
+
+
+class Batch(Struct):
+    """Requests that the share sent to each side, and those that chose their side."""
+
+    canary: RequestCount = _NONE
+    stable: RequestCount = _NONE
+    chosen_canary: RequestCount = _NONE
+    chosen_stable: RequestCount = _NONE
+
+    def add(self, other: Batch) -> None:
+        """Add another batch to this one."""
+        for name in self.__struct_fields__:
+            if (count := getattr(other, name)).requests:
+                setattr(self, name, getattr(self, name) + count)
+
+
+class Tally:
+    """The requests of one rollout, in all and by period. They outlast proxies and nodes."""
+
+    def __init__(self) -> None:
+        self.total = Batch()
+        self.periods: defaultdict[str, Batch] = defaultdict(Batch)
+        self._reported: defaultdict[str, dict[str, _Counts]] = defaultdict(dict)
+
+    def add(self, node_id: str, instance: str, counts: Iterable[SideCount]) -> dict[str, Batch]:
+        """Record a node's counts; return the requests that are new, by period."""
+        instances = self._reported[node_id]
+        reported = instances.setdefault(instance, {})
+        if len(instances) > _INSTANCES_KEPT:
+            del instances[next(iter(instances))]
+        batches: defaultdict[str, Batch] = defaultdict(Batch)
+        for entry in counts:
+            key = entry.period, entry.side, entry.is_chosen
+            before = reported.get(key, _NONE)
+            if entry.count.requests > before.requests:
+                reported[key] = entry.count
+                name = f"chosen_{entry.side}" if entry.is_chosen else entry.side
+                setattr(batches[entry.period], name, increase(entry.count, before))
+        for period, batch in batches.items():
+            self.total.add(batch)
+            self.periods[period].add(batch)
+        return batches

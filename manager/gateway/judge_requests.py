@@ -1,0 +1,58 @@
+"""The leader's loop that judges rollouts by requests, on each report of a gateway."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from functools import partial
+
+import structlog
+
+from api.errors import Unavailable
+from api.types.gateway import SideCount
+from manager.core.rollout.changes import apply_verdict
+from manager.core.rollout.machine import Verdict, may_fail
+from manager.gateway.core.reports import GatewayReports
+from manager.ports.store import Store
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+
+class RequestLoop:
+    """Runs while this manager leads."""
+
+    def __init__(self, store: Store, clock: Clock, reports: GatewayReports) -> None:
+        self._store = store
+        self._clock = clock
+        self._reports = reports
+
+    async def run(self) -> None:
+        """Judge rollouts until cancelled."""
+        arrived = asyncio.Event()
+        self._reports.on_report = arrived.set
+        while True:
+            arrived.clear()
+            for service_id, counts in self._reports.take_unread().items():
+                try:
+                    await self._judge(service_id, counts)
+                except Unavailable:
+                    raise
+                except Exception:  # one rollout must not stop the others
+                    log.exception("rollout.judging_failed", service_id=service_id)
+            await arrived.wait()
+
+    async def _judge(
+        self, service_id: str, counts: Iterable[tuple[str, str, list[SideCount]]]
+    ) -> None:
+        view = self._store.view()
+        rollout = view.rollouts.get(service_id)
+        judge = None if rollout is None else self._reports.judge_of(view, rollout)
+        if rollout is None or judge is None:
+            return
+        for node_id, instance, entries in counts:
+            judge.add(node_id, instance, entries, int(self._clock.now_s() * 1e9))
+        if may_fail(rollout) and (failure := judge.failure()):
+            log.warning("rollout.requests_failed", service_id=service_id, why=failure)
+            verdict = Verdict(failure=failure)
+            await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
