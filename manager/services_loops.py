@@ -19,6 +19,7 @@ from manager.loops.reap import ReapLoop
 from manager.loops.roll_out import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
 from manager.loops.timetables import TimetableLoop
+from manager.notifications.loop import NotificationLoop
 from manager.ports.measurements import Measurements
 from manager.ports.store import Store
 from process.clock import Clock
@@ -46,4 +47,5 @@ def services_loops(
         "requests": RequestLoop(store, clock, reports).run,
         "connections": ConnectionLoop(store, clock, now_ns, connections).run,
         "analysis": AnalysisLoop(store, clock, measurements, connections, board).run,
+        "notifications": NotificationLoop(store, clock, measurements).run,
     }

@@ -6,12 +6,13 @@ import asyncio
 import os
 import ssl
 from collections.abc import Mapping
-from functools import cache
+from functools import lru_cache
 
 import aiohttp
 
 from api.exact_url import exact_url
 from api.trust import trust_as_named
+from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
 
 _ANSWER_LIMIT_BYTES = 1 << 20
 
@@ -28,16 +29,29 @@ async def request(
     context: ssl.SSLContext | None = None,
     *,
     form: Mapping[str, str] | None = None,
+    credentials: HttpCredentials = NO_CREDENTIALS,
 ) -> tuple[int, bytes]:
-    """Return status and body of the answer; send `order` as JSON, or `form`. Errors: Failed."""
+    """Return status and body of the answer; send `order` as JSON, or `form`.
+
+    Redirects are not followed, so credentials reach no other host.
+    Errors:  Failed.
+    """
     try:
         target = exact_url(url)
+        if any(name.lower() == "authorization" for name, _ in credentials.headers):
+            target = target.with_user(None)  # a request can have only one
         if context is None and target.scheme == "https":
-            context = await asyncio.to_thread(_default_context)
+            context = await asyncio.to_thread(_context, credentials.authorities)
         async with (
             aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=timeout_s)) as session,
             session.request(
-                method, target, json=order, data=form, ssl=context or True, allow_redirects=False
+                method,
+                target,
+                json=order,
+                data=form,
+                headers=credentials.headers,
+                ssl=context or True,
+                allow_redirects=False,
             ) as response,
         ):
             return response.status, await _content(response)
@@ -56,9 +70,10 @@ def _describe(error: Exception) -> str:
     return f"invalid address or answer ({type(error).__name__})"
 
 
-@cache
-def _default_context() -> ssl.SSLContext:
-    context = ssl.create_default_context()
+@lru_cache(maxsize=32)
+def _context(authorities: str) -> ssl.SSLContext:
+    """Return a context that trusts only these authorities, or without any the system's."""
+    context = ssl.create_default_context(cadata=authorities or None)
     trust_as_named(context)
     return context
 

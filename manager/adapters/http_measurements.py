@@ -1,4 +1,4 @@
-"""Prometheus and webhooks over HTTP.
+"""Prometheus, webhooks and receivers of notifications over HTTP.
 
 Addresses may contain a password or a secret path, so messages name only the host.
 """
@@ -16,11 +16,14 @@ import msgspec
 from msgspec import Raw, Struct, field
 
 from api.errors import InvalidArgument, Unavailable
+from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
 
 _LIMIT_S = 10.0
 _OK = range(200, 300)
 _TRY_LATER = frozenset({408, 429, 502, 503, 504})
 """Statuses of an overloaded server, or of a proxy in front of it: they are no verdict."""
+_UNAUTHORIZED = frozenset({401, 403})
+_SERVER_ERROR = 500
 _MAX_GET_LENGTH = 2000
 _HINT = "PromQL info:"
 """Starts advice about a query, which some versions of Prometheus list among the warnings."""
@@ -45,43 +48,69 @@ class _Answer(Struct, rename="camel"):
 class HttpMeasurements:
     """Fulfils `Measurements`."""
 
-    async def value(self, server: str, query: str) -> float | None:
+    async def value(
+        self, server: str, query: str, credentials: HttpCredentials = NO_CREDENTIALS
+    ) -> float | None:
         """Return the present value of a query."""
-        status, content = await _send_query(server, query)
+        status, content = await _send_query(server, query, credentials)
+        if status in _UNAUTHORIZED:
+            raise Unavailable(f"{_host(server)} refuses access with status {status}")
         try:
             answer = msgspec.json.decode(content, type=_Answer)
             if answer.error or status not in _OK:
                 raise InvalidArgument(
-                    answer.error or f"{_host(server)} answers with status {status}"
+                    credentials.redact(answer.error)
+                    or f"{_host(server)} answers with status {status}"
                 )
-            _check_complete(answer)
+            _check_complete(answer, credentials)
             return _value(answer.data or _Data())
         except (ValueError, msgspec.MsgspecError, RecursionError) as error:
             raise Unavailable(f"{_host(server)} is no Prometheus: status {status}") from error
 
-    async def call_webhook(self, webhook: str, rollout: Mapping[str, object]) -> str:
+    async def call_webhook(
+        self,
+        webhook: str,
+        rollout: Mapping[str, object],
+        credentials: HttpCredentials = NO_CREDENTIALS,
+    ) -> str:
         """Send the rollout to a webhook; its status is the answer."""
-        status, _ = await _request("POST", webhook, body=rollout)
+        status, _ = await _request("POST", webhook, credentials, body=rollout)
         if status in _TRY_LATER:
             raise Unavailable(f"{_host(webhook)} answers with status {status}")
         return "" if status in _OK else f"status {status}"
 
+    async def notify(
+        self, address: str, body: Mapping[str, object], credentials: HttpCredentials
+    ) -> None:
+        """Send a notification."""
+        status, _ = await _request("POST", address, credentials, body=body)
+        if status not in _OK:
+            may_recover = status in _TRY_LATER or status >= _SERVER_ERROR
+            error = Unavailable if may_recover else InvalidArgument
+            raise error(f"{_host(address)} answers with status {status}")
 
-async def _send_query(server: str, query: str) -> tuple[int, bytes]:
+
+async def _send_query(server: str, query: str, credentials: HttpCredentials) -> tuple[int, bytes]:
     """Send a query by GET, which all proxies permit; by POST if it is too long for an address."""
     base, _, parameters = server.partition("?")
     url = f"{base.rstrip('/')}/api/v1/query"
     encoded = urlencode({"query": query})
     if len(encoded) <= _MAX_GET_LENGTH:
-        return await _request("GET", f"{url}?{'&'.join(filter(None, (parameters, encoded)))}")
-    return await _request("POST", f"{url}?{parameters}".rstrip("?"), form={"query": query})
+        return await _request(
+            "GET", f"{url}?{'&'.join(filter(None, (parameters, encoded)))}", credentials
+        )
+    return await _request(
+        "POST", f"{url}?{parameters}".rstrip("?"), credentials, form={"query": query}
+    )
 
 
-def _check_complete(answer: _Answer) -> None:
+def _check_complete(answer: _Answer, credentials: HttpCredentials) -> None:
     """Refuse an answer that lacks some data: Thanos warns, VictoriaMetrics sets a flag."""
     warnings = [text for text in answer.warnings or () if not text.startswith(_HINT)]
     if warnings or answer.is_partial:
-        raise Unavailable(": ".join(["the data is incomplete", *warnings[:1]]))
+        raise Unavailable(
+            ": ".join(["the data is incomplete", *map(credentials.redact, warnings[:1])])
+        )
 
 
 def _value(data: _Data) -> float | None:
@@ -114,13 +143,16 @@ def _host(url: str) -> str:
 async def _request(
     method: str,
     url: str,
+    credentials: HttpCredentials,
     *,
     body: Mapping[str, object] | None = None,
     form: Mapping[str, str] | None = None,
 ) -> tuple[int, bytes]:
     http = await asyncio.to_thread(import_module, "manager.adapters.http_client")
     try:
-        status, content = await http.request(method, url, body, _LIMIT_S, form=form)
+        status, content = await http.request(
+            method, url, body, _LIMIT_S, form=form, credentials=credentials
+        )
     except http.Failed as error:
         raise Unavailable(f"{_host(url)}: {error}") from error
     return status, content

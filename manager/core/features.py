@@ -57,6 +57,8 @@ class Feature(Struct, frozen=True, kw_only=True):
         return bool(self.label) and (key == self.label or key.startswith(f"{self.label}."))
 
 
+NOTIFICATIONS: Final = Feature(name="notifications", schema=3, label="skep.rollout.notify")
+
 FEATURES: Final = (
     Feature(name="rollouts", schema=2, label="skep.rollout", routes=("/services/*/rollout/*",)),
     Feature(name="rollbacks to a revision", schema=2, routes=("/services/*/revisions/*",)),
@@ -97,6 +99,11 @@ FEATURES: Final = (
     Feature(name="limits on latency", schema=3, label="skep.rollout.max-latency"),
     Feature(name="minimums of requests", schema=3, label="skep.rollout.min-requests"),
     Feature(name="warm-up times", schema=3, label="skep.rollout.warm-up"),
+    Feature(name="credentials for Prometheus", schema=3, label="skep.rollout.prometheus.secret"),
+    Feature(name="credentials for webhooks", schema=3, label="skep.rollout.webhook.secret"),
+    Feature(name="tolerated failures of checks", schema=3, label="skep.rollout.max-failed-checks"),
+    Feature(name="rollouts that resume themselves", schema=3, label="skep.rollout.resume"),
+    NOTIFICATIONS,
 )
 
 

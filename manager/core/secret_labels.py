@@ -10,16 +10,23 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final, TypeAlias
 
 from api.cluster_errors import InvalidSpec
+from api.errors import InvalidArgument
+from manager.core.credentials import NO_CREDENTIALS, HttpCredentials, parse_credentials
 from manager.core.label_values import unquote
 from manager.core.objects.secret import Secret
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from manager.notifications.core.labels import parse_receiver_secret
 
 Labels: TypeAlias = Mapping[str, str]
 Validator: TypeAlias = Callable[[bytes, Labels], object]
 """Takes a secret's content and its user's labels. Raises ValueError, which never quotes content."""
 
-SECRET_LABELS: Final[Mapping[str, Validator]] = {}
+SECRET_LABELS: Final[Mapping[str, Validator]] = {
+    "skep.rollout.notify.secret": parse_receiver_secret,
+    "skep.rollout.prometheus.secret": lambda data, _: parse_credentials(data),
+    "skep.rollout.webhook.secret": lambda data, _: parse_credentials(data),
+}
 """The labels whose value is a secret's name, or several names with commas between them."""
 
 _STACK: Final = "com.docker.stack.namespace"
@@ -33,6 +40,24 @@ def find_secret(view: View | Transaction, labels: Labels, name: str) -> Secret |
         if secret is not None and not secret.is_internal:
             return secret
     return None
+
+
+def read_credentials(
+    view: View,
+    labels: Labels,
+    name: str,
+    parse: Callable[[bytes], HttpCredentials] = parse_credentials,
+) -> HttpCredentials:
+    """Return the credentials in a secret; none without a name. Errors: InvalidArgument."""
+    if not name:
+        return NO_CREDENTIALS
+    secret = find_secret(view, labels, name)
+    if secret is None:
+        raise InvalidArgument(f"secret not found: {name}")
+    try:
+        return parse(secret.spec.Data)
+    except ValueError as error:
+        raise InvalidArgument(f"cannot use secret {name}: {error}") from None
 
 
 def secret_names(labels: Labels, label: str) -> list[str]:

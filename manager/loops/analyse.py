@@ -10,13 +10,29 @@ import structlog
 from api.errors import SkepError, Unavailable
 from manager.core.dispatcher.network_members import is_member
 from manager.core.objects.rollout import Analysis, Check, Rollout, RolloutState
+from manager.core.objects.service import Service
 from manager.core.rollout.changes import apply_verdict, describe, sides
-from manager.core.rollout.checks import holds, uses_stable, with_tasks
+from manager.core.rollout.checks import uses_stable, with_tasks
 from manager.core.rollout.connections import ConnectionReports
 from manager.core.rollout.machine import Verdict, is_watched, needs_smoke_test
+from manager.core.rollout.outcomes import (
+    WEBHOOK,
+    Outcome,
+    answered,
+    combine,
+    compared,
+    result_name,
+    result_names,
+    skipped,
+    smoke_result,
+    tolerate,
+    unknown,
+)
 from manager.core.rollout.reasons import to_line
 from manager.core.rollout.results import CheckBoard
-from manager.core.rollout.smoke import begin, is_begun, outcome
+from manager.core.rollout.smoke import begin, is_begun
+from manager.core.rollout.smoke import outcome as smoke_verdict
+from manager.core.secret_labels import read_credentials
 from manager.core.store.apply import Event
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
@@ -66,9 +82,12 @@ class AnalysisLoop:
         self._due_s = {each: self._due_s.get(each, 0.0) for each in watched}
 
     def take(self, event: Event) -> None:
-        """Record a rollout's progress."""
-        if event.old is not None and event.old.since_ns != event.object.since_ns:
-            self._due_s.pop(event.object.id, None)
+        """Record a rollout's progress, or a correction of its checks."""
+        old, new = event.old, event.object
+        if old is not None and (old.since_ns, old.analysis) != (new.since_ns, new.analysis):
+            self._due_s.pop(new.id, None)
+            for name in result_names(old) - result_names(new):
+                self._board.discard(new, name)
         self.look(self._store.view())
 
     async def act(self) -> float:
@@ -100,7 +119,8 @@ class AnalysisLoop:
     async def _evaluate(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict | None:
         """Return the result of the smoke test and the checks; None while the test runs."""
         if needs_smoke_test(rollout):
-            smoke = outcome(view, rollout, analysis.smoke)
+            smoke = smoke_verdict(view, rollout, analysis.smoke)
+            self._board.record(rollout, smoke_result(analysis.smoke, smoke))
             # A user may pause before the new tasks are ready to be tested.
             if smoke is None and not is_begun(rollout) and rollout.state is RolloutState.HOLDING:
                 await self._store.update(partial(begin, rollout=rollout, name=analysis.smoke))
@@ -113,13 +133,19 @@ class AnalysisLoop:
             return Verdict(lack=f"the checks ended with an internal error: {type(error).__name__}")
 
     async def _verdict(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict:
-        """Return the first check that fails, else the first without data."""
-        asked = [self._check(view, rollout, analysis, each) for each in analysis.checks]
+        """Run all checks, record their results, and return their common verdict."""
+        service = view.services.need(rollout.id)
+        asked = [self._check(view, rollout, analysis, check) for check in analysis.checks]
         if analysis.webhook:
-            asked.append(self._ask(view, rollout, analysis.webhook))
-        found = [*await asyncio.gather(*asked), self._connected(rollout, analysis)]
-        failed = next((each for each in found if each.failure), None)
-        return failed or next((each for each in found if each != GOOD), GOOD)
+            asked.append(self._call_webhook(view, service, rollout, analysis))
+        outcomes = [tolerate(outcome, rollout) for outcome in await asyncio.gather(*asked)]
+        present = self._store.view().rollouts.get(rollout.id)
+        if present is not None and present.analysis == analysis:
+            for outcome in outcomes:
+                self._board.record(rollout, outcome.result)
+        return combine(
+            [*(outcome.verdict for outcome in outcomes), self._connected(rollout, analysis)]
+        )
 
     def _connected(self, rollout: Rollout, analysis: Analysis) -> Verdict:
         """Return how connections do, of which there are none without traffic."""
@@ -130,46 +156,45 @@ class AnalysisLoop:
 
     async def _check(
         self, view: View, rollout: Rollout, analysis: Analysis, check: Check
-    ) -> Verdict:
+    ) -> Outcome:
+        name = result_name(check)
         if rollout.share == _WHOLE and uses_stable(check):
-            return GOOD  # the old tasks have no traffic to compare with
-        new, old = (
-            [task for task in side if is_member(task)]
-            for side in sides(view, view.services.need(rollout.id))
-        )
+            return skipped(name, "the old tasks have no traffic to compare with")
+        service = view.services.need(rollout.id)
+        new, old = ([task for task in side if is_member(task)] for side in sides(view, service))
         values = []
         for query in (check.left, check.right):
             try:
+                credentials = read_credentials(
+                    view, service.spec.Labels, analysis.prometheus_secret
+                )
                 value = await self._measurements.value(
-                    analysis.prometheus, with_tasks(query, new, old)
+                    analysis.prometheus, with_tasks(query, new, old), credentials
                 )
             except SkepError as error:
-                return Verdict(lack=f"check {check.name}: {error.message}")
+                return unknown(name, f"check {check.name}: {error.message}")
             if value is None and not rollout.share:
-                return GOOD  # nothing to measure where there is no traffic
+                return skipped(name, "the new tasks have no traffic yet")
             if value is None:
-                return Verdict(lack=f"check {check.name} has no data: {query}")
+                return unknown(name, f"check {check.name} has no data: {query}")
             values.append(value)
-        left, right = values
-        if holds(check, left, right):
-            return GOOD
-        return Verdict(
-            failure=f"check {check.name} failed: {left:g} is not {check.comparison} {right:g}"
-        )
+        return compared(check, *values)
 
-    async def _ask(self, view: View, rollout: Rollout, webhook: str) -> Verdict:
-        spec = view.services.need(rollout.id).spec
-        container = spec.TaskTemplate.ContainerSpec
+    async def _call_webhook(
+        self, view: View, service: Service, rollout: Rollout, analysis: Analysis
+    ) -> Outcome:
+        container = service.spec.TaskTemplate.ContainerSpec
         payload = {
             "Service": rollout.id,
-            "Name": spec.Name,
+            "Name": service.spec.Name,
             "Image": "" if container is None else container.Image,
             "Revision": rollout.canary,
             "Share": rollout.share,
             "Message": describe(rollout),
         }
         try:
-            refusal = await self._measurements.call_webhook(webhook, payload)
+            credentials = read_credentials(view, service.spec.Labels, analysis.webhook_secret)
+            refusal = await self._measurements.call_webhook(analysis.webhook, payload, credentials)
         except SkepError as error:
-            return Verdict(lack=f"webhook: {error.message}")
-        return Verdict(failure=f"the webhook refused: {refusal}") if refusal else GOOD
+            return unknown(WEBHOOK, f"webhook: {error.message}")
+        return answered(refusal)

@@ -1,21 +1,31 @@
-"""External checks of a rollout: a Prometheus server, a webhook."""
+"""Servers that a rollout talks to: Prometheus, a webhook, a receiver of notifications."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Protocol
 
+from manager.core.credentials import HttpCredentials
+
 
 class Measurements(Protocol):
     """Sends queries over HTTP. All calls raise Unavailable, with the reason, without an answer."""
 
-    async def value(self, server: str, query: str) -> float | None:
+    async def value(self, server: str, query: str, credentials: HttpCredentials) -> float | None:
         """Return the present value of a query; None if there is no data.
 
         Errors:  InvalidArgument if the server refuses the query.
         """
         ...
 
-    async def call_webhook(self, webhook: str, rollout: Mapping[str, object]) -> str:
+    async def call_webhook(
+        self, webhook: str, rollout: Mapping[str, object], credentials: HttpCredentials
+    ) -> str:
         """Send a rollout to a webhook; return its refusal in words, "" if it approves."""
+        ...
+
+    async def notify(
+        self, address: str, body: Mapping[str, object], credentials: HttpCredentials
+    ) -> None:
+        """Send a notification. Errors: InvalidArgument if another attempt cannot help."""
         ...

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
 
-from api.errors import Unavailable
+from api.errors import SkepError, Unavailable
+from manager.core.credentials import HttpCredentials
 
 
 class FakeMeasurements:
@@ -16,10 +18,16 @@ class FakeMeasurements:
         self.payloads: list[Mapping[str, object]] = []
         self.is_approving = True
         self.is_away = False
+        self.refusals = 0
+        self.credentials: dict[str, HttpCredentials] = {}
+        self.notifications: list[tuple[str, Mapping[str, object]]] = []
+        self.notify_errors: list[SkepError] = []
+        self.hanging: set[str] = set()
 
-    async def value(self, server: str, query: str) -> float | None:
+    async def value(self, server: str, query: str, credentials: HttpCredentials) -> float | None:
         """Return the value whose word is in the query; a number is itself."""
         self.asked.append(query)
+        self.credentials[server] = credentials
         if self.is_away:
             raise Unavailable(f"{server}: connection refused")
         for word, value in self.values.items():
@@ -27,7 +35,24 @@ class FakeMeasurements:
                 return value
         return float(query)
 
-    async def call_webhook(self, webhook: str, rollout: Mapping[str, object]) -> str:
+    async def call_webhook(
+        self, webhook: str, rollout: Mapping[str, object], credentials: HttpCredentials
+    ) -> str:
         """Record the payload, and answer as the test says."""
         self.payloads.append(rollout)
+        self.credentials[webhook] = credentials
+        if self.refusals:
+            self.refusals -= 1
+            return "status 500"
         return "" if self.is_approving else "status 403"
+
+    async def notify(
+        self, address: str, body: Mapping[str, object], credentials: HttpCredentials
+    ) -> None:
+        """Record a notification, unless its address hangs or an error is next."""
+        self.credentials[address] = credentials
+        if address in self.hanging:
+            await asyncio.Event().wait()
+        if self.notify_errors:
+            raise self.notify_errors.pop(0)
+        self.notifications.append((address, body))

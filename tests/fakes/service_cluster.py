@@ -35,6 +35,7 @@ from manager.loops.reap import ReapLoop
 from manager.loops.roll_out import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
 from manager.loops.timetables import TimetableLoop
+from manager.notifications.loop import NotificationLoop
 from process.times import to_api_time
 from tests.fakes.clock import FakeClock
 from tests.fakes.measurements import FakeMeasurements
@@ -157,6 +158,7 @@ class ServiceCluster:
             RolloutLoop(store, clock, store.now_ns, self.reports).run,
             RequestLoop(store, clock, self.reports).run,
             ConnectionLoop(store, clock, store.now_ns, self.sessions.connections).run,
+            NotificationLoop(store, clock, self.measurements).run,
             AnalysisLoop(
                 store, clock, self.measurements, self.sessions.connections, self.board
             ).run,

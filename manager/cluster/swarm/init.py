@@ -30,6 +30,7 @@ from manager.core.validate.swarm import (
     check_data_path_port,
     check_swarm_spec,
 )
+from manager.notifications.core.labels import check_notify_labels
 from manager.ports.issuer import Issuer
 from protos.identity.tokens import new_unlock_key
 
@@ -47,6 +48,7 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
     spec = replace(spec, EncryptionConfig=replace(spec.EncryptionConfig, AutoLockManagers=locks))
     check_swarm_spec(spec)
     check_and_log_labels(spec.Labels, Place.SWARM)
+    check_notify_labels(spec.Labels)
     check_address_pools(request.DefaultAddrPool, request.SubnetSize)
     check_data_path_port(request.DataPathPort)
     return Cluster(

@@ -12,9 +12,13 @@ from api.types.swarm import SwarmSpec
 from manager.cluster.authority.change import changed, normalised, with_new_tokens, without_signer
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.state import the_cluster
+from manager.core.features import NOTIFICATIONS, FeatureUnavailable
 from manager.core.objects.cluster import Cluster
+from manager.core.secret_labels import check_named_secrets
+from manager.core.store.transaction import Transaction
 from manager.core.swarm_spec import merged
 from manager.core.validate.swarm import check_swarm_spec
+from manager.notifications.core import labels as notify_labels
 from protos.identity.tokens import new_unlock_key
 
 
@@ -31,7 +35,7 @@ async def update_swarm(
 ) -> None:
     """Update the swarm's spec and replace secrets. This may start a root rotation.
 
-    Errors:  InvalidArgument, StaleVersion; ExternalIssuerFailed.
+    Errors:  InvalidArgument, StaleVersion, FeatureUnavailable; ExternalIssuerFailed.
     """
     cluster = the_cluster(env.store.view().clusters)
     if cluster.meta.version_index != version:
@@ -49,7 +53,23 @@ async def update_swarm(
         ),
         unlock_key=_unlock_key(cluster, wanted, rotations),
     )
-    await env.store.update(lambda tx: tx.clusters.update(updated))
+
+    def change(tx: Transaction) -> None:
+        _check_notifications(tx, wanted, cluster.spec)
+        tx.clusters.update(updated)
+
+    await env.store.update(change)
+
+
+def _check_notifications(tx: Transaction, wanted: SwarmSpec, stored: SwarmSpec) -> None:
+    """Refuse new labels for notifications that are invalid, or that an older manager ignores."""
+    values = [wanted.Labels.get(label) for label in notify_labels.LABELS]
+    if values == [stored.Labels.get(label) for label in notify_labels.LABELS]:
+        return
+    if any(values) and tx.schema < NOTIFICATIONS.schema:
+        raise FeatureUnavailable(NOTIFICATIONS)
+    notify_labels.check_notify_labels(wanted.Labels)
+    check_named_secrets(tx, wanted.Labels, stored.Labels)
 
 
 def _unlock_key(cluster: Cluster, wanted: SwarmSpec, rotations: Rotations) -> bytes:

@@ -25,6 +25,11 @@ class RolloutState(StrEnum):
     COMPLETED = "completed"
     ABORTED = "aborted"
 
+    @property
+    def is_final(self) -> bool:
+        """Whether a rollout ends with this state."""
+        return self in (RolloutState.COMPLETED, RolloutState.ABORTED)
+
 
 class Step(Struct, frozen=True, gc=False):
     """A share of new connections in percent, and its duration; None: until promoted."""
@@ -56,7 +61,8 @@ class ConnectionLimit(Struct, frozen=True, gc=False):
 class Analysis(Struct, frozen=True, kw_only=True):
     """Queries that run at an interval while a share is in effect: to Prometheus, to a webhook.
 
-    smoke: the job that must complete before the new tasks get traffic.
+    smoke: the job that must complete before the new tasks get traffic. max_failed_checks: how often
+    each check may fail in one step. resumes: a pause for missing data ends when data returns.
     """
 
     prometheus: str = ""
@@ -65,6 +71,10 @@ class Analysis(Struct, frozen=True, kw_only=True):
     interval_ns: int = 0
     smoke: str = ""
     connections: ConnectionLimit | None = None
+    prometheus_secret: str = ""
+    webhook_secret: str = ""
+    max_failed_checks: int = 0
+    resumes: bool = False
 
     @property
     def is_required(self) -> bool:
@@ -80,6 +90,22 @@ class SmokeTest(Struct, frozen=True, gc=False):
     watched_ns: int
 
 
+class Notification(Struct, frozen=True, kw_only=True, gc=False):
+    """A state of a rollout that is still to be sent; `step` counts from 1."""
+
+    time_ns: int
+    state: RolloutState
+    is_halted: bool
+    step: int
+    steps: int
+    share: int
+    reason: str
+    stable: int
+    canary: int
+    stable_image: str
+    canary_image: str
+
+
 class Rollout(StoredObject, frozen=True, kw_only=True):
     """A rollout. Its id is the service's, since a service has only one at a time.
 
@@ -87,6 +113,8 @@ class Rollout(StoredObject, frozen=True, kw_only=True):
     new tasks: 0 follows the step's share, -1 is a full set. `share` is the one in effect.
     `since_ns` is the start of the state; failures count from `watched_ns` on. `reason` says why the
     rollout waits or ended. `checked_ns` is when the analysis passed at the end of a step.
+    `failed_checks` counts this step's tolerated failures by check. `notifications` are still to be
+    sent, and `notify_error` names the last one that was lost.
     """
 
     stable: int = 0
@@ -106,8 +134,11 @@ class Rollout(StoredObject, frozen=True, kw_only=True):
     since_ns: int = 0
     watched_ns: int = 0
     reason: str = ""
+    failed_checks: dict[str, int] = field(default_factory=dict)
+    notifications: list[Notification] = field(default_factory=list)
+    notify_error: str = ""
 
     @property
     def is_over(self) -> bool:
         """Whether the service has a single revision again."""
-        return self.state in (RolloutState.COMPLETED, RolloutState.ABORTED)
+        return self.state.is_final

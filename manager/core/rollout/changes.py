@@ -10,19 +10,20 @@ from api.types.services import ServiceSpec, UpdateState, UpdateStatus
 from api.types.tasks import TaskState
 from manager.core.content_references import describe_older_versions
 from manager.core.objects.revision import Revision
-from manager.core.objects.rollout import Rollout, RolloutState
+from manager.core.objects.rollout import Analysis, Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_on_new_side
 from manager.core.revisions import keep_revision, revisions_of
 from manager.core.rollout.machine import Verdict, judge
-from manager.core.rollout.policy import Strategy, policy_of
+from manager.core.rollout.policy import Policy, Strategy, policy_of
 from manager.core.rollout.reasons import is_halted
 from manager.core.store.additions import KINDS
 from manager.core.store.errors import NeedsNewerManagers
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS, SERVICES
 from manager.core.store.transaction import Transaction
+from manager.notifications.core.queue import with_notification
 from process.times import to_api_time
 
 S = RolloutState
@@ -84,11 +85,33 @@ def change_service(tx: Transaction, before: Service, after: Service, author: str
     now = revisions_of(tx, after.id)
     if not now or (known and now[-1].number == known[-1].number):
         if rollout is not None:  # the same tasks: the rollout continues
-            _tell(tx, after, rollout)
+            _tell(tx, after, _correct_analysis(tx, rollout, policy))
         return
     stable = now[-2].number if rollout is None else give_way(tx, after, rollout)
     if policy.strategy is not Strategy.ROLLING and stable:
         _begin(tx, after, stable, now[-1].number)
+
+
+def _correct_analysis(tx: Transaction, rollout: Rollout, policy: Policy) -> Rollout:
+    """Give a rollout the checks of its service's present labels.
+
+    The smoke test stays, because the steps depend on it.
+    """
+    before, after = rollout.analysis, policy.analysis
+    smoke = "" if before is None else before.smoke
+    if after is not None:
+        after = replace(after, smoke=smoke)
+    elif before is not None and smoke:
+        after = Analysis(smoke=smoke, interval_ns=before.interval_ns)
+    if policy.strategy is Strategy.ROLLING or after == before:
+        return rollout
+    has_same_checks = (
+        before is not None
+        and after is not None
+        and replace(after, max_failed_checks=before.max_failed_checks) == before
+    )
+    failed_checks = rollout.failed_checks if has_same_checks else {}
+    return tx.rollouts.update(replace(rollout, analysis=after, failed_checks=failed_checks))
 
 
 def give_way(tx: Transaction, after: Service, rollout: Rollout) -> int:
@@ -104,7 +127,7 @@ def give_way(tx: Transaction, after: Service, rollout: Rollout) -> int:
     is_done = rollout.share == _WHOLE
     state = S.COMPLETED if is_done else S.ABORTED
     _stop_side(tx, after, rollout, state)
-    tx.rollouts.update(_ended(tx, rollout, state, "another update replaced it"))
+    _store(tx, after, _ended(tx, rollout, state, "another update replaced it"))
     return rollout.canary if is_done else rollout.stable
 
 
@@ -129,12 +152,14 @@ def _begin(tx: Transaction, service: Service, stable: int, canary: int) -> None:
         watched_ns=tx.now_ns,
     )
     old = tx.rollouts.get(service.id)
-    stored = (
-        tx.rollouts.create(rollout)
-        if old is None
-        else tx.rollouts.update(replace(rollout, meta=old.meta))
-    )
-    _tell(tx, service, stored)
+    if old is not None:
+        rollout = replace(rollout, meta=old.meta)
+    _tell(tx, service, _store(tx, service, rollout))
+
+
+def _store(tx: Transaction, service: Service, rollout: Rollout) -> Rollout:
+    rollout = with_notification(tx, service, rollout)
+    return tx.rollouts.update(rollout) if rollout.id in tx.rollouts else tx.rollouts.create(rollout)
 
 
 def write(tx: Transaction, rollout: Rollout) -> None:
@@ -146,13 +171,13 @@ def write(tx: Transaction, rollout: Rollout) -> None:
     if rollout.is_over:
         _end(tx, service, rollout, rollout.state, rollout.reason)
     else:
-        _tell(tx, service, tx.rollouts.update(rollout))
+        _tell(tx, service, _store(tx, service, rollout))
 
 
 def apply_verdict(tx: Transaction, rollout: Rollout, verdict: Verdict) -> None:
-    """Apply the result of an analysis, unless the rollout's state has changed since."""
+    """Apply the result of an analysis, unless the rollout's state or checks have changed since."""
     present = tx.rollouts.get(rollout.id)
-    if present is not None and present.since_ns == rollout.since_ns:
+    if present and (present.since_ns, present.analysis) == (rollout.since_ns, rollout.analysis):
         after = judge(present, verdict, tx.now_ns)
         if after is not present:
             write(tx, after)
@@ -182,7 +207,7 @@ def _end(
         keep_revision(tx, service, back, "aborted rollout")
         service = back
         reason = "; ".join([reason, *describe_older_versions(tx, back.spec.TaskTemplate)])
-    _tell(tx, service, tx.rollouts.update(_ended(tx, rollout, state, reason)))
+    _tell(tx, service, _store(tx, service, _ended(tx, rollout, state, reason)))
 
 
 def _ended(tx: Transaction, rollout: Rollout, state: RolloutState, reason: str) -> Rollout:

@@ -16,7 +16,7 @@ def to_rollout_event(view: View, event: Event) -> ObjectEvent | None:
     """
     rollout, old = event.object, event.old
     service = view.services.get(rollout.id)
-    if service is None or (old is not None and _place(rollout) == _place(old)):
+    if service is None or (old is not None and not has_moved(old, rollout)):
         return None
     attributes = {
         "name": service.spec.Name,
@@ -27,6 +27,11 @@ def to_rollout_event(view: View, event: Event) -> ObjectEvent | None:
     }
     told = {key: value for key, value in attributes.items() if value}
     return ObjectEvent("service", f"rollout_{rollout.state}", rollout.id, told)
+
+
+def has_moved(before: Rollout, after: Rollout) -> bool:
+    """Return whether a change of a rollout is worth an event and a notification."""
+    return _place(before) != _place(after)
 
 
 def _place(rollout: Rollout) -> tuple[object, ...]:

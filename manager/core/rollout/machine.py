@@ -32,12 +32,14 @@ class Verdict(Struct, frozen=True, kw_only=True):
 
     is_early: there is no result yet, and the step continues until there is one.
     is_untested: the smoke test is the part that is unknown.
+    tolerated: the checks that failed, but not yet too often.
     """
 
     failure: str = ""
     lack: str = ""
     is_early: bool = False
     is_untested: bool = False
+    tolerated: tuple[str, ...] = ()
 
 
 class Facts(Struct, frozen=True, kw_only=True):
@@ -157,14 +159,25 @@ def judge(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
         return _fail(rollout, verdict.failure, now_ns)
     if not is_watched(rollout):
         return rollout
-    if reasons.is_planned_pause(rollout):
-        reason = reasons.with_note(rollout, verdict.lack)
-        return rollout if reason == rollout.reason else replace(rollout, reason=reason)
-    if rollout.state is S.PAUSED or now_ns < _end_ns(rollout) or verdict.is_early:
+    if verdict.tolerated:
+        counts = {name: rollout.failed_checks.get(name, 0) + 1 for name in verdict.tolerated}
+        rollout = replace(rollout, failed_checks=rollout.failed_checks | counts)
+    if rollout.state is S.PAUSED:
+        return _judge_paused(rollout, verdict, now_ns)
+    if now_ns < _end_ns(rollout) or verdict.is_early:
         return rollout
     if verdict.lack and (verdict.is_untested or not _is_at_gate(rollout)):
         return _enter(rollout, S.PAUSED, now_ns, reason=verdict.lack)
     return replace(rollout, checked_ns=now_ns)
+
+
+def _judge_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
+    if reasons.is_planned_pause(rollout):
+        reason = reasons.with_note(rollout, verdict.lack)
+        return rollout if reason == rollout.reason else replace(rollout, reason=reason)
+    resumes = rollout.analysis is not None and rollout.analysis.resumes
+    # The step is held again, as after `resume`: nothing is known about the time without data.
+    return _enter(rollout, S.STARTING, now_ns) if resumes and verdict == Verdict() else rollout
 
 
 def _is_at_gate(rollout: Rollout) -> bool:
@@ -260,7 +273,7 @@ def say(rollout: Rollout, verb: Verb, now_ns: int) -> Rollout:
         case Verb.PAUSE if state in (S.STARTING, S.HOLDING):
             return _enter(rollout, S.PAUSED, now_ns, reason=reasons.BY_HAND)
         case Verb.RESUME if state is S.PAUSED:
-            return replace(_enter(rollout, S.STARTING, now_ns), watched_ns=now_ns)
+            return replace(_enter(rollout, S.STARTING, now_ns), watched_ns=now_ns, failed_checks={})
         case Verb.PROMOTE | Verb.PROMOTE_FULL if state in (S.HOLDING, S.PAUSED):
             step = last if verb is Verb.PROMOTE_FULL else min(rollout.step + 1, last)
             return replace(_next(rollout, step, now_ns), watched_ns=now_ns)
@@ -273,7 +286,7 @@ def say(rollout: Rollout, verb: Verb, now_ns: int) -> Rollout:
 
 
 def _next(rollout: Rollout, step: int, now_ns: int) -> Rollout:
-    return replace(_enter(rollout, S.STARTING, now_ns), step=step)
+    return replace(_enter(rollout, S.STARTING, now_ns), step=step, failed_checks={})
 
 
 def _fail(rollout: Rollout, reason: str, now_ns: int) -> Rollout:

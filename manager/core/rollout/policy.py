@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
+from manager.core.credentials import is_address
 from manager.core.label_values import parse_duration, unquote
 from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Analysis, ConnectionLimit, Step
 from manager.core.rollout.checks import parse_check, validate_check
@@ -31,6 +32,7 @@ _UNSEEN: Final = Step(0, 0)
 _STEP = re.compile(r"([0-9]{1,3})\s*+%?\s*+(?::\s*+(.+))?")
 _GATE = "pause"
 _CONNECTIONS: Final = "max-failed-connections"
+_MAX_FAILED_CHECKS: Final = 1000
 _USUAL_LIMIT: Final = ConnectionLimit(5.0, 20)
 _LIMIT = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,3})?)\s*+%?\s*+(?::\s*+([0-9]{1,9}))?")
 _OLD_DURATION: Final = r"(?:[0-9.]++(?:h|ms|us|ns|m|s))++"
@@ -166,6 +168,11 @@ def _analysis(read: dict[str, Any], texts: Mapping[str, str]) -> Analysis | None
     interval_ns = read.pop("interval", DEFAULT_INTERVAL_NS)
     if texts and not prometheus:
         raise _refused(next(iter(texts)), f"it needs {PREFIX}prometheus, the server's address")
+    secrets = {key: read.pop(f"{key}.secret", "") for key in ("prometheus", "webhook")}
+    for key, address in (("prometheus", prometheus), ("webhook", webhook)):
+        if secrets[key] and not address:
+            raise _refused(f"{key}.secret", f"it needs {PREFIX}{key}, the server's address")
+    max_failed_checks, resumes = read.pop("max-failed-checks", 0), read.pop("resume", False)
     smoke = read.pop("smoke", "")
     connections = read.pop(_CONNECTIONS, _USUAL_LIMIT)
     if not texts and not webhook and not smoke and connections is None:
@@ -178,6 +185,10 @@ def _analysis(read: dict[str, Any], texts: Mapping[str, str]) -> Analysis | None
         interval_ns=interval_ns,
         smoke=smoke,
         connections=connections,
+        prometheus_secret=secrets["prometheus"],
+        webhook_secret=secrets["webhook"],
+        max_failed_checks=max_failed_checks,
+        resumes=resumes,
     )
 
 
@@ -197,7 +208,7 @@ def _connection_limit(key: str, text: str) -> ConnectionLimit | None:
 
 
 def _url(key: str, text: str) -> str:
-    if not re.fullmatch(r"https?://[^\s/?#]+(?:[/?]\S*)?", text, re.IGNORECASE):
+    if not is_address(text):
         # The text may contain a password.
         raise _refused(key, "this is not an address: write http://host:port")
     return text
@@ -207,6 +218,22 @@ def _service(key: str, text: str) -> str:
     if not text:
         raise _refused(key, "name the service whose job is the test")
     return text
+
+
+def _secret(key: str, text: str) -> str:
+    if not text or "," in text:
+        raise _refused(key, "name one secret")
+    return text
+
+
+def _failed_checks(key: str, text: str) -> int:
+    if not re.fullmatch("[0-9]{1,4}", text) or int(text) > _MAX_FAILED_CHECKS:
+        raise _refused(key, f"{text!r} is not a number from 0 to {_MAX_FAILED_CHECKS}")
+    return int(text)
+
+
+def _resume(key: str, text: str) -> bool:
+    return _one_of(key, text, ["manual", "auto"]) == "auto"
 
 
 def _interval(key: str, text: str) -> int:
@@ -276,6 +303,10 @@ _READERS: Mapping[str, Callable[[str, str], Any]] = {
     "on-fail": _on_fail,
     "prometheus": _url,
     "webhook": _url,
+    "prometheus.secret": _secret,
+    "webhook.secret": _secret,
+    "max-failed-checks": _failed_checks,
+    "resume": _resume,
     "smoke": _service,
     "interval": _interval,
     _CONNECTIONS: _connection_limit,

@@ -13,6 +13,7 @@ from manager.core.rollout.policy import policy_of, validate_labels
 from manager.gateway.core import stop_delay
 from manager.gateway.core.admission import check_audience_labels, check_http_labels
 from manager.gateway.core.criteria import check_criteria_labels
+from manager.notifications.core import labels as notify_labels
 
 
 def _check_request_labels(spec: ServiceSpec) -> None:
@@ -25,6 +26,7 @@ _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
     dependencies.LABEL: dependencies.check_dependencies,
     timetable.LABEL: timetable.timetable_of,
     stop_delay.LABEL: stop_delay.parse_stop_delay,
+    notify_labels.ADDRESS: lambda spec: notify_labels.check_notify_labels(spec.Labels),
     "skep.http.": check_http_labels,
     "skep.rollout.": _check_request_labels,
 }

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 import pytest
 from msgspec.structs import replace
 
@@ -313,7 +311,7 @@ async def test_webhook_gets_the_name_and_image_and_its_status_is_shown() -> None
 
 
 async def test_control_characters_of_a_server_do_not_reach_the_status() -> None:
-    async def refuse(webhook: str, payload: Mapping[str, object]) -> str:
+    async def refuse(*_: object) -> str:
         return "one\n\x1b[2Jtwo" + "x" * 10_000
 
     async with service_cluster() as cluster:

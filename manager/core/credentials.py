@@ -1,0 +1,141 @@
+"""Credentials for other servers, read from a secret that users write by hand.
+
+Authorization: Bearer abc      headers, one a line
+user:password                  basic authentication
+abc                            a bearer token alone, also after `Bearer` or `Basic`
+https://hooks.example/abc      an address that is itself a secret
+-----BEGIN CERTIFICATE-----    the authorities that may sign the server's certificate
+"""
+
+from __future__ import annotations
+
+import re
+from base64 import b64encode
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
+from typing import Final
+
+from cryptography import x509
+from msgspec import Struct
+
+MAX_HEADERS: Final = 20
+MAX_LINE_LENGTH: Final = 8000
+
+_BEGIN, _END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"
+_ADDRESS = re.compile(r"https?://[^\s/?#]+(?:[/?]\S*)?", re.IGNORECASE)
+# Without a blank after the colon, only a well-known name tells a header from `user:password`.
+_HEADER = re.compile(
+    r"([a-z0-9_-]++):[ \t]++(.+)|(authorization|x-[a-z0-9_-]++):(.+)", re.IGNORECASE
+)
+_TOKEN = re.compile(r"(?:(bearer|basic) ++)?([!-9;-~]++)", re.IGNORECASE)
+_FRAMING: Final = frozenset({"connection", "content-length", "content-type", "transfer-encoding"})
+_AUTHORIZATION: Final = "Authorization"
+_SHORTEST_REDACTED: Final = 4
+
+
+class HttpCredentials(Struct, frozen=True, kw_only=True):
+    """Headers for each request, trusted authorities in PEM ("" for the system's), an address."""
+
+    headers: tuple[tuple[str, str], ...] = ()
+    authorities: str = ""
+    address: str = ""
+
+    def __repr__(self) -> str:
+        return "HttpCredentials(...)"  # never the content
+
+    def redact(self, text: str) -> str:
+        """Return a server's words without the values of the headers, which it may quote."""
+        for _, value in self.headers:
+            secret = value.split()[-1]
+            if len(secret) >= _SHORTEST_REDACTED:
+                text = text.replace(secret, "***")
+        return text
+
+
+NO_CREDENTIALS: Final = HttpCredentials()
+
+
+def is_address(text: str) -> bool:
+    """Return whether a text is an HTTP or HTTPS address."""
+    return _ADDRESS.fullmatch(text) is not None
+
+
+def parse_credentials(data: bytes, *, may_have_address: bool = False) -> HttpCredentials:
+    """Return the credentials in a secret. Errors: ValueError, which never quotes the content."""
+    lines, certificates = _split(_decode(data))
+    headers: dict[str, tuple[str, str]] = {}
+    address = ""
+    for number, line in lines:
+        if not is_address(line):
+            name, value = _parse_header(number, line)
+            if name.lower() in headers:
+                raise ValueError(f"line {number} sets a header that an earlier line has set")
+            headers[name.lower()] = name, value
+        elif address or not may_have_address:
+            raise ValueError(f"line {number}: the secret may not have this address")
+        else:
+            address = line
+    if len(headers) > MAX_HEADERS:
+        raise ValueError(f"it has {len(headers)} headers; the limit is {MAX_HEADERS}")
+    if not (headers or certificates or address):
+        raise ValueError("it has neither credentials nor a certificate")
+    return HttpCredentials(
+        headers=tuple(headers.values()), authorities="".join(certificates), address=address
+    )
+
+
+def _decode(data: bytes) -> str:
+    is_utf16 = data.startswith((BOM_UTF16_LE, BOM_UTF16_BE))  # as PowerShell writes files
+    try:
+        return data.decode("utf-16" if is_utf16 else "utf-8-sig")
+    except UnicodeDecodeError:
+        raise ValueError("it is not text; a certificate must be in PEM") from None
+
+
+def _split(text: str) -> tuple[list[tuple[int, str]], list[str]]:
+    """Return the numbered lines that are not blank or comments, and the certificates."""
+    lines: list[tuple[int, str]] = []
+    certificates: list[str] = []
+    block: list[str] = []
+    for number, raw_line in enumerate(re.split(r"\r\n?|\n", text), start=1):
+        line = raw_line.strip()
+        if not line or line.startswith("#"):
+            continue
+        if block or line == _BEGIN:
+            block.append(line)
+            if line == _END:
+                certificates.append(_certificate(number, block))
+                block = []
+        elif line.startswith("-----BEGIN"):
+            raise ValueError(f"line {number}: only certificates of authorities may be in PEM")
+        elif not line.startswith(("subject=", "issuer=")):  # OpenSSL's notes on a certificate
+            lines.append((number, line))
+    if block:
+        raise ValueError("its last certificate is incomplete")
+    return lines, certificates
+
+
+def _certificate(last_number: int, lines: list[str]) -> str:
+    pem = "\n".join([*lines, ""])
+    try:
+        x509.load_pem_x509_certificate(pem.encode("ascii"))
+    except (ValueError, x509.InvalidVersion):
+        raise ValueError(f"the certificate that ends in line {last_number} is invalid") from None
+    return pem
+
+
+def _parse_header(number: int, line: str) -> tuple[str, str]:
+    if len(line) > MAX_LINE_LENGTH:
+        raise ValueError(f"line {number} has more than {MAX_LINE_LENGTH} characters")
+    if not line.replace("\t", " ").isprintable():
+        raise ValueError(f"line {number} has a control character")
+    if header := _HEADER.fullmatch(line):
+        name = header[1] or header[3]
+        if name.lower() in _FRAMING:
+            raise ValueError(f"line {number} sets a header that Skep sets itself")
+        return name, header[2] or header[4]
+    if token := _TOKEN.fullmatch(line):
+        return _AUTHORIZATION, f"{(token[1] or 'bearer').capitalize()} {token[2]}"
+    user, _, password = line.partition(":")
+    if not password or " " in user:
+        raise ValueError(f"line {number} is not `Name: value`, `user:password` or a token")
+    return _AUTHORIZATION, f"Basic {b64encode(line.encode()).decode()}"

@@ -1,0 +1,111 @@
+"""The outcome of one run of a check: a verdict for the rollout, and a result for its status."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.core.objects.rollout import Check, Rollout
+from manager.core.rollout.checks import holds
+from manager.core.rollout.machine import Verdict
+from manager.core.rollout.results import CheckResult, CheckState
+
+WEBHOOK: Final = "webhook"
+_SMOKE: Final = "smoke"
+_GOOD: Final = Verdict()
+
+
+class Outcome(Struct, frozen=True):
+    """One run of a Prometheus check or of the webhook."""
+
+    verdict: Verdict
+    result: CheckResult
+
+
+def result_name(check: Check) -> str:
+    """Return the name under which the status shows a Prometheus check."""
+    return f"check.{check.name}"
+
+
+def result_names(rollout: Rollout) -> set[str]:
+    """Return the names of a rollout's Prometheus checks and of its webhook."""
+    analysis = rollout.analysis
+    if analysis is None:
+        return set()
+    return {*map(result_name, analysis.checks), *([WEBHOOK] if analysis.webhook else [])}
+
+
+def compared(check: Check, left: float, right: float) -> Outcome:
+    """Return the outcome of a check whose two queries have values."""
+    is_true = holds(check, left, right)
+    message = f"{left:g} {'' if is_true else 'is not '}{check.comparison} {right:g}"
+    result = CheckResult(
+        name=result_name(check),
+        state=CheckState.PASSING if is_true else CheckState.FAILING,
+        message=message,
+        values={"left": left, "right": right},
+    )
+    failure = "" if is_true else f"check {check.name} failed: {message}"
+    return Outcome(Verdict(failure=failure), result)
+
+
+def answered(refusal: str) -> Outcome:
+    """Return the outcome of a webhook's answer; `refusal` is "" if it approves."""
+    if not refusal:
+        return Outcome(
+            _GOOD, CheckResult(name=WEBHOOK, state=CheckState.PASSING, message="approved")
+        )
+    result = CheckResult(name=WEBHOOK, state=CheckState.FAILING, message=refusal)
+    return Outcome(Verdict(failure=f"the webhook refused: {refusal}"), result)
+
+
+def unknown(name: str, reason: str) -> Outcome:
+    """Return the outcome of a check that got no data."""
+    return Outcome(
+        Verdict(lack=reason), CheckResult(name=name, state=CheckState.PENDING, message=reason)
+    )
+
+
+def skipped(name: str, reason: str) -> Outcome:
+    """Return the outcome of a check that cannot have data at this share."""
+    return Outcome(
+        _GOOD, CheckResult(name=name, state=CheckState.PENDING, message=f"skipped: {reason}")
+    )
+
+
+def smoke_result(job: str, verdict: Verdict | None) -> CheckResult:
+    """Return the result of a smoke test; its verdict is None while it runs."""
+    if verdict is None:
+        return CheckResult(name=_SMOKE, state=CheckState.PENDING, message=f"waits for {job}")
+    if verdict == _GOOD:
+        return CheckResult(name=_SMOKE, state=CheckState.PASSING, message=f"{job} completed")
+    state = CheckState.FAILING if verdict.failure else CheckState.PENDING
+    return CheckResult(name=_SMOKE, state=state, message=verdict.failure or verdict.lack)
+
+
+def tolerate(outcome: Outcome, rollout: Rollout) -> Outcome:
+    """Apply `max-failed-checks`: after a tolerated failure, the step lasts until the next check."""
+    limit = 0 if rollout.analysis is None else rollout.analysis.max_failed_checks
+    verdict, result = outcome.verdict, outcome.result
+    failures = rollout.failed_checks.get(result.name, 0) + bool(verdict.failure)
+    if not limit or not failures:
+        return outcome
+    note = f" (failures in this step: {failures}, tolerated: {limit})"
+    values = {**result.values, "failures": failures, "tolerated": limit}
+    result = replace(result, message=result.message + note, values=values)
+    if verdict.failure and failures > limit:
+        verdict = Verdict(failure=verdict.failure + note)
+    elif verdict.failure:
+        verdict = Verdict(lack=verdict.failure + note, is_early=True, tolerated=(result.name,))
+    return Outcome(verdict, result)
+
+
+def combine(verdicts: Sequence[Verdict]) -> Verdict:
+    """Return the first failure, else the first doubt, together with all tolerated failures."""
+    failed = next((verdict for verdict in verdicts if verdict.failure), None)
+    doubt = next((verdict for verdict in verdicts if verdict != _GOOD), _GOOD)
+    tolerated = tuple(name for verdict in verdicts for name in verdict.tolerated)
+    return failed or replace(doubt, tolerated=tolerated)

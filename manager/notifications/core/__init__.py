@@ -1,0 +1,1 @@
+"""Decisions about notifications: their labels, their queue, and their text."""

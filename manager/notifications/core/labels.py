@@ -1,0 +1,75 @@
+"""The labels that say where notifications go: those of the service, or else the swarm's."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Final
+
+from api.cluster_errors import InvalidSpec
+from manager.core.credentials import HttpCredentials, is_address, parse_credentials
+from manager.core.label_values import unquote
+from manager.core.objects.service import Service
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+
+ADDRESS: Final = "skep.rollout.notify"
+SECRET: Final = "skep.rollout.notify.secret"  # noqa: S105 - no password
+FORMAT: Final = "skep.rollout.notify.format"
+LABELS: Final = (ADDRESS, SECRET, FORMAT)
+
+_OFF: Final = frozenset({"off", "false", "no", "none"})
+_MAX_LENGTH: Final = 4096
+
+
+class Format(StrEnum):
+    """The form of a notification's body."""
+
+    JSON = "json"
+    SLACK = "slack"
+
+
+def receiver_labels(view: View | Transaction, service: Service) -> Mapping[str, str] | None:
+    """Return the labels that name a service's receiver; None if it has none.
+
+    The two sets are never mixed: the swarm's credentials must not go to a service's address.
+    """
+    for labels in (service.spec.Labels, *(cluster.spec.Labels for cluster in view.clusters)):
+        if ADDRESS in labels or SECRET in labels:
+            return None if _is_off(labels) else labels
+    return None
+
+
+def check_notify_labels(labels: Mapping[str, str]) -> None:
+    """Refuse invalid labels of a service or the swarm. Errors: InvalidSpec, naming the label."""
+    address = labels.get(ADDRESS)
+    is_valid = address is None or (len(address) <= _MAX_LENGTH and is_address(unquote(address)))
+    if not is_valid and not _is_off(labels):
+        # The text may contain a password.
+        raise InvalidSpec(f"label {ADDRESS}: write an address such as https://host/path, or off")
+    if SECRET in labels and ("," in labels[SECRET] or not unquote(labels[SECRET])):
+        raise InvalidSpec(f"label {SECRET}: name one secret")
+    if FORMAT in labels:
+        if unquote(labels[FORMAT]).lower() not in [*Format]:
+            raise InvalidSpec(
+                f"label {FORMAT}: expected json or slack, not {labels[FORMAT][:50]!r}"
+            )
+        if address is None and SECRET not in labels:
+            raise InvalidSpec(f"label {FORMAT}: it needs {ADDRESS} or {SECRET}")
+
+
+def parse_receiver_secret(data: bytes, labels: Mapping[str, str]) -> HttpCredentials:
+    """Return the credentials in a secret, which has the address unless a label has it.
+
+    Errors:  ValueError.
+    """
+    credentials = parse_credentials(data, may_have_address=True)
+    if credentials.address and ADDRESS in labels and not _is_off(labels):
+        raise ValueError(f"it has an address, and so has the label {ADDRESS}: keep only one")
+    if not credentials.address and ADDRESS not in labels:
+        raise ValueError(f"it has no address: add one, or set the label {ADDRESS}")
+    return credentials
+
+
+def _is_off(labels: Mapping[str, str]) -> bool:
+    return unquote(labels.get(ADDRESS, "")).lower() in _OFF

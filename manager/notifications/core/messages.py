@@ -1,0 +1,66 @@
+"""The body of a notification: Skep's JSON form, or a message for Slack."""
+
+from __future__ import annotations
+
+from typing import Final
+from urllib.parse import urlsplit
+
+from manager.core.objects.rollout import Notification, RolloutState
+from manager.core.objects.service import Service
+from manager.core.rollout.reasons import to_line
+from manager.notifications.core.labels import Format
+from process.times import to_api_time
+
+_SLACK_HOSTS: Final = frozenset({"hooks.slack.com", "hooks.slack-gov.com"})
+_SLACK_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
+_WHOLE: Final = 100
+
+
+def choose_format(label: str, address: str) -> Format:
+    """Return the format that a label names, or else the one that suits the address."""
+    if label:
+        return Format(label.lower())
+    try:
+        host = urlsplit(address).hostname
+    except ValueError:  # the request reports the invalid address
+        host = None
+    return Format.SLACK if host in _SLACK_HOSTS else Format.JSON
+
+
+def render(form: Format, service: Service, notification: Notification) -> dict[str, object]:
+    """Return the JSON body of a notification."""
+    text = _describe(service.spec.Name, notification)
+    if form is Format.SLACK:
+        # Without escapes, a task's error could mention a whole channel or fake a link.
+        return {"text": text.translate(_SLACK_ESCAPES), "mrkdwn": False}
+    return {
+        "ID": f"{service.id}-{notification.canary}-{notification.state}-{notification.time_ns}",
+        "Event": f"rollout_{notification.state}",
+        "Time": to_api_time(notification.time_ns),
+        "Service": service.id,
+        "Name": service.spec.Name,
+        "Image": notification.canary_image,
+        "Revision": notification.canary,
+        "StableImage": notification.stable_image,
+        "StableRevision": notification.stable,
+        "State": notification.state.value,
+        "IsHalted": notification.is_halted,
+        "Step": notification.step,
+        "Steps": notification.steps,
+        "Share": _WHOLE if notification.state is RolloutState.COMPLETED else notification.share,
+        "Reason": notification.reason,
+        "Message": text,
+    }
+
+
+def _describe(name: str, notification: Notification) -> str:
+    image = to_line(notification.canary_image.partition("@")[0])
+    text = f"{name}: rollout of {image} (revision {notification.canary})"
+    step = f"step {notification.step}/{notification.steps}"
+    if notification.state is RolloutState.COMPLETED:
+        text += " completed"
+    elif notification.state is RolloutState.ABORTED:
+        text += f" aborted at {step}"
+    else:
+        text += f" is {notification.state} at {step}, with {notification.share} % of traffic"
+    return f"{text}: {notification.reason}" if notification.reason else text

@@ -1,0 +1,73 @@
+"""A rollout's queue of notifications. It is stored with the rollout, and passes on to the next."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.core.objects.rollout import Notification, Rollout
+from manager.core.objects.service import Service
+from manager.core.revisions import revisions_of
+from manager.core.rollout.events import has_moved
+from manager.core.rollout.reasons import is_halted, to_line
+from manager.core.store.additions import FIELDS
+from manager.core.store.transaction import Transaction
+from manager.notifications.core.labels import receiver_labels
+
+MAX_QUEUED: Final = 20
+
+
+def with_notification(tx: Transaction, service: Service, rollout: Rollout) -> Rollout:
+    """Return a rollout that is about to be stored, with a notification if it has moved on."""
+    stored = tx.rollouts.get(rollout.id)
+    if stored is not None:
+        error = stored.notify_error if stored.canary == rollout.canary else ""
+        rollout = replace(rollout, notifications=stored.notifications, notify_error=error)
+        if not has_moved(stored, rollout):
+            return rollout
+    if receiver_labels(tx, service) is None or tx.schema < FIELDS[Rollout]["notifications"]:
+        return rollout
+    queue = [*rollout.notifications, _notification(tx, rollout)]
+    if len(queue) <= MAX_QUEUED:
+        return replace(rollout, notifications=queue)
+    # The first one is being sent, and the end of a rollout matters most.
+    dropped = min(queue[1:], key=lambda queued: queued.state.is_final)
+    queue.remove(dropped)
+    error = f"{_name(dropped)} was dropped: more than {MAX_QUEUED} notifications were waiting"
+    return replace(rollout, notifications=queue, notify_error=error)
+
+
+def finish_notification(tx: Transaction, service_id: str, sent: Notification, error: str) -> None:
+    """Remove a notification that was delivered, or given up with an error."""
+    rollout = tx.rollouts.get(service_id)
+    if rollout is None or sent not in rollout.notifications:
+        return
+    queue = [queued for queued in rollout.notifications if queued != sent]
+    error = to_line(f"{_name(sent)} was not delivered: {error}") if error else rollout.notify_error
+    tx.rollouts.update(replace(rollout, notifications=queue, notify_error=error))
+
+
+def _name(notification: Notification) -> str:
+    return f"rollout_{notification.state} of revision {notification.canary}"
+
+
+def _notification(tx: Transaction, rollout: Rollout) -> Notification:
+    images = {
+        revision.number: container.Image
+        for revision in revisions_of(tx, rollout.id)
+        if (container := revision.spec.TaskTemplate.ContainerSpec) is not None
+    }
+    return Notification(
+        time_ns=tx.now_ns,
+        state=rollout.state,
+        is_halted=is_halted(rollout),
+        step=rollout.step + 1,
+        steps=len(rollout.steps),
+        share=rollout.share,
+        reason=rollout.reason,
+        stable=rollout.stable,
+        canary=rollout.canary,
+        stable_image=images.get(rollout.stable, ""),
+        canary_image=images.get(rollout.canary, ""),
+    )

@@ -1,0 +1,73 @@
+"""Run a sender for each rollout that has notifications, so that no receiver delays another."""
+
+from __future__ import annotations
+
+import asyncio
+
+import structlog
+
+from api.errors import Unavailable
+from manager.core.store.apply import Event
+from manager.core.store.query import View
+from manager.core.store.tables import ROLLOUTS
+from manager.core.store.watch import Match
+from manager.loops.feed import NEVER, follow
+from manager.ports.measurements import Measurements
+from manager.ports.store import Store
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+_RETRY_S = 5.0
+
+
+class NotificationLoop:
+    """Runs while this manager leads."""
+
+    def __init__(self, store: Store, clock: Clock, http: Measurements) -> None:
+        self._store = store
+        self._clock = clock
+        self._http = http
+        self._group = asyncio.TaskGroup()
+        self._sending: set[str] = set()
+
+    async def run(self) -> None:
+        """Send notifications until cancelled."""
+        self._group, self._sending = asyncio.TaskGroup(), set()
+        async with self._group:
+            await follow(self, self._store, self._clock, Match(ROLLOUTS))
+
+    def look(self, view: View) -> None:
+        """Start a sender for each queue."""
+        for rollout in view.rollouts:
+            self._start_sender(rollout.id)
+
+    def take(self, event: Event) -> None:
+        """Start a sender if a rollout's queue has none."""
+        self._start_sender(event.object.id)
+
+    async def act(self) -> float:
+        """Wait for the next change: the senders do the work."""
+        return NEVER
+
+    def _start_sender(self, service_id: str) -> None:
+        if service_id not in self._sending and self._has_queue(service_id):
+            self._sending.add(service_id)
+            self._group.create_task(self._send(service_id))
+
+    def _has_queue(self, service_id: str) -> bool:
+        rollout = self._store.view().rollouts.get(service_id)
+        return rollout is not None and bool(rollout.notifications)
+
+    async def _send(self, service_id: str) -> None:
+        from manager.notifications.sender import NotificationSender  # noqa: PLC0415 - on first use
+
+        while self._has_queue(service_id):
+            try:
+                await NotificationSender(self._store, self._clock, self._http, service_id).run()
+            except Unavailable:
+                await self._clock.sleep(_RETRY_S)
+            except Exception:  # one rollout must not stop the others
+                log.exception("rollout.notification_failed", service_id=service_id)
+                await self._clock.sleep(_RETRY_S)
+        self._sending.discard(service_id)

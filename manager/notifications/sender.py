@@ -1,0 +1,85 @@
+"""Send the notifications of one service, in order."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+import structlog
+
+from api.errors import SkepError, Unavailable
+from manager.core.label_values import unquote
+from manager.core.objects.rollout import Notification
+from manager.core.secret_labels import read_credentials
+from manager.notifications.core import labels
+from manager.notifications.core.messages import choose_format, render
+from manager.notifications.core.queue import finish_notification
+from manager.ports.measurements import Measurements
+from manager.ports.store import Store
+from process.backoff import Backoff
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+MAX_ATTEMPTS: Final = 8
+_BACKOFF: Final = Backoff(first_s=1.0, longest_s=60.0)
+
+
+class NotificationSender:
+    """Empties the queue of one service's rollout."""
+
+    def __init__(self, store: Store, clock: Clock, http: Measurements, service_id: str) -> None:
+        self._store = store
+        self._clock = clock
+        self._http = http
+        self._service_id = service_id
+
+    async def run(self) -> None:
+        """Return once the queue is empty. Errors: Unavailable, after the loss of leadership."""
+        while queue := self._queue():
+            error = await self._deliver(queue[0])
+            await self._store.update(
+                partial(
+                    finish_notification, service_id=self._service_id, sent=queue[0], error=error
+                )
+            )
+
+    def _queue(self) -> list[Notification]:
+        rollout = self._store.view().rollouts.get(self._service_id)
+        return [] if rollout is None else rollout.notifications
+
+    async def _deliver(self, notification: Notification) -> str:
+        """Send a notification, with retries; return why it was given up, "" after success."""
+        event_log = log.bind(service_id=self._service_id, state=notification.state.value)
+        for attempt in range(1, MAX_ATTEMPTS + 1):
+            try:
+                await self._send(notification)
+            except SkepError as error:
+                reason = error.message
+                if not isinstance(error, Unavailable) or attempt == MAX_ATTEMPTS:
+                    break
+                event_log.info("rollout.notification_delayed", attempt=attempt, reason=reason)
+                await self._clock.sleep(_BACKOFF.wait_s(attempt, chance=0))
+            except Exception as error:  # one notification must not block the queue
+                reason = f"internal error: {type(error).__name__}"
+                break
+            else:
+                return ""
+        event_log.warning("rollout.notification_failed", reason=reason)
+        return reason
+
+    async def _send(self, notification: Notification) -> None:
+        """Make one attempt with the present labels, so that a correction applies to retries."""
+        view = self._store.view()
+        service = view.services.get(self._service_id)
+        settings = None if service is None else labels.receiver_labels(view, service)
+        if service is None or settings is None:
+            return
+        labels.check_notify_labels(settings)  # an older release stored them unchecked
+        parse = partial(labels.parse_receiver_secret, labels=settings)
+        credentials = read_credentials(
+            view, settings, unquote(settings.get(labels.SECRET, "")), parse
+        )
+        address = credentials.address or unquote(settings[labels.ADDRESS])
+        form = choose_format(unquote(settings.get(labels.FORMAT, "")), address)
+        await self._http.notify(address, render(form, service, notification), credentials)
