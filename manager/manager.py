@@ -45,6 +45,7 @@ from manager.core.network_keys import SECRET_BYTES
 from manager.core.rollout.results import CheckBoard
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import Match
+from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
 from manager.gauges import gauges
 from manager.joining import join_cluster
@@ -259,6 +260,7 @@ class Manager:
         self._overlays: OverlayLoop | None = None
         self._keys: NetworkKeyLoop | None = None
         self._reports: GatewayReports | None = None
+        self._monitor: RolloutMonitor | None = None
         self._env = ClusterEnv(
             node_id=self.identity.node_id,
             store=self._store,
@@ -269,6 +271,7 @@ class Manager:
                 lambda: self._broker, lambda: self._consensus.leader_address, self._open_channel
             ),
             note_key_shown=self._lock.note_shown,
+            rollout_monitor=lambda: self._monitor,
         )
         self.app = self._make_app()
 
@@ -369,9 +372,10 @@ class Manager:
         self._broker = broker = LogBroker(self._store, self._clock, sessions)
         self._overlays = overlays = OverlayLoop(self._store, self._clock, sessions)
         self._reports = GatewayReports()
+        self._monitor = RolloutMonitor(self._reports, sessions.connections, CheckBoard())
 
         def close() -> None:
-            self._reports = None
+            self._reports = self._monitor = None
             self._sessions = self._dispatch = self._broker = self._overlays = self._keys = None
             broker.close()
             sessions.close()
@@ -390,9 +394,7 @@ class Manager:
                 self._clock,
                 self._store.now_ns,
                 HttpMeasurements(),
-                sessions.connections,
-                CheckBoard(),
-                self._reports,
+                self._monitor,
             ),
         }
         return Term(loops, close)

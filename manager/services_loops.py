@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from manager.core.rollout.connections import ConnectionReports
-from manager.core.rollout.results import CheckBoard
-from manager.gateway.core.reports import GatewayReports
+from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.judge_requests import RequestLoop
+from manager.gateway.record_results import ResultLoop
 from manager.leader import Loop
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
@@ -30,11 +29,10 @@ def services_loops(
     clock: Clock,
     now_ns: Callable[[], int],
     measurements: Measurements,
-    connections: ConnectionReports,
-    board: CheckBoard,
-    reports: GatewayReports,
+    monitor: RolloutMonitor,
 ) -> Mapping[str, Loop]:
     """Return them by name, for one term of leadership; now_ns tells the time of day."""
+    reports, connections, board = monitor.reports, monitor.connections, monitor.board
     return {
         "orchestrate": OrchestrateLoop(store, clock, now_ns).run,
         "allocate": AllocateLoop(store, clock).run,
@@ -45,7 +43,8 @@ def services_loops(
         "timetables": TimetableLoop(store, clock, now_ns).run,
         "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
         "requests": RequestLoop(store, clock, reports).run,
-        "connections": ConnectionLoop(store, clock, now_ns, connections).run,
+        "connections": ConnectionLoop(store, clock, now_ns, connections, board).run,
+        "results": ResultLoop(store, clock, monitor).run,
         "analysis": AnalysisLoop(store, clock, measurements, connections, board).run,
         "notifications": NotificationLoop(store, clock, measurements).run,
     }

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Iterable
 from pathlib import Path
 from urllib.parse import quote
 
 import msgspec
 
 from agent.cli.host_flag import add_host_flag, socket_of
-from agent.cli.rollout_watch import EXIT_CODES, Watch, format_status
+from agent.cli.rollout_format import format_numbers, format_result, format_summary
+from agent.cli.rollout_watch import EXIT_CODES, NO_LEADER, Watch
 from agent.cli.service_command import show_history
 from agent.cli.table import table
 from agent.cli.unix_http import ask
 from api.errors import SkepError
-from api.types.rollouts import RolloutStatus
+from api.types.rollouts import RolloutResult, RolloutStatus
 from process.durations import duration_ns
 
 _VERBS = {
@@ -43,16 +45,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--timeout", type=_seconds, metavar="DURATION", help="watch for at most this long"
     )
     status.add_argument("--json", action="store_true", help="print each state as a line of JSON")
-    history = verbs.add_parser("history", help="the revisions of a service, and who asked for them")
+    history = verbs.add_parser("history", help="show a service's revisions and past rollouts")
+    history.add_argument("--json", action="store_true", help="print the past rollouts as JSON")
     steering = [verbs.add_parser(name, help=what) for name, what in _VERBS.items()]
     for verb in (status, history, *steering):
         add_host_flag(verb, "the daemon's")
         verb.add_argument("service", metavar="SERVICE")
         if verb in steering:
             verb.add_argument(
-                "--revision", type=int, default=0, help="only if this is the new revision still"
+                "--revision", type=int, default=0, help="only if this is still the new revision"
             )
-            verb.add_argument("--step", type=int, default=0, help="only if this is the step still")
+            verb.add_argument(
+                "--step", type=int, default=0, help="only if the rollout is still at this step"
+            )
 
 
 def run(parsed: argparse.Namespace) -> int:
@@ -65,7 +70,7 @@ def run(parsed: argparse.Namespace) -> int:
         if parsed.verb == "status":
             return _status(socket, parsed)
         if parsed.verb == "history":
-            show_history(socket, parsed.service)
+            _history(socket, parsed)
             return 0
         target = f"{_path(parsed.service)}/{parsed.verb}"
         target += f"?revision={parsed.revision}&step={parsed.step}"
@@ -79,8 +84,7 @@ def run(parsed: argparse.Namespace) -> int:
 def _list(socket: Path) -> None:
     with ask(socket, "GET", "/cluster/rollouts") as answer:
         found = msgspec.json.decode(answer.read(), type=list[RolloutStatus])
-    for line in table([_HEADINGS, *map(_row, found)]):
-        sys.stdout.write(f"{line}\n")
+    _write(table([_HEADINGS, *map(_row, found)]))
 
 
 def _row(each: RolloutStatus) -> tuple[str, ...]:
@@ -95,8 +99,30 @@ def _status(socket: Path, parsed: argparse.Namespace) -> int:
         watch = Watch(socket, parsed.service, is_json=parsed.json, until_paused=parsed.until_paused)
         return watch.run(parsed.timeout)
     status = _ask(socket, "GET", _path(parsed.service))
-    sys.stdout.write(f"{format_status(status, is_json=parsed.json)}\n")
+    if status.IsStale:
+        sys.stderr.write(f"Warning: {NO_LEADER}; this is the last known state\n")
+    if parsed.json:
+        _write([msgspec.json.encode(status).decode()])
+    else:
+        _write([format_summary(status), *format_numbers(status.Sides, status.Checks)])
     return 0
+
+
+def _history(socket: Path, parsed: argparse.Namespace) -> None:
+    """Print a service's revisions, and then its past rollouts, newest first."""
+    if not parsed.json:
+        show_history(socket, parsed.service)
+    with ask(socket, "GET", f"{_path(parsed.service)}s") as answer:
+        content = answer.read()
+    if parsed.json:
+        _write([content.decode().rstrip()])
+        return
+    for result in msgspec.json.decode(content, type=list[RolloutResult]):
+        _write(["", *format_result(result)])
+
+
+def _write(lines: Iterable[str]) -> None:
+    sys.stdout.writelines(f"{line}\n" for line in lines)
 
 
 def _seconds(text: str) -> float:

@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from agent.cli.rollout_format import format_numbers, format_summary
 from agent.cli.unix_http import Failed, ask
 from api.errors import SkepError, Unavailable
 from api.types.rollouts import RolloutStatus
@@ -25,6 +26,7 @@ EXIT_CODES = (
     "A watch ends with 0: completed; 1: aborted or replaced; 3: paused by a failure or by missing "
     "data; 4: timed out; 5: no such service, or no answer from the daemon."
 )
+NO_LEADER = "the swarm does not have a leader"
 _POLL_S = 0.5
 _REQUEST_TIMEOUT_S = 10.0
 _MAX_OUTAGE_S = 120.0
@@ -40,15 +42,6 @@ class ExitCode(IntEnum):
     HALTED = 3
     TIMED_OUT = 4
     UNKNOWN = 5
-
-
-def format_status(status: RolloutStatus, *, is_json: bool) -> str:
-    """Return a rollout's status as one line."""
-    if is_json:
-        return msgspec.json.encode(status).decode()
-    if status.IsOutdated:
-        return f"the last update started no rollout; before it: {status.Message}"
-    return f"{status.Message}; running: {status.StableTasks} old, {status.NewTasks} new"
 
 
 class Watch:
@@ -92,6 +85,8 @@ class Watch:
             if error.http_status != http.HTTPStatus.NOT_FOUND or self._revision is not None:
                 raise
             return self._poll_service(error)
+        if status.IsStale:
+            raise Unavailable(NO_LEADER)
         if self._revision is None and status.IsOutdated:
             return self._poll_service(SkepError("the last update started no rollout"))
         self._revision = self._revision or status.NewRevision
@@ -99,8 +94,19 @@ class Watch:
             self._warn(f"an update to revision {status.NewRevision} replaced the rollout")
             has_won = status.StableRevision == self._revision
             return ExitCode.COMPLETED if has_won else ExitCode.ABORTED
-        self._print(format_status(status, is_json=self._is_json))
-        return self._result(status)
+        result = self._result(status)
+        self._show(status, is_last=result is not None)
+        return result
+
+    def _show(self, status: RolloutStatus, *, is_last: bool) -> None:
+        """Print a change of state; the numbers change all the time, and do not count as one."""
+        summary = format_summary(status)
+        if summary != self._last_line:
+            self._print(msgspec.json.encode(status).decode() if self._is_json else summary)
+        if is_last and not self._is_json:
+            for line in format_numbers(status.Sides, status.Checks):
+                self._print(line)
+        self._last_line = summary
 
     def _result(self, status: RolloutStatus) -> ExitCode | None:
         if status.IsHalted:

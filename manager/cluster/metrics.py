@@ -7,19 +7,21 @@ from collections.abc import Iterable
 
 from api.types.tasks import TaskState
 from manager.cluster.own import ManagerEnv
+from manager.cluster.rollout_metrics import rollout_gauges
 from manager.cluster.services.render import status_of
 from manager.core.objects.task import Task
 from manager.core.store.query import View
+from manager.gateway.core.monitor import RolloutMonitor
 from manager.ports.metrics import Gauge
 
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 _LABELS = ("service",)
 
 
-async def render_metrics(env: ManagerEnv) -> bytes:
+async def render_metrics(env: ManagerEnv, monitor: RolloutMonitor | None) -> bytes:
     """Return all metrics as text. Counts tasks in a thread, since there may be many."""
     services = await asyncio.to_thread(service_gauges, env.store.view())
-    return env.metrics.render(services)
+    return env.metrics.render([*services, *rollout_gauges(env.store.view(), monitor)])
 
 
 def service_gauges(view: View) -> list[Gauge]:

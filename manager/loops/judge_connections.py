@@ -10,8 +10,9 @@ import structlog
 from api.errors import Unavailable
 from manager.core.objects.rollout import Analysis, Rollout
 from manager.core.rollout.changes import apply_verdict, sides
-from manager.core.rollout.connections import ConnectionReports, Sides, Trial
+from manager.core.rollout.connections import ConnectionReports, ConnectionTally, Sides, Trial
 from manager.core.rollout.machine import is_watched
+from manager.core.rollout.results import CheckBoard
 from manager.core.store.apply import Event
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
@@ -29,12 +30,18 @@ class ConnectionLoop:
     """Runs while this manager leads. now_ns tells the leader's time of day."""
 
     def __init__(
-        self, store: Store, clock: Clock, now_ns: Callable[[], int], reports: ConnectionReports
+        self,
+        store: Store,
+        clock: Clock,
+        now_ns: Callable[[], int],
+        reports: ConnectionReports,
+        board: CheckBoard,
     ) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
         self._reports = reports
+        self._board = board
         self._trials: dict[str, Trial] = {}
 
     async def run(self) -> None:
@@ -64,23 +71,31 @@ class ConnectionLoop:
 
     async def act(self) -> float:
         """Judge each rollout by what is known now."""
-        for service_id, trial in [*self._trials.items()]:
+        for service_id in self._reports.services:
             try:
-                await self._judge(service_id, trial)
+                await self._judge(service_id)
             except Unavailable:
                 raise
             except Exception:  # one rollout must not stop the others
                 log.exception("rollout.judging_failed", service_id=service_id)
-        return _LOOK_AGAIN_S if self._trials else NEVER
+        return _LOOK_AGAIN_S if self._reports.services else NEVER
 
-    async def _judge(self, service_id: str, trial: Trial) -> None:
+    async def _judge(self, service_id: str) -> None:
         view = self._store.view()
         rollout = view.rollouts.get(service_id)
-        if rollout is None or rollout.analysis is None or service_id not in view.services:
+        if rollout is None or rollout.is_over or service_id not in view.services:
+            return
+        if rollout.analysis is None or rollout.analysis.connections is None:
             return
         now_ns = self._now_ns()
         found = _sides(view, rollout, rollout.analysis, now_ns)
+        tally = self._reports.tallies.setdefault((service_id, rollout.canary), ConnectionTally())
+        tally.add(self._reports, found, rollout.share, now_ns)
+        trial = self._trials.get(service_id)
+        if trial is None or trial.since_ns != rollout.since_ns:
+            return
         verdict = trial.judge(rollout.analysis, self._reports, found, now_ns)
+        self._board.record(rollout, trial.result(rollout.analysis.connections))
         self._reports.verdicts[service_id] = verdict
         if verdict.failure:
             log.warning("rollout.connections_failed", service_id=service_id, why=verdict.failure)

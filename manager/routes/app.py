@@ -8,6 +8,8 @@ from starlette.types import ASGIApp
 
 from api.http.app import Api, Gate
 from api.http.dispatch import Dispatcher
+from manager.core.objects.rollout import Rollout
+from manager.core.store.additions import FIELDS
 from manager.ports.leadership import Leader, Leadership
 from manager.ports.store import Store
 from manager.routes.feature_gate import FeatureGate
@@ -27,5 +29,8 @@ class ManagerApi(Api):
         """Return the routes behind `FeatureGate` and `LeaderFirst`."""
         router = AsyncExitStackMiddleware(self.router)
         routes = Dispatcher(iter_route_contexts(self.routes), router)
-        forwarding = LeaderFirst(routes, self._leadership, self._leader)
+        forwarding = LeaderFirst(routes, self._leadership, self._leader, self._is_upgraded)
         return Gate(FeatureGate(forwarding, self._store, self._leadership))
+
+    def _is_upgraded(self) -> bool:
+        return self._store.view().schema >= FIELDS[Rollout]["history"]

@@ -8,7 +8,7 @@ from starlette.responses import Response
 from api.http.bodies import Answer
 from manager.cluster.metrics import render_metrics
 from manager.cluster.readiness import check_ready
-from manager.routes.envs import Manager
+from manager.routes.envs import Cluster, Manager
 
 router = APIRouter()
 
@@ -27,8 +27,9 @@ async def ready(env: Manager) -> Answer:
 
 
 @router.get("/metrics")
-async def metrics(env: Manager) -> Response:
+async def metrics(env: Manager, cluster: Cluster) -> Response:
     """Return the metrics in Prometheus' format."""
     return Response(
-        await render_metrics(env), media_type="text/plain; version=0.0.4; charset=utf-8"
+        await render_metrics(env, cluster.rollout_monitor()),
+        media_type="text/plain; version=0.0.4; charset=utf-8",
     )

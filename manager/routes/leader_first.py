@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+import re
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from http import HTTPStatus
 
 from starlette.requests import Request as HttpRequest
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from api.errors import NotFound, SkepError, Unavailable
 from api.http.bodies import read_body
 from api.swarm_errors import NoLeader
 from api.versions import spell
@@ -22,8 +26,11 @@ FORWARD_LIMIT_S = 30.0
 # The answer may still arrive after another leader is known.
 _LAST_WORD_S = 0.5
 _PAUSE_S = 0.05
+_LEADER_READ_LIMIT_S = 3.0
 
 FORWARDED = "forwarded"
+IS_STALE = "is_stale"
+"""Set in the scope's state if a read is served without a leader."""
 
 
 class Forwarded:
@@ -36,6 +43,8 @@ READS = frozenset({"GET", "HEAD"})
 # Requests about this manager itself, served with or without a leader.
 _OWN = ("/health/", "/metrics", "/cluster/", "/info", "/swarm/unlock", "/swarm/leave")
 _OWN_EXCEPTIONS = frozenset({"/swarm/unlockkey"})
+# Reads to which the leader adds numbers from its memory.
+_LEADER_READS = re.compile(r"/services/[^/]+/rollouts?")
 
 
 class LeaderFirst:
@@ -46,12 +55,16 @@ class LeaderFirst:
     A request with `Forwarded` in its scope's state comes from another manager and is never
     forwarded again: two managers that each take the other for the leader would pass it back and
     forth.
+    is_upgraded: whether every manager is new enough to know the numbers of rollouts.
     """
 
-    def __init__(self, app: ASGIApp, leadership: Leadership, leader: Leader) -> None:
+    def __init__(
+        self, app: ASGIApp, leadership: Leadership, leader: Leader, is_upgraded: Callable[[], bool]
+    ) -> None:
         self._app = app
         self._leadership = leadership
         self._leader = leader
+        self._is_upgraded = is_upgraded
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: NoLeader, OutcomeUnknown, and those of the routes."""
@@ -60,6 +73,8 @@ class LeaderFirst:
             await self._serve_forwarded(forwarded, scope, receive, send)
         elif _is_own(scope["path"]):
             await self._app(scope, receive, send)
+        elif scope["method"] == "GET" and _LEADER_READS.fullmatch(scope["path"]):
+            await self._read_from_leader(scope, receive, send)
         elif scope["method"] in READS:
             await self._leadership.read_barrier()
             await self._app(scope, receive, send)
@@ -72,10 +87,36 @@ class LeaderFirst:
         try:
             if not self._leadership.is_leader:
                 raise NotLeader
+            if scope["method"] in READS:
+                await self._leadership.read_barrier()
             await self._app(scope, receive, send)
         except NotDone as error:
             forwarded.not_done = error
             raise
+
+    async def _read_from_leader(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve a read by the leader if possible, and else from this manager's own state."""
+        try:
+            await self._leadership.read_barrier()
+        except Unavailable:
+            await self._serve_stale(scope, receive, send)
+            return
+        reply, address = None, self._leadership.leader_address
+        if address is not None and not self._leadership.is_leader and self._is_upgraded():
+            with suppress(SkepError, TimeoutError):
+                async with asyncio.timeout(_LEADER_READ_LIMIT_S):
+                    reply = await self._ask(address, _request(scope, b""))
+        if reply is not None and reply.status == HTTPStatus.OK:
+            await _send_reply(send, reply)
+        else:
+            await self._app(scope, receive, send)
+
+    async def _serve_stale(self, scope: Scope, receive: Receive, send: Send) -> None:
+        scope["state"][IS_STALE] = True
+        try:
+            await self._app(scope, receive, send)
+        except NotFound as error:  # the state may just be too old to have it
+            raise NoLeader from error
 
     async def _write(self, scope: Scope, receive: Receive, send: Send) -> None:
         body = await read_body(HttpRequest(scope, receive))

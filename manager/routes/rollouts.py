@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from fastapi import APIRouter, Request
+from msgspec.structs import replace
 
 from api.errors import InvalidArgument
 from api.http.author import author_of
 from api.http.bodies import Answer
 from api.http.query import Query
 from manager.cluster.services.rollout import (
+    list_results,
     list_rollouts,
     retry_rollout,
     show_rollout,
@@ -16,6 +18,7 @@ from manager.cluster.services.rollout import (
 )
 from manager.core.rollout.machine import Verb
 from manager.routes.envs import Cluster
+from manager.routes.leader_first import IS_STALE
 
 router = APIRouter()
 _RETRY = "retry"
@@ -28,9 +31,16 @@ async def get_rollouts(env: Cluster) -> Answer:
 
 
 @router.get("/services/{ref}/rollout")
-async def get_rollout(ref: str, env: Cluster) -> Answer:
+async def get_rollout(request: Request, ref: str, env: Cluster) -> Answer:
     """Show a service's last rollout."""
-    return Answer(show_rollout(env, ref))
+    is_stale = request.scope["state"].get(IS_STALE, False)
+    return Answer(replace(show_rollout(env, ref), IsStale=is_stale))
+
+
+@router.get("/services/{ref}/rollouts")
+async def get_results(ref: str, env: Cluster) -> Answer:
+    """List the results of a service's past rollouts."""
+    return Answer(list_results(env, ref))
 
 
 @router.post("/services/{ref}/rollout/{verb}")

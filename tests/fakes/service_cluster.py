@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
@@ -21,8 +22,10 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.results import CheckBoard
+from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
 from manager.gateway.judge_requests import RequestLoop
+from manager.gateway.record_results import ResultLoop
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
@@ -146,6 +149,8 @@ class ServiceCluster:
         """Begin the leader's loops."""
         store, clock = self.store, self.clock
         self.reports = GatewayReports()
+        monitor = RolloutMonitor(self.reports, self.sessions.connections, self.board)
+        self.cluster.env = dataclasses.replace(self.cluster.env, rollout_monitor=lambda: monitor)
         loops = [
             self.dispatch.run,
             OrchestrateLoop(store, clock, store.now_ns).run,
@@ -157,7 +162,8 @@ class ServiceCluster:
             TimetableLoop(store, clock, store.now_ns).run,
             RolloutLoop(store, clock, store.now_ns, self.reports).run,
             RequestLoop(store, clock, self.reports).run,
-            ConnectionLoop(store, clock, store.now_ns, self.sessions.connections).run,
+            ConnectionLoop(store, clock, store.now_ns, self.sessions.connections, self.board).run,
+            ResultLoop(store, clock, monitor).run,
             NotificationLoop(store, clock, self.measurements).run,
             AnalysisLoop(
                 store, clock, self.measurements, self.sessions.connections, self.board

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from manager.core.rollout.results import CheckBoard
+from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
@@ -51,15 +52,9 @@ class Leader(SmallCluster):
         self.dispatch = DispatchLoop(store, clock, self.sessions)
         self.overlays = OverlayLoop(store, clock, self.sessions)
         self.reports = GatewayReports()
-        loops = services_loops(
-            store,
-            clock,
-            store.now_ns,
-            FakeMeasurements(),
-            self.sessions.connections,
-            CheckBoard(),
-            self.reports,
-        )
+        monitor = RolloutMonitor(self.reports, self.sessions.connections, CheckBoard())
+        self.env = replace(self.env, rollout_monitor=lambda: monitor)
+        loops = services_loops(store, clock, store.now_ns, FakeMeasurements(), monitor)
         for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):
             self._spawn(loop())
 

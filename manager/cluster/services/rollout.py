@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from api.errors import Conflict, NotFound
-from api.types.rollouts import RolloutStatus, RolloutStep
+from api.types.rollouts import RolloutResult, RolloutStatus, RolloutStep
 from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
@@ -12,11 +14,13 @@ from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.task import Task
 from manager.core.rollout.admission import admit_rollout
 from manager.core.rollout.changes import change_service, describe, is_latest_update, sides, write
+from manager.core.rollout.history import strategy_of
 from manager.core.rollout.machine import Verb, say
 from manager.core.rollout.reasons import is_halted
 from manager.core.rollout.smoke import check_passed
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
+from manager.gateway.core.monitor import numbers_of
 from process.times import to_api_time
 
 
@@ -32,13 +36,25 @@ class NoRollout(NotFound):
 def show_rollout(env: ClusterEnv, ref: str) -> RolloutStatus:
     """Return the status of a service's last rollout. Errors: NoSuchService, NoRollout."""
     view = env.store.view()
-    return _to_api(view, _rollout_of(view, ref))
+    return _to_api(env, view, _rollout_of(view, ref))
 
 
 def list_rollouts(env: ClusterEnv) -> list[RolloutStatus]:
     """Return the rollouts in progress."""
     view = env.store.view()
-    return [_to_api(view, each) for each in view.rollouts if not each.is_over]
+    return [_to_api(env, view, each) for each in view.rollouts if not each.is_over]
+
+
+def list_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
+    """Return the results of a service's past rollouts, newest first. Errors: NoSuchService."""
+    view = env.store.view()
+    rollout = view.rollouts.get(resolve_service(view.services, ref).id)
+    results = [] if rollout is None else rollout.history[::-1]
+    if rollout is not None and results and results[0].NewRevision == rollout.canary:
+        # The numbers are stored a moment after the end.
+        numbers = numbers_of(view, rollout, env.rollout_monitor())
+        results[0] = replace(results[0], Sides=numbers.sides, Checks=numbers.checks)
+    return results
 
 
 async def steer_rollout(
@@ -109,14 +125,15 @@ def _rollout_of(view: View | Transaction, ref: str) -> Rollout:
     return found
 
 
-def _to_api(view: View, rollout: Rollout) -> RolloutStatus:
+def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
     service = view.services.need(rollout.id)
     new, old = sides(view, service)
     if rollout.state is RolloutState.ABORTED:  # the service has its old spec again
         new, old = old, new
+    numbers = numbers_of(view, rollout, env.rollout_monitor())
     return RolloutStatus(
         Service=service.spec.Name,
-        Strategy="blue-green" if rollout.is_blue_green else "canary",
+        Strategy=strategy_of(rollout),
         State=rollout.state,
         Message=describe(rollout),
         Step=rollout.step + 1,
@@ -129,6 +146,8 @@ def _to_api(view: View, rollout: Rollout) -> RolloutStatus:
         NewTasks=sum(map(_runs, new)),
         IsHalted=is_halted(rollout),
         IsOutdated=not is_latest_update(service, rollout),
+        Sides=numbers.sides,
+        Checks=numbers.checks,
     )
 
 

@@ -6,6 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct, field
 
+from api.types.rollouts import RolloutResult
 from manager.core.objects.meta import StoredObject
 
 DEFAULT_INTERVAL_NS = 30 * 10**9
@@ -137,6 +138,8 @@ class Rollout(StoredObject, frozen=True, kw_only=True):
     failed_checks: dict[str, int] = field(default_factory=dict)
     notifications: list[Notification] = field(default_factory=list)
     notify_error: str = ""
+    history: list[RolloutResult] = field(default_factory=list)
+    """The results of the service's last rollouts, oldest first."""
 
     @property
     def is_over(self) -> bool:

@@ -15,6 +15,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_on_new_side
 from manager.core.revisions import keep_revision, revisions_of
+from manager.core.rollout.history import with_result
 from manager.core.rollout.machine import Verdict, judge
 from manager.core.rollout.policy import Policy, Strategy, policy_of
 from manager.core.rollout.reasons import is_halted
@@ -153,7 +154,7 @@ def _begin(tx: Transaction, service: Service, stable: int, canary: int) -> None:
     )
     old = tx.rollouts.get(service.id)
     if old is not None:
-        rollout = replace(rollout, meta=old.meta)
+        rollout = replace(rollout, meta=old.meta, history=old.history)
     _tell(tx, service, _store(tx, service, rollout))
 
 
@@ -211,7 +212,8 @@ def _end(
 
 
 def _ended(tx: Transaction, rollout: Rollout, state: RolloutState, reason: str) -> Rollout:
-    return replace(rollout, state=state, reason=reason, share=0, since_ns=tx.now_ns)
+    ended = replace(rollout, state=state, reason=reason, share=0, since_ns=tx.now_ns)
+    return with_result(tx, ended)
 
 
 def _stop_side(tx: Transaction, service: Service, rollout: Rollout, state: RolloutState) -> None:

@@ -10,7 +10,9 @@ from msgspec import Struct
 from api.types.connections import ConnectionCount, ConnectionCounts
 from manager.core.objects.rollout import Analysis, ConnectionLimit
 from manager.core.rollout.machine import Verdict
+from manager.core.rollout.results import CheckResult, CheckState
 
+CONNECTIONS: Final = "max-failed-connections"
 _GOOD: Final = Verdict()
 _WHOLE: Final = 100
 # The age of counts: nodes read them every two seconds and report them with heartbeats.
@@ -25,7 +27,8 @@ _Counts = Mapping[Key, ConnectionCount]
 class ConnectionReports:
     """The latest counts that nodes reported to this leader, and the services that they cover.
 
-    `verdicts` holds the latest verdict on each service's rollout.
+    `verdicts` holds the latest verdict on each service's rollout, and `tallies` the
+    connections of each rollout, by service and new revision.
     """
 
     def __init__(self) -> None:
@@ -33,6 +36,7 @@ class ConnectionReports:
         self.nodes: dict[str, ConnectionCounts] = {}
         self.silent: set[str] = set()
         self.verdicts: dict[str, Verdict] = {}
+        self.tallies: dict[tuple[str, int], ConnectionTally] = {}
 
     def take(self, node_id: str, counts: ConnectionCounts | None) -> None:
         """Replace a node's counts, by task and port.
@@ -67,6 +71,33 @@ class Sides(Struct, frozen=True, kw_only=True):
     old: frozenset[str]
 
 
+class ConnectionTally:
+    """The connections to each side during a rollout, and those at its present share."""
+
+    def __init__(self) -> None:
+        self.new = self.old = ConnectionCount()
+        self.step_new = self.step_old = 0
+        self.share = 0
+        self._share_ns = 0
+        self._seen: dict[Key, ConnectionCount] = {}
+
+    def add(self, reports: ConnectionReports, sides: Sides, share: int, now_ns: int) -> None:
+        """Add the connections that nodes have reported since the last call."""
+        if share != self.share:
+            self.share, self._share_ns = share, now_ns
+            self.step_new = self.step_old = 0
+        counts = reports.of(sides.new | sides.young | sides.old)
+        fresh = _fresh(counts, self._seen)
+        self._seen |= counts
+        new = _sum(count for key, count in fresh.items() if key[1] not in sides.old)
+        old = _sum(count for key, count in fresh.items() if key[1] in sides.old)
+        self.new += new
+        self.old += old
+        if now_ns >= self._share_ns + _LAG_NS:  # earlier reports may be of the previous share
+            self.step_new += new.begun
+            self.step_old += old.begun
+
+
 class Trial:
     """Connections to the new tasks during one state of a rollout.
 
@@ -81,6 +112,7 @@ class Trial:
         self._before: dict[Key, ConnectionCount] = {}
         self._base: dict[Key, ConnectionCount] = {}
         self._has_passed = False
+        self._recent = ConnectionCount()
 
     def judge(
         self, analysis: Analysis, reports: ConnectionReports, sides: Sides, now_ns: int
@@ -104,7 +136,7 @@ class Trial:
         closed = _closed_ports(reports.of(sides.old))
         counted = {key: count for key, count in now.items() if key[2] not in closed}
         recent = _fresh(counted, self._before)
-        total = _sum(recent.values())
+        self._recent = total = _sum(recent.values())
         if total.begun >= limit.least and _is_beyond(limit, total):
             return Verdict(failure=_words(limit, total, recent))
         turn = _sum(_fresh(counted, self._base).values())
@@ -116,6 +148,24 @@ class Trial:
         if now_ns < self.since_ns + 2 * analysis.interval_ns + _LAG_NS:
             return Verdict(is_early=True)
         return _lack(limit, turn, len(reports.silent))
+
+    def result(self, limit: ConnectionLimit) -> CheckResult:
+        """Return the state and the numbers of the last judgement."""
+        count = self._recent
+        state = CheckState.FAILING if _is_beyond(limit, count) else CheckState.PASSING
+        return CheckResult(
+            name=CONNECTIONS,
+            state=state if count.begun >= limit.least else CheckState.PENDING,
+            message=(
+                f"{count.failed} of {count.begun} recent connections to the new tasks failed: "
+                f"at most {limit.most_percent:g} % of {limit.least} or more may"
+            ),
+            values={
+                "connections": count.begun,
+                "failed": count.failed,
+                "max_percent": limit.most_percent,
+            },
+        )
 
 
 def _fresh(now: _Counts, before: _Counts) -> dict[Key, ConnectionCount]:

@@ -112,3 +112,20 @@ def test_json_has_a_line_for_each_state(capsys: pytest.CaptureFixture[str]) -> N
     assert watch(answers, "--json", "--until-paused") == 0
     lines = capsys.readouterr().out.splitlines()
     assert [json.loads(line)["State"] for line in lines] == ["holding", "paused"]
+
+
+def test_a_state_from_a_manager_without_a_leader_is_no_result() -> None:
+    assert watch([rollout("completed", IsStale=True), rollout("aborted")]) == 1
+
+
+@pytest.mark.parametrize(("flags", "lines"), [((), 5), (("--json",), 2)])
+def test_changing_numbers_are_printed_only_with_a_change_of_state(
+    flags: tuple[str, ...], lines: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    answers = [
+        rollout(state, Sides=[{"Side": "canary", "WantedShare": 5, "Requests": requests}])
+        for requests, state in enumerate(["holding", "holding", "holding", "completed"])
+    ]
+
+    assert watch(answers, *flags) == 0
+    assert len(capsys.readouterr().out.splitlines()) == lines

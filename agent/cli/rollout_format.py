@@ -1,0 +1,63 @@
+"""The text of `skep rollout status` and `skep rollout history`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+
+from agent.cli.table import table
+from api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide, RolloutStatus
+
+
+def format_summary(status: RolloutStatus) -> str:
+    """Return a rollout's status as one line."""
+    if status.IsOutdated:
+        return f"the last update started no rollout; before it: {status.Message}"
+    return f"{status.Message}; running: {status.StableTasks} old, {status.NewTasks} new"
+
+
+def format_numbers(sides: Sequence[RolloutSide], checks: Sequence[RolloutCheck]) -> Iterator[str]:
+    """Yield the tables of sides and checks, each after an empty line."""
+    if sides:
+        yield ""
+        yield from table(_side_rows(sides))
+    if checks:
+        yield ""
+        rows = [(check.Name, check.State, check.Message) for check in checks]
+        yield from table([("CHECK", "STATE", "RESULT"), *rows])
+
+
+def format_result(result: RolloutResult) -> Iterator[str]:
+    """Yield the lines of a past rollout."""
+    started, ended = map(datetime.fromisoformat, (result.StartedAt, result.EndedAt))
+    duration = timedelta(seconds=max(round((ended - started).total_seconds()), 0))
+    old, new = (image.partition("@")[0] for image in (result.StableImage, result.NewImage))
+    yield (
+        f"{result.Strategy} from revision {result.StableRevision} ({old}) "
+        f"to {result.NewRevision} ({new}), started {started.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+    )
+    reason = f": {result.Reason}" if result.Reason else ""
+    yield f"    {result.State} after {duration} at step {result.Step}/{result.StepCount}{reason}"
+    for line in format_numbers(result.Sides, result.Checks):
+        yield f"    {line}".rstrip()
+
+
+def _side_rows(sides: Sequence[RolloutSide]) -> list[tuple[str, ...]]:
+    counts_requests = sides[0].Requests is not None
+    headings = (
+        ("REQUESTS", "ERRORS", "P50", "P99") if counts_requests else ("CONNECTIONS", "FAILED")
+    )
+    rows: list[tuple[str, ...]] = [("SIDE", "WANTED", "MEASURED", *headings)]
+    for side in sides:
+        shares = side.Side, f"{side.WantedShare} %", _amount(side.MeasuredShare, "%")
+        if counts_requests:
+            chosen = f" ({side.ChosenRequests} chosen)" if side.ChosenRequests else ""
+            latencies = _amount(side.P50Ms, "ms"), _amount(side.P99Ms, "ms")
+            rows.append((*shares, f"{side.Requests}{chosen}", str(side.Errors), *latencies))
+        else:
+            rows.append((*shares, str(side.Connections), str(side.Errors)))
+    return rows
+
+
+def _amount(value: float | None, unit: str) -> str:
+    return "-" if value is None else f"{round(value, 1):g} {unit}"

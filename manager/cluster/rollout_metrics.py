@@ -1,0 +1,84 @@
+"""Metrics of each service's latest rollout. Only the leader has the numbers of a running one."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Final
+
+from api.types.rollouts import RolloutSide
+from manager.core.objects.rollout import Rollout, RolloutState
+from manager.core.rollout.reasons import is_halted
+from manager.core.rollout.results import CheckState
+from manager.core.store.query import View
+from manager.gateway.core.monitor import Numbers, RolloutMonitor, numbers_of
+from manager.ports.metrics import Gauge
+
+_Sample = tuple[str, tuple[str, ...], float | None]
+
+_GAUGES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
+    "state": ("1 for the state of the latest rollout.", ("state",)),
+    "halted": ("1 if a failure or missing data has paused the rollout.", ()),
+    "step": ("The rollout's step, from 1.", ()),
+    "wanted_share_ratio": ("The part of the traffic that a side is to get.", ("side",)),
+    "measured_share_ratio": ("The part that a side got at the present share.", ("side",)),
+    "requests": ("Requests to a side during the rollout.", ("side",)),
+    "connections": ("Connections to a side, for a service without an HTTP port.", ("side",)),
+    "errors": ("Failed requests or connections to a side.", ("side",)),
+    "latency_seconds": ("Time to the head of a side's answers.", ("side", "quantile")),
+    "check_state": ("1 for the state of a check.", ("check", "state")),
+    "check_value": ("The latest numbers of a check.", ("check", "value")),
+    "outcomes": ("Rollouts in the service's history, by outcome.", ("outcome",)),
+    "end_timestamp_seconds": ("When the last rollout with an outcome ended.", ("outcome",)),
+}
+
+
+def rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gauge]:
+    """Return the gauges that have values."""
+    values = defaultdict(list)
+    for rollout in view.rollouts:
+        service = view.services.get(rollout.id)
+        if service is None or service.is_removed:
+            continue
+        for name, labels, value in _samples(rollout, numbers_of(view, rollout, monitor)):
+            if value is not None:
+                values[name].append(((service.spec.Name, *labels), float(value)))
+    return [
+        Gauge(f"skep_rollout_{name}", text, values[name], ("service", *labels))
+        for name, (text, labels) in _GAUGES.items()
+        if name in values
+    ]
+
+
+def _samples(rollout: Rollout, numbers: Numbers) -> Iterator[_Sample]:
+    yield from (("state", (state,), state is rollout.state) for state in RolloutState)
+    yield "halted", (), is_halted(rollout)
+    yield "step", (), rollout.step + 1
+    if not numbers.sides and not rollout.is_over:
+        yield "wanted_share_ratio", ("stable",), (100 - rollout.share) / 100
+        yield "wanted_share_ratio", ("canary",), rollout.share / 100
+    for side in numbers.sides:
+        yield from _side_samples(side)
+    for check in numbers.checks:
+        yield from (("check_state", (check.Name, x), x == check.State) for x in CheckState)
+        for name, value in check.Values.items():
+            yield "check_value", (check.Name, name), value
+    for outcome in (RolloutState.COMPLETED, RolloutState.ABORTED):
+        ends = [result.EndedAt for result in rollout.history if result.State == outcome]
+        yield "outcomes", (outcome,), len(ends)
+        if ends:
+            yield "end_timestamp_seconds", (outcome,), datetime.fromisoformat(ends[-1]).timestamp()
+
+
+def _side_samples(side: RolloutSide) -> Iterator[_Sample]:
+    labels = (side.Side,)
+    yield "wanted_share_ratio", labels, side.WantedShare / 100
+    yield "requests", labels, side.Requests
+    yield "connections", labels, side.Connections
+    yield "errors", labels, side.Errors
+    if side.MeasuredShare is not None:
+        yield "measured_share_ratio", labels, side.MeasuredShare / 100
+    for quantile, latency_ms in (("0.5", side.P50Ms), ("0.99", side.P99Ms)):
+        if latency_ms is not None:
+            yield "latency_seconds", (*labels, quantile), latency_ms / 1000

@@ -1,0 +1,71 @@
+"""The results of a service's past rollouts, which its latest rollout carries."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide
+from manager.core.objects.revision import Revision
+from manager.core.objects.rollout import Rollout
+from manager.core.revisions import revisions_of
+from manager.core.store.additions import FIELDS
+from manager.core.store.transaction import Transaction
+from process.times import to_api_time
+
+MAX_RESULTS: Final = 10
+
+
+def with_result(tx: Transaction, ended: Rollout) -> Rollout:
+    """Return a rollout that has just ended, with its result; the leader adds the numbers later."""
+    if tx.schema < FIELDS[Rollout]["history"]:
+        return ended
+    revisions = {revision.number: revision for revision in revisions_of(tx, ended.id)}
+    canary = revisions.get(ended.canary)
+    result = RolloutResult(
+        Strategy=strategy_of(ended),
+        State=ended.state.value,
+        Reason=ended.reason,
+        Step=ended.step + 1,
+        StepCount=len(ended.steps),
+        StableRevision=ended.stable,
+        NewRevision=ended.canary,
+        StableImage=_image(revisions.get(ended.stable)),
+        NewImage=_image(canary),
+        StartedAt=to_api_time(ended.since_ns if canary is None else canary.meta.created_ns),
+        EndedAt=to_api_time(ended.since_ns),
+    )
+    return replace(ended, history=[*ended.history, result][-MAX_RESULTS:])
+
+
+def store_numbers(
+    tx: Transaction, ended: Rollout, sides: list[RolloutSide], checks: list[RolloutCheck]
+) -> None:
+    """Add the final numbers to the result of a rollout, which another one may have followed."""
+    present = tx.rollouts.get(ended.id)
+    if present is None:
+        return
+    history = [
+        replace(result, Sides=sides, Checks=checks)
+        if result.NewRevision == ended.canary and not (result.Sides or result.Checks)
+        else result
+        for result in present.history
+    ]
+    if history != present.history:
+        tx.rollouts.update(replace(present, history=history))
+
+
+def result_of(rollout: Rollout) -> RolloutResult | None:
+    """Return the stored result of this very rollout."""
+    return next((each for each in rollout.history if each.NewRevision == rollout.canary), None)
+
+
+def strategy_of(rollout: Rollout) -> str:
+    """Return the strategy as the label spells it."""
+    return "blue-green" if rollout.is_blue_green else "canary"
+
+
+def _image(revision: Revision | None) -> str:
+    container = None if revision is None else revision.spec.TaskTemplate.ContainerSpec
+    return "" if container is None else container.Image

@@ -1,0 +1,66 @@
+"""The leader's loop that stores the final numbers of each rollout, and releases its counts."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import structlog
+
+from api.errors import Unavailable
+from manager.core.objects.rollout import Rollout
+from manager.core.rollout.history import store_numbers
+from manager.core.store.apply import Event
+from manager.core.store.query import View
+from manager.core.store.tables import ROLLOUTS
+from manager.core.store.watch import Match
+from manager.gateway.core.monitor import RolloutMonitor
+from manager.loops.feed import NEVER, follow
+from manager.ports.store import Store
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+
+class ResultLoop:
+    """Runs while this manager leads."""
+
+    def __init__(self, store: Store, clock: Clock, monitor: RolloutMonitor) -> None:
+        self._store = store
+        self._clock = clock
+        self._monitor = monitor
+        self._open: dict[tuple[str, int], Rollout] = {}
+
+    async def run(self) -> None:
+        """Record results until cancelled."""
+        await follow(self, self._store, self._clock, Match(ROLLOUTS))
+
+    def look(self, view: View) -> None:
+        """Find the rollouts in progress."""
+        self._open |= {(each.id, each.canary): each for each in view.rollouts if not each.is_over}
+
+    def take(self, event: Event) -> None:
+        """Keep a rollout's last state: a replacement overwrites it in the store."""
+        if not event.object.is_over:
+            self._open[event.object.id, event.object.canary] = event.object
+
+    async def act(self) -> float:
+        """Store the numbers of the rollouts that have ended."""
+        for key, last in [*self._open.items()]:
+            present = self._store.view().rollouts.get(last.id)
+            rollout = present if present is not None and present.canary == last.canary else last
+            if rollout is present and not rollout.is_over:
+                continue
+            try:
+                sides, checks = self._monitor.measure_ended(rollout)
+                if sides or checks:
+                    await self._store.update(
+                        partial(store_numbers, ended=rollout, sides=sides, checks=checks)
+                    )
+            except Unavailable:
+                raise
+            except Exception:  # one rollout must not stop the others
+                log.exception("rollout.recording_failed", service_id=rollout.id)
+            del self._open[key]
+            self._monitor.forget(rollout)
+            self._monitor.board.keep_only({each.id for each in self._store.view().rollouts})
+        return NEVER

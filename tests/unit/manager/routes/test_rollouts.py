@@ -1,0 +1,70 @@
+"""Any manager shows a rollout: with the leader's numbers if possible, and else without."""
+
+from __future__ import annotations
+
+import dataclasses
+from functools import partial
+from typing import Any
+
+import msgspec
+import pytest
+
+from manager.cluster.env import ClusterEnv
+from manager.ports.leadership import Reply, Request
+from manager.ports.outcomes import NotLeader
+from manager.routes import rollouts
+from manager.routes.app import ManagerApi
+from manager.routes.local_call import serve_forwarded, serve_own
+from tests.fakes.leadership import FakeLeader, FakeLeadership, Serve
+from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.unit.manager.gateway.test_record_results import at_gate
+
+
+def app_of(env: ClusterEnv, leadership: FakeLeadership, leader: FakeLeader) -> ManagerApi:
+    app = ManagerApi(leadership, leader, env.store)
+    app.state.cluster_env = env
+    app.include_router(rollouts.router)
+    return app
+
+
+async def ask_follower(cluster: ServiceCluster, leader: Serve | None, path: str) -> tuple[int, Any]:
+    env = dataclasses.replace(cluster.cluster.env, rollout_monitor=lambda: None)
+    leadership = FakeLeadership(is_leader=False, leader_address=None if leader is None else "a:1")
+    app = app_of(env, leadership, FakeLeader({} if leader is None else {"a:1": leader}))
+    reply = await serve_own(app, Request("GET", path, b"", (), b""))
+    return reply.status, msgspec.json.decode(reply.body)
+
+
+async def deposed(request: Request) -> Reply:
+    raise NotLeader
+
+
+async def test_a_follower_answers_with_the_numbers_of_the_leader() -> None:
+    async with service_cluster() as cluster:
+        await at_gate(cluster)
+        leader = partial(
+            serve_forwarded, app_of(cluster.cluster.env, FakeLeadership(), FakeLeader())
+        )
+
+        _, status = await ask_follower(cluster, leader, "/services/web/rollout")
+
+        assert sum(side["Requests"] for side in status["Sides"]) == 4000
+        assert await ask_follower(cluster, leader, "/services/web/rollouts") == (200, [])
+        assert (await ask_follower(cluster, leader, "/services/other/rollout"))[0] == 404
+
+
+@pytest.mark.parametrize(("leader", "is_stale"), [(None, True), (deposed, False)])
+async def test_without_the_leader_a_follower_answers_without_numbers(
+    leader: Serve | None, is_stale: bool
+) -> None:
+    async with service_cluster() as cluster:
+        await at_gate(cluster)
+
+        _, status = await ask_follower(cluster, leader, "/services/web/rollout")
+
+        assert (status["State"], status["Sides"], status["IsStale"]) == ("paused", [], is_stale)
+
+
+async def test_without_a_leader_a_follower_does_not_deny_that_a_service_exists() -> None:
+    async with service_cluster() as cluster:
+        assert (await ask_follower(cluster, None, "/services/web/rollout"))[0] == 503
