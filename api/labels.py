@@ -39,7 +39,11 @@ class Label:
 _CHECK: Final = "skep.rollout.check."
 
 LABELS: Final[Mapping[str, Label]] = {
+    "skep.acme.ca": Label((Place.SWARM,)),
+    "skep.acme.directory": Label((Place.SWARM,)),
+    "skep.acme.email": Label((Place.SWARM,)),
     "skep.depends_on": Label(),
+    "skep.http.certificate": Label(),
     "skep.http.drain": Label(),
     "skep.http.host": Label(),
     "skep.http.port": Label(),
@@ -89,7 +93,7 @@ LABELS: Final[Mapping[str, Label]] = {
 }
 
 # Any other label of these families is a mistake.
-_FAMILIES: Final = ("skep.http.", "skep.rollout.", "skep.schedule.")
+_FAMILIES: Final = ("skep.acme.", "skep.http.", "skep.rollout.", "skep.schedule.")
 _OFF: Final = frozenset({"off", "false", "no", "0", "never", "none", "manual", "disabled", ""})
 _PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNORECASE)
 _SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")

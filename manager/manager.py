@@ -45,6 +45,8 @@ from manager.core.network_keys import SECRET_BYTES
 from manager.core.rollout.results import CheckBoard
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import Match
+from manager.gateway.acme_session import connect_authority
+from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
 from manager.gauges import gauges
@@ -65,6 +67,7 @@ from manager.ports.issuer import Issuer
 from manager.routes import (
     cluster,
     contents,
+    gateway,
     health,
     logs,
     networks,
@@ -99,6 +102,7 @@ log = structlog.get_logger(__name__)
 _ROUTES = (
     cluster,
     contents,
+    gateway,
     health,
     logs,
     networks,
@@ -373,6 +377,13 @@ class Manager:
         self._overlays = overlays = OverlayLoop(self._store, self._clock, sessions)
         self._reports = GatewayReports()
         self._monitor = RolloutMonitor(self._reports, sessions.connections, CheckBoard())
+        certificates = CertificateLoop(
+            self._store,
+            self._clock,
+            self._store.now_ns,
+            connect_authority,
+            overlays.until_confirmed,
+        )
 
         def close() -> None:
             self._reports = self._monitor = None
@@ -389,6 +400,7 @@ class Manager:
             "logs": broker.run,
             "overlays": overlays.run,
             "network keys": keys.run,
+            "certificates": certificates.run,
             **services_loops(
                 self._store,
                 self._clock,

@@ -46,6 +46,8 @@ def run(parsed: argparse.Namespace) -> int:
     sys.stdout.write(f"{parsed.name} {news}; it goes to {users}.\n")
     for job in found.Jobs:
         sys.stdout.write(f"The job {job} does not run again; its next tasks get this version.\n")
+    for warning in found.Warnings:
+        sys.stderr.write(f"warning: {warning}\n")
     return 0
 
 

@@ -1,4 +1,4 @@
-"""`skep doctor`: find faults of this node: disk, swarm, managers, certificate, networks."""
+"""`skep doctor`: find faults of this node: disk, swarm, managers, certificates, networks."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from typing import TypeVar
 import msgspec
 
 from agent.cli.host_flag import add_host_flag, socket_of
-from agent.cli.unix_http import ask
+from agent.cli.unix_http import Failed, ask
 from agent.core.diagnosis import Info, Managers, of_certificate, of_disk, of_managers, of_node
 from api.errors import SkepError
+from api.types.gateway_status import GatewayStatus
 
 T = TypeVar("T")
 
@@ -43,9 +44,19 @@ def _examine(socket: Path) -> list[str]:
     found = of_disk(info.DockerRootDir, disk.f_bavail * disk.f_frsize) + of_node(info.Swarm)
     found += _of_certificate(Path(info.DockerRootDir) / "swarm/certificates/node.crt")
     if info.Swarm.ControlAvailable:
-        found += of_managers(_get(socket, "/cluster/status", Managers))
+        managers = _get(socket, "/cluster/status", Managers)
+        found += of_managers(managers) + (_of_gateway(socket) if managers.HasQuorum else [])
     differences = _get(socket, "/skep/networks/differences", list[str])
     return found + [f"network: {each}" for each in differences]
+
+
+def _of_gateway(socket: Path) -> list[str]:
+    try:
+        problems = _get(socket, "/cluster/gateway", GatewayStatus).Problems
+    except Failed as error:
+        # A leader of an older version has no gateway.
+        problems = [] if error.http_status == 404 else [error.message]
+    return [f"gateway: {problem}" for problem in problems]
 
 
 def _of_certificate(file: Path) -> list[str]:

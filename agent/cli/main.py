@@ -14,6 +14,7 @@ COMMANDS = {
     "cluster": ("agent.cli.cluster_command", "show the managers, and back up their state"),
     "backup": ("agent.cli.backup_command", "write the cluster's whole state to a file"),
     "network": ("agent.cli.network_command", "find faults of overlay networks"),
+    "gateway": ("agent.cli.gateway_command", "show HTTP routes and their certificates"),
     "rollout": ("agent.cli.rollout_command", "control canaries and blue-green switches"),
     "secret": ("agent.cli.content_command", "create new versions of secrets"),
     "config": ("agent.cli.content_command", "create new versions of configs"),

@@ -22,3 +22,4 @@ class Rotated(Struct, frozen=True, kw_only=True):
     Services: list[str]
     Jobs: list[str] = []
     Unchanged: bool = False
+    Warnings: list[str] = []

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.ids import new_object_id
 from api.types.contents import Rotated
 from api.types.services import ServiceSpec, UpdateState
-from manager.cluster.contents import Kind, T, older_version_ids
+from manager.cluster.contents import Kind, T, check_https_content, older_version_ids
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.services.update import next_spec_version, updated
@@ -50,6 +50,8 @@ async def rotate_contents(
         if is_new and isinstance(newest, Secret):
             check_new_version(tx, newest)
             names = set(label_users(tx, newest))
+        https_users, warnings = check_https_content(tx, newest)
+        names.update(https_users)
         new_ids = dict.fromkeys(older_version_ids(tx, kind, newest.spec.Name), newest.id)
         users = [service for service in tx.services if _uses(tx, service, new_ids)]
         for service in users:
@@ -59,6 +61,7 @@ async def rotate_contents(
             Services=sorted(names | {service.spec.Name for service in users}),
             Jobs=sorted(service.spec.Name for service in users if service.job is not None),
             Unchanged=not is_new,
+            Warnings=warnings,
         )
 
     return await env.store.update(change)

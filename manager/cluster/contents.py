@@ -27,6 +27,8 @@ from manager.core.objects.service import Service
 from manager.core.secret_labels import label_users
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
+from manager.gateway.core.acme_settings import check_acme_ca
+from manager.gateway.core.certificate_admission import certificate_users, check_certificate_secret
 
 T = TypeVar("T", Secret, Config)
 
@@ -55,8 +57,17 @@ async def create_contents(env: ClusterEnv, kind: Kind[T], spec: Spec) -> IDRespo
     """Create a secret or config. Errors: InvalidSpec, the kind's NameConflict."""
     kind.check(spec)
     made = kind.make(new_object_id(), spec)
-    await env.store.update(lambda tx: tx.rows(kind.table).create(made))
+    await env.store.update(lambda tx: check_https_content(tx, tx.rows(kind.table).create(made)))
     return IDResponse(made.id)
+
+
+def check_https_content(tx: Transaction, stored: Secret | Config) -> tuple[list[str], list[str]]:
+    """Refuse new content that breaks HTTPS; return the services that it serves, and warnings.
+
+    Errors:  InvalidArgument.
+    """
+    check_acme_ca(tx, stored.spec.Name)
+    return check_certificate_secret(tx, stored) if isinstance(stored, Secret) else ([], [])
 
 
 async def list_contents(env: ClusterEnv, kind: Kind[T], filters: Filters) -> list[ClusterObject]:
@@ -110,11 +121,11 @@ async def remove_contents(env: ClusterEnv, kind: Kind[T], ref: str) -> None:
         found: T = resolve(kind.table, rows, ref)
         ids = {found.id, *older_version_ids(tx, kind, found.spec.Name)}
         names = [service.spec.Name for service in tx.services if _needs(tx, service, ids)]
-        if isinstance(found, Secret):
-            names += [name for name in label_users(tx, found) if name not in names]
+        names += sorted(_label_users(tx, found).difference(names))
         if names:
             raise UsedByServices(kind.table.kind, found.spec.Name, names)
         rows.remove(found.id)
+        check_acme_ca(tx, found.spec.Name)
 
     await env.store.update(change)
 
@@ -122,6 +133,12 @@ async def remove_contents(env: ClusterEnv, kind: Kind[T], ref: str) -> None:
 def older_version_ids(tx: Transaction, kind: Kind[T], name: str) -> list[str]:
     """Return the ids of the versions of a secret or config that rotations have replaced."""
     return [version.id for version in tx.rows(kind.table).by(label=f"{VERSION_OF}={name}")]
+
+
+def _label_users(tx: Transaction, found: Secret | Config) -> set[str]:
+    if isinstance(found, Config):
+        return set()
+    return {*label_users(tx, found), *certificate_users(tx, found)}
 
 
 def _needs(tx: Transaction, service: Service, ids: set[str]) -> bool:

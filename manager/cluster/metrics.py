@@ -12,6 +12,7 @@ from manager.cluster.services.render import status_of
 from manager.core.objects.task import Task
 from manager.core.store.query import View
 from manager.gateway.core.monitor import RolloutMonitor
+from manager.gateway.core.status import served_certificates
 from manager.ports.metrics import Gauge
 
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
@@ -21,7 +22,18 @@ _LABELS = ("service",)
 async def render_metrics(env: ManagerEnv, monitor: RolloutMonitor | None) -> bytes:
     """Return all metrics as text. Counts tasks in a thread, since there may be many."""
     services = await asyncio.to_thread(service_gauges, env.store.view())
-    return env.metrics.render([*services, *rollout_gauges(env.store.view(), monitor)])
+    expiries = await asyncio.to_thread(certificate_gauge, env.store.view())
+    return env.metrics.render([*services, expiries, *rollout_gauges(env.store.view(), monitor)])
+
+
+def certificate_gauge(view: View) -> Gauge:
+    """Return the expiry of each host name's certificate."""
+    values = [
+        ((host, served.origin), served.content.not_after_ns / 1e9)
+        for host, served in served_certificates(view).items()
+    ]
+    text = "The end of a host name's certificate, in seconds since the epoch."
+    return Gauge("skep_gateway_certificate_expiry_seconds", text, values, ("host", "source"))
 
 
 def service_gauges(view: View) -> list[Gauge]:

@@ -19,10 +19,11 @@ from api.errors import Conflict
 from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
+from api.types.swarm import SwarmSpec
 from manager.core import dependencies, timetable
 from manager.core.rollout import policy
 
-Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec
+Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
 
 
 class Write(Struct, frozen=True):
@@ -91,6 +92,7 @@ FEATURES: Final = (
     ),
     Feature(name="delayed stops", schema=3, label="skep.stop-delay"),
     Feature(name="HTTP routes", schema=3, label="skep.http"),
+    Feature(name="ACME settings", schema=3, label="skep.acme", kinds=(SwarmSpec,)),
     Feature(name="canaries by header", schema=3, label="skep.rollout.header"),
     Feature(name="canaries by cookie", schema=3, label="skep.rollout.cookie"),
     Feature(name="sticky canaries", schema=3, label="skep.rollout.sticky"),
@@ -155,4 +157,6 @@ def _changes_content(spec: Spec, stored: Spec) -> bool:
 
 
 def _content(spec: Spec) -> object:
+    if isinstance(spec, SwarmSpec):
+        return b""
     return (spec.TaskTemplate, spec.EndpointSpec) if isinstance(spec, ServiceSpec) else spec.Data

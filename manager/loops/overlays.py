@@ -26,8 +26,18 @@ from manager.core.orchestrator.view import is_up
 from manager.core.store.apply import Event
 from manager.core.store.command import Action
 from manager.core.store.query import View
-from manager.core.store.tables import CLUSTERS, NETWORKS, NODES, SERVICES, TASKS
+from manager.core.store.tables import (
+    ACME_ACCOUNTS,
+    CERTIFICATES,
+    CLUSTERS,
+    NETWORKS,
+    NODES,
+    SECRETS,
+    SERVICES,
+    TASKS,
+)
 from manager.core.store.watch import Match
+from manager.gateway.core.certificates import affected_services
 from manager.gateway.drain import Drains
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.feed import NEVER, follow
@@ -53,7 +63,7 @@ class OverlayLoop:
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
-        kinds = TASKS, SERVICES, NETWORKS, NODES, CLUSTERS
+        kinds = TASKS, SERVICES, NETWORKS, NODES, CLUSTERS, SECRETS, CERTIFICATES, ACME_ACCOUNTS
         await follow(self, self._store, self._clock, *(Match(each) for each in kinds))
 
     def look(self, view: View) -> None:
@@ -65,6 +75,9 @@ class OverlayLoop:
 
     def take(self, event: Event) -> None:
         """Queue a change for the nodes that need it."""
+        if not isinstance(event.object, Task):
+            for affected in affected_services(self._store.view(), event):
+                self._note(touched_by_service(affected, self._ingress_id))
         match event.object:
             case Task() as task:
                 is_gone = event.action is Action.REMOVE
@@ -122,6 +135,11 @@ class OverlayLoop:
         await self._clock.sleep(_TAKEN_IN_S)
         async with race(self._until_all_know(), self._clock.sleep(limit_s)) as (everything, _):
             return everything.done()
+
+    async def until_confirmed(self) -> None:
+        """Wait until all nodes have confirmed the present state, however long that takes."""
+        await self._clock.sleep(_TAKEN_IN_S)
+        await self._until_all_know()
 
     async def _until_all_know(self) -> None:
         nodes = [node.id for node in self._store.view().nodes]

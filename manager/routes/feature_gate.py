@@ -13,6 +13,7 @@ from api.http.bodies import json_decoder, read_body
 from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
+from api.types.swarm import SwarmSpec
 from manager.core.features import FEATURES, FeatureUnavailable, Write, missing_feature
 from manager.core.store.query import View
 from manager.ports.leadership import Leadership
@@ -24,6 +25,7 @@ _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
     "secrets": json_decoder(SecretSpec),
     "configs": json_decoder(ConfigSpec),
 }
+_DECODE_SWARM: Final = json_decoder(SwarmSpec)
 _SENDS_SPEC: Final = re.compile(rf"/({'|'.join(_DECODERS)})/(?:create|(.+)/update)")
 
 
@@ -61,6 +63,8 @@ class FeatureGate:
 
 def _write_of(request: Request, body: bytes, view: View) -> Write:
     path: str = request.scope["path"]
+    if path == "/swarm/update" and body:
+        return Write(path, _DECODE_SWARM(body), next((each.spec for each in view.clusters), None))
     match = _SENDS_SPEC.fullmatch(path)
     # A rollback ignores the spec that it sends.
     is_rollback = request.query_params.getlist("rollback") == ["previous"]

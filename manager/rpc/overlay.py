@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from itertools import chain
 from typing import Any
 
 import grpc.aio
 from msgspec.structs import replace
 
-from api.types.overlay import NetworkUpdate, OverlayUpdate, Place
+from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate, Place
 from manager.cluster.attachments import Wish, attach, keep
 from manager.core.cluster_network import network_to_api
 from manager.gateway.core.reports import GatewayReports
@@ -25,6 +26,8 @@ from protos.skep.v1.overlay_pb2_grpc import OverlayServicer
 Context = grpc.aio.ServicerContext[Any, Any]
 # Members and services per message, which keeps it well below gRPC's limit.
 _PIECE = 2000
+# So many bytes of certificates count as one service.
+_SERVICE_BYTES = 500
 # The longest wait for other nodes that a node may request.
 _LONGEST_S = 30.0
 
@@ -158,13 +161,35 @@ def _pieces(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpdate]]:
     piece: list[NetworkUpdate] = []
     size = 0
     for change in changes:
-        for part in _cut(change):
-            size += len(part.members) + len(part.services) + len(part.targets) + 1
-            if piece and size > _PIECE:
+        for part in chain.from_iterable(map(_cut_certificates, _cut(change))):
+            own = len(part.members) + sum(map(_size, part.services)) + len(part.targets) + 1
+            if piece and size + own > _PIECE:
                 yield piece
                 piece, size = [], 0
             piece.append(part)
+            size += own
     yield piece
+
+
+def _size(service: OverlayService) -> int:
+    certificates = () if service.http is None else service.http.certificates
+    return 1 + sum(len(each.pem) for each in certificates) // _SERVICE_BYTES
+
+
+def _cut_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
+    """Split a change by its services if their certificates are too large for one message."""
+    start = size = 0
+    for at, service in enumerate(change.services):
+        if size > _PIECE:
+            yield NetworkUpdate(
+                network_id=change.network_id,
+                network=change.network,
+                members=change.members,
+                services=change.services[start:at],
+            )
+            change, start, size = replace(change, network=None, members=()), at, 0
+        size += _size(service) - 1
+    yield replace(change, services=change.services[start:])
 
 
 def _cut(change: NetworkUpdate) -> Iterator[NetworkUpdate]:

@@ -59,6 +59,7 @@ _OWN = {
     ("POST", "/grpc"),
     ("GET", "/cluster/backup"),
     ("GET", "/cluster/events"),
+    ("GET", "/cluster/gateway"),
     ("GET", "/cluster/status"),
     ("POST", "/cluster/restore"),
     ("GET", "/health/live"),

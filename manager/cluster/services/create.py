@@ -15,6 +15,7 @@ from manager.core.service_spec import normal
 from manager.core.store.transaction import Transaction
 from manager.core.timetable import timetable_of
 from manager.core.validate.services import check_service_spec
+from manager.gateway.core.certificate_admission import check_certificate
 
 _NAME_DIGITS = 10
 
@@ -31,10 +32,11 @@ async def create_service(
     spec = normal(replace(spec, Name=spec.Name or f"service-{service_id[:_NAME_DIGITS]}"))
     warnings = check_service_spec(spec)
 
-    def change(tx: Transaction) -> None:
+    def change(tx: Transaction) -> list[str]:
         wanted = bound(tx, spec)
         check_references(tx, wanted)
         check_ports(tx, wanted, service_id)
+        certificate_warnings = check_certificate(tx, wanted, None)
         is_job = wanted.Mode.ReplicatedJob is not None or wanted.Mode.GlobalJob is not None
         waits = timetable_of(wanted) is not None
         job = JobRun(started_ns=tx.now_ns, is_waiting=waits) if is_job else None
@@ -43,6 +45,7 @@ async def create_service(
         )
         check_cycles(tx, made)
         keep_revision(tx, None, made, author)
+        return certificate_warnings
 
-    await env.store.update(change)
+    warnings += await env.store.update(change)
     return ServiceCreateResponse(ID=service_id, Warnings=warnings or None)

@@ -16,6 +16,7 @@ from manager.core.objects.service import Service
 from manager.core.revisions import keep_revision, revisions_of
 from manager.core.rollout.changes import active_rollout, give_way, labels_for
 from manager.core.store.transaction import Transaction
+from manager.gateway.core.certificate_admission import check_certificate
 from process.times import to_api_time
 
 
@@ -101,4 +102,5 @@ def as_in_revision(
     )
     check_references(tx, spec)
     check_ports(tx, spec, service.id)
+    check_certificate(tx, spec, service)
     return replace(updated(service, spec, tx.now_ns), registry_auth=found.registry_auth)

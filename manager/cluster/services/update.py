@@ -36,6 +36,7 @@ from manager.core.store.tables import SERVICES
 from manager.core.store.transaction import Transaction
 from manager.core.timetable import LABEL as SCHEDULE
 from manager.core.validate.services import check_service_spec
+from manager.gateway.core.certificate_admission import check_certificate
 from process.times import to_api_time
 
 
@@ -69,6 +70,7 @@ async def update_service(
         _check_change(service.spec, wanted)
         check_references(tx, wanted)
         check_ports(tx, wanted, service.id)
+        certificate_warnings = check_certificate(tx, wanted, service)
         after = replace(
             _resumed(service)
             if _repeats_rotation(service, wanted)
@@ -79,7 +81,7 @@ async def update_service(
         check_cycles(tx, stored)
         previous = tx.rollouts.get(service.id)
         change_service(tx, service, stored, author)
-        return admit_rollout(tx, stored, previous)
+        return certificate_warnings + admit_rollout(tx, stored, previous)
 
     warnings += await env.store.update(change)
     return ServiceUpdateResponse(Warnings=warnings or None)
@@ -113,6 +115,7 @@ async def roll_back_service(
             raise NoPreviousSpec(service.id)
         check_references(tx, service.previous_spec)
         check_ports(tx, service.previous_spec, service.id)
+        check_certificate(tx, service.previous_spec, service)
         after = _rolled_back(service, service.previous_spec, tx.now_ns)
         keep_revision(tx, service, tx.services.update(after, version=seen), author)
         return rollback_response(tx, service.id)

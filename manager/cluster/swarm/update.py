@@ -18,6 +18,7 @@ from manager.core.secret_labels import check_named_secrets
 from manager.core.store.transaction import Transaction
 from manager.core.swarm_spec import merged
 from manager.core.validate.swarm import check_swarm_spec
+from manager.gateway.core.acme_settings import check_acme_labels
 from manager.notifications.core import labels as notify_labels
 from protos.identity.tokens import new_unlock_key
 
@@ -43,6 +44,7 @@ async def update_swarm(
     wanted = merged(spec, cluster.spec)
     check_swarm_spec(wanted)
     check_and_log_labels(wanted.Labels, Place.SWARM, [cluster.spec.Labels])
+    check_acme_labels(env.store.view(), wanted.Labels)
     config = normalised(env.issuer, wanted.CAConfig)
     root = await changed(env.issuer, env.external_issuer, cluster.root, config)
     updated = replace(

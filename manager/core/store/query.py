@@ -9,6 +9,8 @@ from typing import Any, Generic, Protocol, TypeVar
 from manager.core.objects.meta import StoredObject
 from manager.core.store.state import State
 from manager.core.store.tables import (
+    ACME_ACCOUNTS,
+    CERTIFICATES,
     CLUSTERS,
     CONFIGS,
     EXTENSIONS,
@@ -158,6 +160,8 @@ class View:
     resources = _Read(RESOURCES)
     revisions = _Read(REVISIONS)
     rollouts = _Read(ROLLOUTS)
+    certificates = _Read(CERTIFICATES)
+    acme_accounts = _Read(ACME_ACCOUNTS)
 
     def __init__(self, state: State) -> None:
         self._state = state

@@ -26,6 +26,7 @@ from api.cluster_errors import (
 )
 from api.errors import NoSuchNetwork, NotFound
 from manager.core.allocator.node_local import NODE_LOCAL
+from manager.core.objects.certificate import AcmeAccount, Certificate
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.config import Config
 from manager.core.objects.meta import StoredObject
@@ -39,6 +40,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task, lean_status
 from manager.core.objects.volume import Volume
 from manager.core.store.errors import NoSuchObject
+from manager.gateway.core.certificate_label import CERTIFICATE, host_names
 
 T = TypeVar("T", bound=StoredObject)
 
@@ -181,6 +183,14 @@ def _service_names(service: Service) -> tuple[str, ...]:
     return (name.lower(),) if name else ()
 
 
+def _hosts(service: Service) -> tuple[str, ...]:
+    return () if service.is_removed else host_names(service.spec.Labels)
+
+
+def _https_hosts(service: Service) -> tuple[str, ...]:
+    return _hosts(service) if CERTIFICATE in service.spec.Labels else ()
+
+
 def _networks_of_task(task: Task) -> list[str]:
     """Return the cluster networks of a task; node-local networks need no index."""
     return [each.network_id for each in task.networks if each.network_id not in NODE_LOCAL]
@@ -215,6 +225,8 @@ SERVICES: Table[Service] = Table(
         **_SPECIFIED,
         "name": Index(_service_names, ("spec", "is_removed"), is_folded=True),
         "runtime": Index(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
+        "host": Index(_hosts, ("spec", "is_removed")),
+        "https_host": Index(_https_hosts, ("spec", "is_removed")),
     },
     name=_service_name,
     shared=frozenset({"spec", "previous_spec"}),  # with its revision
@@ -256,10 +268,14 @@ REVISIONS: Table[Revision] = Table(
 
 ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})
 
+CERTIFICATES: Table[Certificate] = Table("certificate", Certificate, {})
+ACME_ACCOUNTS: Table[AcmeAccount] = Table("acme_account", AcmeAccount, {})
+
 TABLES: Mapping[str, Table[Any]] = {
     table.kind: table
     for table in (
         CLUSTERS, NODES, SERVICES, TASKS, NETWORKS,
         SECRETS, CONFIGS, VOLUMES, EXTENSIONS, RESOURCES, REVISIONS, ROLLOUTS,
+        CERTIFICATES, ACME_ACCOUNTS,
     )
 }  # fmt: skip

@@ -17,6 +17,8 @@ from manager.core.store.command import Difference
 from manager.core.store.draft import Draft, TableDraft
 from manager.core.store.query import Rows
 from manager.core.store.tables import (
+    ACME_ACCOUNTS,
+    CERTIFICATES,
     CLUSTERS,
     CONFIGS,
     EXTENSIONS,
@@ -137,6 +139,8 @@ class Transaction:
     resources = _Edit(RESOURCES)
     revisions = _Edit(REVISIONS)
     rollouts = _Edit(ROLLOUTS)
+    certificates = _Edit(CERTIFICATES)
+    acme_accounts = _Edit(ACME_ACCOUNTS)
 
     def __init__(self, draft: Draft, now_ns: int) -> None:
         self._draft = draft

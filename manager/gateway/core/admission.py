@@ -14,6 +14,7 @@ from manager.core.needed_specs import needed_specs
 from manager.core.objects.service import Service
 from manager.core.store.transaction import Transaction
 from manager.gateway.core import split
+from manager.gateway.core.certificate_label import parse_certificate_label
 from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels, refused
 
 
@@ -43,6 +44,7 @@ def check_http_labels(spec: ServiceSpec) -> None:
     settings = parse_http_labels(spec.Labels)
     if settings is None:
         return
+    parse_certificate_label(spec.Labels)
     if any(each.Target in NODE_LOCAL for each in attachments_of(spec)):
         raise refused(PORT, "the gateway reaches tasks on overlay networks only")
 

@@ -37,7 +37,7 @@ def route_of(
     )
     if not has_hosts:
         return route
-    return with_certificates(view, service, replace(route, hosts=settings.hosts))
+    return with_certificates(view, replace(route, hosts=settings.hosts))
 
 
 def _split(view: View, service: Service, targets: Collection[str]) -> Split | None:

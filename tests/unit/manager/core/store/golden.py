@@ -18,6 +18,14 @@ from api.types.objects import Annotations, Driver
 from api.types.secrets import SecretSpec
 from api.types.swarm import SwarmSpec
 from api.types.tasks import TaskState, TaskStatus
+from manager.core.objects.certificate import (
+    ACCOUNT_ID,
+    AcmeAccount,
+    Certificate,
+    IssuedCertificate,
+    OrderFailure,
+    PendingOrder,
+)
 from manager.core.objects.cluster import Cluster, RootCA, RootRotation
 from manager.core.objects.config import Config
 from manager.core.objects.network import Network
@@ -80,8 +88,27 @@ def _create(tx: Transaction, schema: int) -> None:
             Revision(id="s1.1", service_id="s1", number=1, spec=web.spec, author="ann@host")
         )
         tx.rollouts.create(Rollout(id="s1", stable=1, canary=2, steps=[Step(10, 5), Step(100)]))
+    if schema >= 3:
+        _create_certificate(tx)
     tx.resources.create(
         Resource(id="r1", annotations=Annotations(Name="one"), kind="things", payload=b"\x01")
+    )
+
+
+def _create_certificate(tx: Transaction) -> None:
+    directory = "https://ca.example/directory"
+    tx.acme_accounts.create(AcmeAccount(id=ACCOUNT_ID, key=b"key", thumbprint="thumb"))
+    issued = IssuedCertificate(
+        pem=b"pem", directory=directory, received_ns=2, not_before_ns=1, not_after_ns=9, renew_ns=6
+    )
+    tx.certificates.create(
+        Certificate(
+            id="cert1",
+            host="shop.example",
+            issued=issued,
+            order=PendingOrder(url=f"{directory}/1", directory=directory, key=b"key", placed_ns=7),
+            failure=OrderFailure(reason="down", at_ns=8, count=1, settings="digest"),
+        )
     )
 
 

@@ -1,0 +1,48 @@
+"""`skep gateway`: show the cluster's HTTP routes, their certificates, and problems."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+
+import msgspec
+
+from agent.cli.host_flag import add_host_flag, socket_of
+from agent.cli.table import table
+from agent.cli.unix_http import ask
+from api.errors import SkepError
+from api.types.gateway_status import GatewayStatus, RouteStatus
+
+_HEADINGS = ("HOST", "SERVICE", "PORT", "CERTIFICATE", "EXPIRES")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the verbs."""
+    verbs = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    status = verbs.add_parser("status", help="show routes, certificates and problems")
+    status.add_argument("--json", action="store_true", help="print JSON, for programs")
+    add_host_flag(status, "the daemon's or a manager's")
+
+
+def run(parsed: argparse.Namespace) -> int:
+    """Print the routes, then a line for each problem; return 0 if there is none."""
+    try:
+        with ask(socket_of(parsed.host), "GET", "/cluster/gateway") as answer:
+            content = answer.read()
+    except SkepError as error:
+        sys.stderr.write(f"skep gateway status: {error.message}\n")
+        return 1
+    status = msgspec.json.decode(content, type=GatewayStatus)
+    if parsed.json:
+        sys.stdout.write(content.decode())
+    else:
+        problems = (f"problem: {problem}" for problem in status.Problems)
+        for line in (*table([_HEADINGS, *map(_row, status.Routes)]), *problems):
+            sys.stdout.write(f"{line}\n")
+    return 1 if status.Problems else 0
+
+
+def _row(route: RouteStatus) -> tuple[str, ...]:
+    service = f"{route.Service} (preview)" if route.IsPreview else route.Service
+    cells = (route.Host + route.Path, service, str(route.Port), route.Certificate, route.ExpiresAt)
+    return tuple(cell or "-" for cell in cells)

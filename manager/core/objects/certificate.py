@@ -1,0 +1,82 @@
+"""Certificates of host names from an ACME authority, and the cluster's account key."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import Final
+
+from msgspec import Struct
+
+from manager.core.objects.meta import StoredObject
+
+ACCOUNT_ID: Final = "account"
+
+
+def certificate_id(host: str) -> str:
+    """Return the id of a host name's certificate."""
+    return sha256(host.encode()).hexdigest()[:25]
+
+
+class AcmeAccount(StoredObject, frozen=True, kw_only=True):
+    """The account key in PEM, and its thumbprint (RFC 7638). A cluster has at most one."""
+
+    key: bytes = b""
+    thumbprint: str = ""
+
+    def __repr__(self) -> str:
+        return f"AcmeAccount(thumbprint={self.thumbprint!r})"
+
+
+class IssuedCertificate(Struct, frozen=True, kw_only=True):
+    """A chain and its key in one PEM text, from the authority at `directory`.
+
+    renew_ns: when to order the next one. advice_ns: when to ask the authority about that time.
+    """
+
+    pem: bytes
+    directory: str
+    received_ns: int
+    not_before_ns: int
+    not_after_ns: int
+    renew_ns: int
+    advice_ns: int = 0
+
+    def __repr__(self) -> str:
+        return f"IssuedCertificate(not_after_ns={self.not_after_ns})"
+
+
+class PendingOrder(Struct, frozen=True, kw_only=True):
+    """An order at the authority, and the private key for its certificate in PEM."""
+
+    url: str
+    directory: str
+    key: bytes
+    placed_ns: int
+
+    def __repr__(self) -> str:
+        return f"PendingOrder(url={self.url!r})"
+
+
+class OrderFailure(Struct, frozen=True, kw_only=True):
+    """The last of `count` failed attempts in a row.
+
+    settings:       a digest of the ACME settings of that attempt.
+    is_refusal:     the authority refused; otherwise it gave no usable answer.
+    retry_after_ns: the authority wants no attempt before this time.
+    """
+
+    reason: str
+    at_ns: int
+    count: int
+    settings: str
+    is_refusal: bool = False
+    retry_after_ns: int = 0
+
+
+class Certificate(StoredObject, frozen=True, kw_only=True):
+    """The certificate of one host name, and the progress towards its next one."""
+
+    host: str = ""
+    issued: IssuedCertificate | None = None
+    order: PendingOrder | None = None
+    failure: OrderFailure | None = None

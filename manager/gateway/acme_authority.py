@@ -1,0 +1,44 @@
+"""The requests to an ACME authority that the certificate loop needs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Protocol, TypeAlias
+
+from manager.gateway.core.acme_settings import AcmeSettings
+from manager.gateway.core.orders import OrderProgress, RenewalAdvice
+
+
+class AcmeAuthority(Protocol):
+    """One account at one authority. The methods block, and are called one at a time.
+
+    Errors:  AcmeError.
+    """
+
+    def place_order(self, host: str) -> str:
+        """Order a certificate; return the order's address."""
+        ...
+
+    def read_order(self, url: str) -> OrderProgress:
+        """Return an order's progress. An invalid order is a refusal, with its reason."""
+        ...
+
+    def answer_challenge(self, url: str) -> None:
+        """Tell the authority that it can fetch the answer to an HTTP challenge."""
+        ...
+
+    def finalize(self, url: str, host: str, key: bytes) -> None:
+        """Request the certificate of a ready order, for a private key in PEM."""
+        ...
+
+    def download(self, url: str) -> bytes:
+        """Return the chain of a valid order in PEM."""
+        ...
+
+    def advise(self, pem: bytes) -> RenewalAdvice:
+        """Return the authority's advice on the renewal of a certificate."""
+        ...
+
+
+ConnectAuthority: TypeAlias = Callable[[AcmeSettings, bytes], AcmeAuthority]
+"""Returns the authority of the settings, for an account key in PEM. It may block."""

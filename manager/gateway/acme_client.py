@@ -1,0 +1,188 @@
+"""An ACME authority, reached with Certbot's `acme` library. Imported on first use."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from email.utils import parsedate_to_datetime
+from typing import Any
+
+import requests
+from acme import challenges, client, crypto_util, errors, messages
+from cryptography import x509
+from josepy.jwa import ES256
+from josepy.jwk import JWKEC
+from requests.adapters import HTTPAdapter
+
+from manager.gateway.core.acme_settings import CA, AcmeSettings
+from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalAdvice
+
+_TIMEOUT_S = 15
+# After these errors the same request may succeed, so the order is kept.
+_TRANSIENT = frozenset({"badNonce", "serverInternal", "rateLimited"})
+
+
+class AcmeClient:
+    """Fulfils `AcmeAuthority`. It registers the account with the first request that needs one."""
+
+    def __init__(self, settings: AcmeSettings, account_key: bytes) -> None:
+        self._settings = settings
+        self._network = client.ClientNetwork(
+            JWKEC.load(account_key), alg=ES256, user_agent="skep", timeout=_TIMEOUT_S
+        )
+        self._network.session.mount("https://", _TrustingAdapter(settings.ca))
+        # The library's errors lack the status and the headers of their response.
+        self._network.session.hooks["response"].append(self._note_response)
+        self._response: requests.Response | None = None
+        self._client: client.ClientV2 | None = None
+
+    def place_order(self, host: str) -> str:
+        """Order a certificate; return the order's address."""
+        with self._translated():
+            name = messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)
+            order = messages.NewOrder(identifiers=[name])
+            return self._post(self._connected().directory["newOrder"], order).headers["Location"]
+
+    def read_order(self, url: str) -> OrderProgress:
+        """Return an order's progress. An invalid order is a refusal, with its reason."""
+        with self._translated():
+            order = messages.Order.from_json(self._post(url).json())
+            if order.status == messages.STATUS_VALID:
+                return OrderProgress(OrderStatus.VALID, order.certificate)
+            if order.status == messages.STATUS_READY:
+                return OrderProgress(OrderStatus.READY, order.finalize)
+            if order.status == messages.STATUS_PROCESSING:
+                return OrderProgress(OrderStatus.WAITING, retry_after_s=self._retry_after_s())
+            return self._read_challenge(order)
+
+    def answer_challenge(self, url: str) -> None:
+        """Tell the authority that it can fetch the answer to an HTTP challenge."""
+        with self._translated():
+            self._post(url, challenges.HTTP01Response())
+
+    def finalize(self, url: str, host: str, key: bytes) -> None:
+        """Request the certificate of a ready order, for a private key in PEM."""
+        with self._translated():
+            request = x509.load_pem_x509_csr(crypto_util.make_csr(key, [host]))
+            self._post(url, messages.CertificateRequest(csr=request))
+
+    def download(self, url: str) -> bytes:
+        """Return the chain of a valid order in PEM."""
+        with self._translated():
+            return self._post(url).content
+
+    def advise(self, pem: bytes) -> RenewalAdvice:
+        """Return the authority's advice on the renewal of a certificate."""
+        with self._translated():
+            renew_at, _ = self._connected().renewal_time(pem)
+            if renew_at is None:
+                return RenewalAdvice()
+            pause_s = self._retry_after_s() or RenewalAdvice().retry_after_s
+            return RenewalAdvice(int(renew_at.timestamp()) * 10**9, pause_s)
+
+    def _read_challenge(self, order: messages.Order) -> OrderProgress:
+        [url] = order.authorizations
+        authorization = messages.Authorization.from_json(self._post(url).json())
+        offered = [c for c in authorization.challenges if isinstance(c.chall, challenges.HTTP01)]
+        if order.status != messages.STATUS_PENDING:
+            error = next((each.error for each in offered if each.error), order.error)
+            reason = _describe(error) if error else "the authority has ended the order"
+            raise AcmeError(reason, is_refusal=True)
+        if authorization.status == messages.STATUS_PENDING:
+            if not offered:
+                raise AcmeError("the authority offers no HTTP challenge", is_refusal=True)
+            if offered[0].status == messages.STATUS_PENDING:
+                return OrderProgress(OrderStatus.CHALLENGED, offered[0].uri)
+        return OrderProgress(OrderStatus.WAITING, retry_after_s=self._retry_after_s())
+
+    def _connected(self) -> client.ClientV2:
+        if self._client is None:
+            directory = client.ClientV2.get_directory(self._settings.directory, self._network)
+            self._client = client.ClientV2(directory, self._network)
+        return self._client
+
+    def _post(self, url: str, body: Any = None) -> requests.Response:
+        connected = self._connected()
+        if self._network.account is None:
+            self._register(connected)
+        return self._network.post(url, body, new_nonce_url=connected.directory["newNonce"])
+
+    def _register(self, connected: client.ClientV2) -> None:
+        """Create the key's account, or find it and update its contact."""
+        wanted = messages.NewRegistration.from_data(
+            email=self._settings.email or None, terms_of_service_agreed=True
+        )
+        try:
+            connected.new_account(wanted)
+        except errors.ConflictError as exists:
+            known = messages.RegistrationResource(uri=exists.location, body=messages.Registration())
+            account = connected.query_registration(known)
+            if wanted.contact and account.body.contact != wanted.contact:
+                self._post(account.uri, messages.UpdateRegistration(contact=wanted.contact))
+
+    def _note_response(self, response: requests.Response, **_: object) -> None:
+        self._response = response
+
+    def _retry_after_s(self) -> float:
+        text = "" if self._response is None else self._response.headers.get("Retry-After", "")
+        try:
+            if text.isdecimal():
+                return float(text[:12])
+            return max(0.0, (parsedate_to_datetime(text) - datetime.now(UTC)).total_seconds())
+        except (TypeError, ValueError):
+            return 0.0
+
+    @contextmanager
+    def _translated(self) -> Iterator[None]:
+        self._response = None
+        try:
+            yield
+        except AcmeError:
+            raise
+        # The library lets any error of a malformed answer through.
+        except Exception as error:
+            raise self._failure(error) from error
+
+    def _failure(self, error: Exception) -> AcmeError:
+        directory = self._settings.directory
+        if isinstance(error, requests.exceptions.SSLError):
+            return AcmeError(
+                f"TLS to {directory} failed ({_root_cause(error)}): see the label {CA}"
+            )
+        if isinstance(error, OSError) and not isinstance(error, requests.JSONDecodeError):
+            return AcmeError(f"cannot reach {directory}: {_root_cause(error)}")
+        status = 0 if self._response is None else self._response.status_code
+        is_refusal, pause_s = 400 <= status < 500 and status != 429, self._retry_after_s()
+        if isinstance(error, messages.Error):
+            is_refusal = is_refusal and error.code not in _TRANSIENT
+            return AcmeError(_describe(error), is_refusal=is_refusal, retry_after_s=pause_s)
+        reason = f"{directory} gave no ACME answer (status {status}, {type(error).__name__})"
+        return AcmeError(reason, is_refusal=is_refusal, retry_after_s=pause_s)
+
+
+class _TrustingAdapter(HTTPAdapter):
+    """Trusts the system's roots and further ones, which `requests` would take only from a file."""
+
+    def __init__(self, roots: str) -> None:
+        super().__init__()
+        self._context = ssl.create_default_context()
+        if roots:
+            self._context.load_verify_locations(cadata=roots)
+
+    def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
+        host, pool = super().build_connection_pool_key_attributes(*args, **kwargs)
+        return host, {**pool, "ssl_context": self._context}
+
+
+def _describe(error: messages.Error) -> str:
+    kind = error.typ.rpartition(":")[2]
+    return f"the authority says: {error.detail or error.description or 'no reason'} ({kind})"
+
+
+def _root_cause(error: BaseException) -> str:
+    while (cause := error.__cause__ or error.__context__) is not None:
+        error = cause
+    message = getattr(error, "verify_message", None) or getattr(error, "strerror", None)
+    return str(message or error)

@@ -1,0 +1,97 @@
+"""Call the ACME authority in a thread, and create the keys that it needs."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from base64 import urlsafe_b64encode
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
+from hashlib import sha256
+from threading import Thread
+from typing import TypeVar
+
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+from manager.core.objects.certificate import ACCOUNT_ID, AcmeAccount
+from manager.gateway.acme_authority import AcmeAuthority, ConnectAuthority
+from manager.gateway.core.acme_settings import AcmeSettings
+from manager.gateway.core.orders import AcmeError
+
+T = TypeVar("T")
+
+_CALL_LIMIT_S = 120.0
+
+
+def connect_authority(settings: AcmeSettings, account_key: bytes) -> AcmeAuthority:
+    """Return the real authority of the settings."""
+    from manager.gateway.acme_client import AcmeClient  # noqa: PLC0415 - it is heavy
+
+    return AcmeClient(settings, account_key)
+
+
+def new_key() -> bytes:
+    """Return a private key for a certificate, in PEM."""
+    return _to_pem(ec.generate_private_key(ec.SECP256R1()))
+
+
+def new_account() -> AcmeAccount:
+    """Return an account with a new key."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    point = key.public_key().public_numbers()
+    x, y = (_base64url(number.to_bytes(32)) for number in (point.x, point.y))
+    jwk = json.dumps({"crv": "P-256", "kty": "EC", "x": x, "y": y}, separators=(",", ":"))
+    thumbprint = _base64url(sha256(jwk.encode()).digest())
+    return AcmeAccount(id=ACCOUNT_ID, key=_to_pem(key), thumbprint=thumbprint)
+
+
+class AcmeSession:
+    """The connection to the authority, for one call at a time."""
+
+    def __init__(self, connect: ConnectAuthority) -> None:
+        self._connect = connect
+        self._lock = asyncio.Lock()
+        self._idle: dict[tuple[AcmeSettings, bytes], AcmeAuthority] = {}
+
+    async def call(
+        self, settings: AcmeSettings, account_key: bytes, request: Callable[[AcmeAuthority], T]
+    ) -> T:
+        """Run a request and return its result. Errors: AcmeError."""
+        async with self._lock:
+            # After an error the next call connects again: the authority may have lost the account,
+            # and an abandoned thread may still use the connection.
+            key = settings, account_key
+            authority, self._idle = self._idle.get(key), {}
+            if authority is None:
+                authority = await _in_thread(partial(self._connect, settings, account_key))
+            result = await _in_thread(partial(request, authority))
+            self._idle = {key: authority}
+            return result
+
+
+async def _in_thread(work: Callable[[], T]) -> T:
+    """Run work in a daemon thread: a silent authority must not delay the manager's exit."""
+    future: Future[T] = Future()
+
+    def run() -> None:
+        if future.set_running_or_notify_cancel():
+            try:
+                future.set_result(work())
+            except Exception as error:
+                future.set_exception(error)
+
+    Thread(target=run, name="acme", daemon=True).start()
+    try:
+        return await asyncio.wait_for(asyncio.wrap_future(future), _CALL_LIMIT_S)
+    except TimeoutError:
+        raise AcmeError(f"the authority gave no answer in {_CALL_LIMIT_S:.0f} s") from None
+
+
+def _to_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+
+def _base64url(data: bytes) -> str:
+    return urlsafe_b64encode(data).rstrip(b"=").decode()

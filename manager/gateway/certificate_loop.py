@@ -1,0 +1,227 @@
+"""Order and renew the ACME certificates of host names. Runs while this manager leads."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import TypeVar
+
+import structlog
+from msgspec.structs import replace
+
+from api.cluster_errors import InvalidSpec
+from api.errors import Unavailable
+from manager.core.objects.certificate import ACCOUNT_ID, Certificate, PendingOrder, certificate_id
+from manager.core.objects.service import Service
+from manager.core.store.additions import KINDS
+from manager.core.store.apply import Event
+from manager.core.store.query import View
+from manager.core.store.tables import CERTIFICATES, CLUSTERS, CONFIGS, SECRETS, SERVICES
+from manager.core.store.transaction import Transaction
+from manager.core.store.watch import Match
+from manager.gateway.acme_authority import AcmeAuthority, ConnectAuthority
+from manager.gateway.acme_session import AcmeSession, new_account, new_key
+from manager.gateway.core import orders
+from manager.gateway.core.acme_settings import AcmeSettings, acme_settings
+from manager.gateway.core.certificate_label import CERTIFICATE, host_names
+from manager.gateway.core.certificates import has_gateways, last_change_ns
+from manager.gateway.core.orders import AcmeError, OrderStatus, RenewalAdvice, Step
+from manager.loops.feed import NEVER, follow
+from manager.ports.store import Store
+from process.cancelling import cancel
+from process.clock import Clock
+from process.racing import race
+
+log = structlog.get_logger(__name__)
+
+T = TypeVar("T")
+
+_MAX_WORKERS = 20
+_TICK_S = 0.25
+_LONGEST_POLL_S = 60.0
+_RETRY_S = 10.0
+# The system clock may be set while the loop sleeps.
+_LONGEST_SLEEP_S = 60.0
+# A node that never confirms must not let certificates expire.
+_NODES_LIMIT_S = 60.0
+
+
+class CertificateLoop:
+    """Starts a worker for each host name with a step that is due.
+
+    until_confirmed: waits until all nodes have applied the routes of the present state.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        clock: Clock,
+        now_ns: Callable[[], int],
+        connect: ConnectAuthority,
+        until_confirmed: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._store = store
+        self._clock = clock
+        self._now_ns = now_ns
+        self._session = AcmeSession(connect)
+        self._until_confirmed = until_confirmed
+        self._due_ns: dict[str, int] = {}
+        self._workers: dict[str, asyncio.Task[None]] = {}
+
+    async def run(self) -> None:
+        """Keep the certificates current until cancelled."""
+        kinds = SERVICES, CLUSTERS, SECRETS, CONFIGS
+        try:
+            await follow(self, self._store, self._clock, *(Match(kind) for kind in kinds))
+        finally:
+            await cancel(*self._workers.values())
+
+    def look(self, view: View) -> None:
+        """Examine all host names again."""
+        self._due_ns = dict.fromkeys((each.host for each in view.certificates), 0)
+        for service in view.services.by(label=CERTIFICATE):
+            self._note(service)
+
+    def take(self, event: Event) -> None:
+        """Examine the host names of a changed service, or all if the settings may have changed."""
+        if isinstance(event.object, Service):
+            self._note(event.object)
+            self._note(event.old)
+        else:
+            self._due_ns = dict.fromkeys(self._due_ns, 0)
+
+    async def act(self) -> float:
+        """Start the workers that are due; return the seconds until the next check."""
+        if not self._due_ns and not self._workers:
+            return NEVER
+        view, now_ns = self._store.view(), self._now_ns()
+        if view.schema < KINDS[CERTIFICATES.kind]:  # an older release stored the label
+            return _RETRY_S
+        for host in [host for host, worker in self._workers.items() if worker.done()]:
+            del self._workers[host]
+            self._due_ns[host] = 0
+        for host in [host for host, due_ns in self._due_ns.items() if due_ns <= now_ns]:
+            if host not in self._workers and len(self._workers) < _MAX_WORKERS:
+                self._examine(view, host, now_ns)
+        if self._workers:
+            return _TICK_S
+        first_ns = min(self._due_ns.values(), default=None)
+        return NEVER if first_ns is None else min((first_ns - now_ns) / 1e9, _LONGEST_SLEEP_S)
+
+    def _note(self, service: Service | None) -> None:
+        if service is not None and CERTIFICATE in service.spec.Labels:
+            self._due_ns.update(dict.fromkeys(host_names(service.spec.Labels), 0))
+
+    def _examine(self, view: View, host: str, now_ns: int) -> None:
+        stored = view.certificates.get(certificate_id(host))
+        changed_ns = last_change_ns(view, host)
+        try:
+            settings = acme_settings(view)
+        except InvalidSpec:  # an older release stored the labels; the status reports them
+            self._due_ns[host] = now_ns + int(_LONGEST_SLEEP_S * 1e9)
+            return
+        if stored is None and changed_ns is None:
+            del self._due_ns[host]
+            return
+        certificate = stored or Certificate(id=certificate_id(host), host=host)
+        step, self._due_ns[host] = orders.next_step(certificate, settings, changed_ns)
+        if self._due_ns[host] <= now_ns:
+            self._workers[host] = asyncio.create_task(self._work(step, certificate, settings))
+
+    async def _work(self, step: Step, certificate: Certificate, settings: AcmeSettings) -> None:
+        try:
+            try:
+                await self._take_step(step, certificate, settings)
+            except AcmeError as error:
+                log.warning("certificate.order_failed", host=certificate.host, reason=str(error))
+                await self._save(orders.with_failure(certificate, error, settings, self._now_ns()))
+        except Unavailable:
+            await self._clock.sleep(_RETRY_S)
+        except Exception:
+            log.exception("loop.object_failed", kind="certificate", object_id=certificate.host)
+            await self._clock.sleep(_LONGEST_POLL_S)
+
+    async def _take_step(
+        self, step: Step, certificate: Certificate, settings: AcmeSettings
+    ) -> None:
+        match step:
+            case Step.PLACE:
+                await self._place(certificate, settings)
+            case Step.CONTINUE:
+                await self._continue(certificate, settings)
+            case Step.ASK_ADVICE:
+                await self._ask_advice(certificate, settings)
+            case Step.DELETE:
+                await self._store.update(lambda tx: tx.certificates.remove(certificate.id))
+                log.info("certificate.deleted", host=certificate.host)
+
+    async def _place(self, certificate: Certificate, settings: AcmeSettings) -> None:
+        url = await self._call(settings, lambda acme: acme.place_order(certificate.host))
+        order = PendingOrder(
+            url=url, directory=settings.directory, key=new_key(), placed_ns=self._now_ns()
+        )
+        await self._save(replace(certificate, order=order))
+        log.info("certificate.ordered", host=certificate.host)
+
+    async def _continue(self, certificate: Certificate, settings: AcmeSettings) -> None:
+        """Make the order's next request. Nothing is stored: the authority knows the status."""
+        host, order = certificate.host, certificate.order
+        assert order is not None
+        progress = await self._call(settings, lambda acme: acme.read_order(order.url))
+        if progress.status is OrderStatus.VALID:
+            chain = await self._call(settings, lambda acme: acme.download(progress.url))
+            await self._save(orders.with_chain(certificate, chain, self._now_ns()))
+            log.info("certificate.issued", host=host)
+            return
+        if progress.status is OrderStatus.READY:
+            await self._call(settings, lambda acme: acme.finalize(progress.url, host, order.key))
+        elif orders.is_overdue(order, self._now_ns()):
+            raise AcmeError("the authority did not finish the order in time", is_refusal=True)
+        elif progress.status is OrderStatus.CHALLENGED:
+            await self._wait_for_nodes(host)
+            await self._call(settings, lambda acme: acme.answer_challenge(progress.url))
+        # Ask less often as the order ages.
+        age_s = (self._now_ns() - order.placed_ns) / 1e9
+        await self._clock.sleep(min(max(progress.retry_after_s, age_s / 5), _LONGEST_POLL_S))
+
+    async def _ask_advice(self, certificate: Certificate, settings: AcmeSettings) -> None:
+        issued, advice = certificate.issued, RenewalAdvice()
+        assert issued is not None
+        with suppress(AcmeError):  # the planned time stands
+            advice = await self._call(settings, lambda acme: acme.advise(issued.pem))
+        await self._save(orders.with_advice(certificate, advice, self._now_ns()))
+
+    async def _wait_for_nodes(self, host: str) -> None:
+        """Wait until each node answers challenges for a host name: any of them may be asked."""
+
+        async def until_ready() -> None:
+            while not has_gateways(self._store.view(), host):
+                await self._clock.sleep(_TICK_S)
+            await self._until_confirmed()
+
+        async with race(until_ready(), self._clock.sleep(_NODES_LIMIT_S)) as (ready, _):
+            if ready.done():
+                ready.result()
+            else:
+                log.warning("certificate.nodes_not_ready", host=host)
+
+    async def _call(self, settings: AcmeSettings, request: Callable[[AcmeAuthority], T]) -> T:
+        account = self._store.view().acme_accounts.get(ACCOUNT_ID)
+        if account is None:
+            fresh = new_account()
+            account = await self._store.update(
+                lambda tx: tx.acme_accounts.get(ACCOUNT_ID) or tx.acme_accounts.create(fresh)
+            )
+        return await self._session.call(settings, account.key, request)
+
+    async def _save(self, certificate: Certificate) -> None:
+        await self._store.update(partial(_put, certificate=certificate))
+
+
+def _put(tx: Transaction, certificate: Certificate) -> None:
+    if certificate.id in tx.certificates:
+        tx.certificates.update(certificate)
+    else:
+        tx.certificates.create(certificate)

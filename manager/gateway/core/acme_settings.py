@@ -1,0 +1,111 @@
+"""The swarm's labels `skep.acme.…`: the ACME authority, and the account's contact."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from hashlib import sha256
+from typing import Final
+
+from cryptography.hazmat.primitives.serialization import Encoding
+from msgspec import Struct
+
+from api.cluster_errors import InvalidSpec
+from api.errors import InvalidArgument
+from manager.core.label_values import unquote
+from manager.core.store.query import View
+from manager.core.store.transaction import Transaction
+from manager.gateway.core.certificate_label import CONTENT_NAME
+from manager.gateway.core.labels import refused
+from manager.gateway.core.pem import UnusablePem, read_certificates
+
+DIRECTORY: Final = "skep.acme.directory"
+EMAIL: Final = "skep.acme.email"
+CA: Final = "skep.acme.ca"
+LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
+
+# Messages do not quote a value: it may have a password in it.
+_FORMS: Final = {
+    DIRECTORY: (
+        re.compile(r"https://[A-Za-z0-9._:\[\]-]{1,260}(?:/[!-~]{0,500})?"),
+        "write the directory's address as https://HOST/PATH, without a user or password",
+    ),
+    EMAIL: (
+        re.compile(r"[A-Za-z0-9._+'=-]{1,64}@[A-Za-z0-9.-]{1,253}"),
+        "write one address, such as admin@example.com",
+    ),
+    CA: (CONTENT_NAME, "write the name of a secret or config"),
+}
+
+
+class AcmeSettings(Struct, frozen=True, kw_only=True):
+    """The settings from the labels. ca: more roots in PEM, for the directory's own certificate."""
+
+    directory: str = LETS_ENCRYPT
+    email: str = ""
+    ca: str = ""
+
+    @property
+    def digest(self) -> str:
+        """A short text that changes with the settings."""
+        return sha256(f"{self.directory} {self.email} {self.ca}".encode()).hexdigest()[:16]
+
+
+def acme_settings(view: View) -> AcmeSettings:
+    """Return the cluster's settings. Errors: InvalidSpec."""
+    labels = _swarm_labels(view)
+    return AcmeSettings(
+        directory=_value(labels, DIRECTORY) or LETS_ENCRYPT,
+        email=_value(labels, EMAIL),
+        ca=_roots(view, _value(labels, CA)),
+    )
+
+
+def check_acme_labels(view: View, labels: Mapping[str, str]) -> None:
+    """Refuse new labels of the swarm with invalid values. Errors: InvalidSpec."""
+    stored = _swarm_labels(view)
+    for label in _FORMS:
+        if labels.get(label) != stored.get(label):
+            value = _value(labels, label)
+            if label == CA:
+                _roots(view, value)
+
+
+def check_acme_ca(tx: Transaction, name: str) -> None:
+    """Refuse a change of the secret or config `name` that leaves the directory without its CA.
+
+    Errors:  InvalidArgument.
+    """
+    if unquote(_swarm_labels(tx).get(CA, "")).lower() == name.lower():
+        try:
+            _roots(tx, name)
+        except InvalidSpec:
+            raise InvalidArgument(
+                f"the swarm's label {CA} needs certificates in PEM form in {name}: change the "
+                f"label first, or clear it with `skep cluster label {CA}=`"
+            ) from None
+
+
+def _swarm_labels(state: View | Transaction) -> Mapping[str, str]:
+    return next((cluster.spec.Labels for cluster in state.clusters), {})
+
+
+def _value(labels: Mapping[str, str], label: str) -> str:
+    text = unquote(labels.get(label, ""))
+    form, advice = _FORMS[label]
+    if text and not form.fullmatch(text):
+        raise refused(label, advice)
+    return text
+
+
+def _roots(state: View | Transaction, name: str) -> str:
+    if not name:
+        return ""
+    content = state.secrets.find(name=name) or state.configs.find(name=name)
+    if content is None:
+        raise refused(CA, f"there is no secret or config {name}")
+    try:
+        roots = read_certificates(content.spec.Data)
+    except UnusablePem as error:
+        raise refused(CA, f"{name} {error}") from None
+    return "".join(root.public_bytes(Encoding.PEM).decode() for root in roots)

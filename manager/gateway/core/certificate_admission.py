@@ -1,0 +1,94 @@
+"""Refuse changes of services and secrets that would leave a host name without its certificate."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from api.errors import InvalidArgument
+from api.types.services import ServiceSpec
+from manager.core.needed_specs import needed_specs
+from manager.core.objects.secret import Secret
+from manager.core.objects.service import Service
+from manager.core.store.transaction import Transaction
+from manager.gateway.core.certificate_label import CERTIFICATE, certificate_source
+from manager.gateway.core.certificate_secrets import (
+    SecretCertificate,
+    describe_invalidity,
+    load_certificate,
+)
+from manager.gateway.core.certificates import https_services, may_name
+from manager.gateway.core.labels import refused
+
+
+def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> list[str]:
+    """Refuse a spec whose secrets have no certificate for its hosts; return warnings.
+
+    Errors:  InvalidSpec.
+    """
+    source = certificate_source(spec.Labels)
+    warnings = list(_describe_shared_hosts(tx, spec, stored))
+    if source is None or source.is_acme:
+        return warnings
+    found = load_certificate(tx, spec, source)
+    # An older release may have stored the label: such a service can still be updated.
+    is_new = stored is None or certificate_source(stored.spec.Labels) != source
+    if found.bundle is None and is_new:
+        raise refused(CERTIFICATE, found.problem)
+    return warnings + _warnings(found, tx.now_ns)
+
+
+def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str], list[str]]:
+    """Check a secret that was just stored; return the services that it serves, and warnings.
+
+    Errors:  InvalidArgument if a service would lose its certificate.
+    """
+    services, warnings = [], []
+    for service, found in _uses(tx, secret):
+        if secret.spec.Name not in found.names:
+            continue
+        if found.bundle is None:
+            raise InvalidArgument(
+                f"service '{service.spec.Name}' cannot use this content for HTTPS: {found.problem}"
+            )
+        services.append(service.spec.Name)
+        warnings += _warnings(found, tx.now_ns)
+    return services, list(dict.fromkeys(warnings))
+
+
+def certificate_users(tx: Transaction, secret: Secret) -> list[str]:
+    """Return the names of the services that need a secret for HTTPS."""
+    return [
+        service.spec.Name
+        for service, found in _uses(tx, secret)
+        if secret.id in found.secret_ids or secret.spec.Name in found.names
+    ]
+
+
+def _uses(tx: Transaction, secret: Secret) -> Iterator[tuple[Service, SecretCertificate]]:
+    for service in tx.services:
+        for spec in needed_specs(tx, service):
+            source = certificate_source(spec.Labels)
+            if source is not None and may_name(source, secret):
+                yield service, load_certificate(tx, spec, source)
+
+
+def _warnings(found: SecretCertificate, now_ns: int) -> list[str]:
+    if found.problem or found.bundle is None:
+        return [found.describe_problem()]
+    invalidity = describe_invalidity(found.bundle, now_ns)
+    return [f"the certificate in {found.origin} {invalidity}"] if invalidity else []
+
+
+def _describe_shared_hosts(
+    tx: Transaction, spec: ServiceSpec, stored: Service | None
+) -> Iterator[str]:
+    """Yield a warning for each host name whose certificate an older service decides."""
+    source = certificate_source(spec.Labels)
+    for host in () if source is None else source.hosts:
+        for other in https_services(tx, host)[:1]:
+            is_older = stored is None or other.meta.created_ns < stored.meta.created_ns
+            if is_older and other.spec.Labels[CERTIFICATE] != spec.Labels[CERTIFICATE]:
+                yield (
+                    f"label {CERTIFICATE} has no effect on {host}: a host name has one "
+                    f"certificate, and the older service '{other.spec.Name}' decides it"
+                )

@@ -1,0 +1,72 @@
+"""The label `skep.http.certificate`: `acme`, a secret, or two secrets with chain and key."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec import Struct
+
+from api.cluster_errors import InvalidSpec
+from manager.core.label_values import unquote
+from manager.gateway.core.labels import HOST, PREFIX, http_settings, refused
+
+CERTIFICATE: Final = f"{PREFIX}certificate"
+ACME: Final = "acme"
+CONTENT_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+
+
+class CertificateSource(Struct, frozen=True):
+    """A service's host names, and the secrets with their certificate; none stands for ACME."""
+
+    hosts: tuple[str, ...]
+    secrets: tuple[str, ...] = ()
+
+    @property
+    def is_acme(self) -> bool:
+        """Whether the certificates come from the ACME authority."""
+        return not self.secrets
+
+
+def host_names(labels: Mapping[str, str]) -> tuple[str, ...]:
+    """Return a service's distinct host names, those for previews too."""
+    settings = http_settings(labels)
+    return () if settings is None else tuple(dict.fromkeys(rule.name for rule in settings.hosts))
+
+
+def certificate_source(labels: Mapping[str, str]) -> CertificateSource | None:
+    """Return a stored service's source; None without the label, or with invalid labels."""
+    try:
+        return parse_certificate_label(labels)
+    except InvalidSpec:
+        return None
+
+
+def parse_certificate_label(labels: Mapping[str, str]) -> CertificateSource | None:
+    """Return a service's source; None without the label. Errors: InvalidSpec."""
+    if CERTIFICATE not in labels:
+        return None
+    hosts, text = host_names(labels), unquote(labels[CERTIFICATE])
+    if not hosts:
+        raise refused(CERTIFICATE, f"it needs {HOST}, the names that the certificate is for")
+    if text.lower() == ACME:
+        for host in hosts:
+            _check_acme_host(host)
+        return CertificateSource(hosts)
+    secrets = tuple(dict.fromkeys(name.strip() for name in text.split(",")))
+    if len(secrets) > 2 or not all(map(CONTENT_NAME.fullmatch, secrets)):
+        # The value is not quoted: it may be a pasted key.
+        raise refused(CERTIFICATE, f"write {ACME}, the name of a secret, or two names as CERT,KEY")
+    return CertificateSource(hosts, secrets)
+
+
+def _check_acme_host(host: str) -> None:
+    is_wildcard = host.startswith("*.")
+    if is_wildcard or host.rpartition(".")[2].isdecimal():
+        kind = "wildcard" if is_wildcard else "IP address"
+        raise refused(
+            CERTIFICATE,
+            f"{ACME} cannot get a certificate for the {kind} {host}: list host names, or put a "
+            "certificate into a secret",
+        )

@@ -1,0 +1,194 @@
+"""The life of a host name's ACME certificate (RFC 8555), as a state machine.
+
+    no order ──PLACE──► order ──CONTINUE──► by the order's status at the authority:
+      ▲  ▲                ▲                   challenged: answer, once all nodes can
+      │  │                └────────────────── waiting:    ask again
+      │  │                                    ready:      finalize
+      │  └── issued ◄──────────────────────── valid:      store the chain
+      └───── failure, back-off ◄───────────── invalid, refused, or too slow
+
+An issued certificate serves until the next one replaces it. ASK_ADVICE moves its time of renewal
+(RFC 9773), and DELETE removes a certificate that no service uses, after its expiry.
+All state is in the stored `Certificate`, so a new leader continues where the last one stopped.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from manager.core.objects.certificate import (
+    Certificate,
+    IssuedCertificate,
+    OrderFailure,
+    PendingOrder,
+)
+from manager.gateway.core.acme_settings import AcmeSettings
+from manager.gateway.core.pem import UnusablePem, read_bundle
+
+_S: Final = 10**9
+_HOUR: Final = 3600 * _S
+_ORDER_LIMIT_NS: Final = _HOUR // 2
+# Authorities count refusals, such as failed challenges, against their rate limits.
+_FIRST_REFUSAL_PAUSE_NS: Final = 60 * _S
+_LONGEST_REFUSAL_PAUSE_NS: Final = 6 * _HOUR
+_FIRST_OUTAGE_PAUSE_NS: Final = 5 * _S
+_LONGEST_OUTAGE_PAUSE_NS: Final = _HOUR // 2
+_LONGEST_RETRY_AFTER_NS: Final = 7 * 24 * _HOUR
+_REASON_LIMIT: Final = 500
+
+
+class Step(Enum):
+    """The leader's next work on a certificate."""
+
+    PLACE = auto()
+    CONTINUE = auto()
+    ASK_ADVICE = auto()
+    DELETE = auto()
+
+
+class OrderStatus(Enum):
+    """An order's status at the authority; `pending` and `processing` are told apart by our part."""
+
+    CHALLENGED = auto()
+    WAITING = auto()
+    READY = auto()
+    VALID = auto()
+
+
+class OrderProgress(Struct, frozen=True):
+    """An order's status, and the address of its next request: challenge, finalization or chain."""
+
+    status: OrderStatus
+    url: str = ""
+    retry_after_s: float = 0.0
+
+
+class RenewalAdvice(Struct, frozen=True):
+    """A time within the authority's renewal window (None without one), and when to ask again."""
+
+    renew_ns: int | None = None
+    retry_after_s: float = 6 * 3600.0
+
+
+class AcmeError(Exception):
+    """An attempt failed. is_refusal: the authority said no, which ends the order."""
+
+    def __init__(self, reason: str, *, is_refusal: bool = False, retry_after_s: float = 0) -> None:
+        printable = "".join(c if c.isprintable() else " " for c in reason[:_REASON_LIMIT])
+        super().__init__(printable)
+        self.is_refusal = is_refusal
+        self.retry_after_s = retry_after_s
+
+
+def next_step(
+    certificate: Certificate, settings: AcmeSettings, service_changed_ns: int | None
+) -> tuple[Step, int]:
+    """Return the next step and its earliest time.
+
+    service_changed_ns: the last change of a service that uses the certificate; None without one.
+    """
+    issued, order = certificate.issued, certificate.order
+    if service_changed_ns is None:
+        return Step.DELETE, _useless_ns(certificate)
+    retry_ns = retry_time_ns(certificate.failure, settings, service_changed_ns)
+    if order is not None and order.directory == settings.directory:
+        return Step.CONTINUE, retry_ns
+    if issued is None or issued.directory != settings.directory:
+        return Step.PLACE, retry_ns
+    if issued.advice_ns < issued.renew_ns:
+        return Step.ASK_ADVICE, issued.advice_ns
+    return Step.PLACE, max(issued.renew_ns, retry_ns)
+
+
+def retry_time_ns(failure: OrderFailure | None, settings: AcmeSettings, changed_ns: int) -> int:
+    """Return the end of a back-off. New settings end it, and a changed service shortens it."""
+    if failure is None or failure.settings != settings.digest:
+        return 0
+    first_ns, longest_ns = (
+        (_FIRST_REFUSAL_PAUSE_NS, _LONGEST_REFUSAL_PAUSE_NS)
+        if failure.is_refusal
+        else (_FIRST_OUTAGE_PAUSE_NS, _LONGEST_OUTAGE_PAUSE_NS)
+    )
+    doublings = 0 if changed_ns > failure.at_ns else min(failure.count - 1, 20)
+    return max(failure.at_ns + min(first_ns << doublings, longest_ns), failure.retry_after_ns)
+
+
+def is_overdue(order: PendingOrder, now_ns: int) -> bool:
+    """Return whether an order that still waits for the authority should be given up."""
+    return now_ns > order.placed_ns + _ORDER_LIMIT_NS
+
+
+def with_chain(certificate: Certificate, chain: bytes, now_ns: int) -> Certificate:
+    """Return the certificate after its order has delivered. Errors: AcmeError for a bad chain."""
+    order = certificate.order
+    assert order is not None
+    try:
+        bundle = read_bundle(chain, order.key)
+    except UnusablePem as error:
+        raise AcmeError(f"the authority's answer {error}", is_refusal=True) from None
+    if not bundle.covers(certificate.host):
+        raise AcmeError("the authority's certificate is for another name", is_refusal=True)
+    issued = IssuedCertificate(
+        pem=bundle.pem,
+        directory=order.directory,
+        received_ns=now_ns,
+        not_before_ns=bundle.not_before_ns,
+        not_after_ns=bundle.not_after_ns,
+        renew_ns=0,
+    )
+    two_thirds_ns = bundle.not_before_ns + _life_ns(issued) * 2 // 3
+    return replace(certificate, issued=_renewed_at(issued, two_thirds_ns), order=None, failure=None)
+
+
+def with_advice(certificate: Certificate, advice: RenewalAdvice, now_ns: int) -> Certificate:
+    """Return the certificate with the authority's time of renewal, if it has named one."""
+    issued = certificate.issued
+    assert issued is not None
+    if advice.renew_ns is not None:
+        issued = _renewed_at(issued, advice.renew_ns)
+    pause_ns = min(max(int(advice.retry_after_s * _S), 60 * _S), 24 * _HOUR)
+    return replace(certificate, issued=replace(issued, advice_ns=now_ns + pause_ns))
+
+
+def with_failure(
+    certificate: Certificate, error: AcmeError, settings: AcmeSettings, now_ns: int
+) -> Certificate:
+    """Return the certificate after a failed attempt. An outage keeps the order."""
+    last = certificate.failure
+    is_repeated = last and (last.settings, last.is_refusal) == (settings.digest, error.is_refusal)
+    failure = OrderFailure(
+        reason=str(error),
+        at_ns=now_ns,
+        count=last.count + 1 if last and is_repeated else 1,
+        settings=settings.digest,
+        is_refusal=error.is_refusal,
+        retry_after_ns=now_ns + min(int(error.retry_after_s * _S), _LONGEST_RETRY_AFTER_NS),
+    )
+    order = certificate.order
+    is_over = error.is_refusal or (order is not None and now_ns > order.placed_ns + 24 * _HOUR)
+    return replace(certificate, order=None if is_over else order, failure=failure)
+
+
+def _life_ns(issued: IssuedCertificate) -> int:
+    return issued.not_after_ns - issued.not_before_ns
+
+
+def _renewed_at(issued: IssuedCertificate, wanted_ns: int) -> IssuedCertificate:
+    """Bound a time of renewal: wrong advice or a wrong clock causes neither expiry nor a flood."""
+    earliest_ns = issued.received_ns + min(_HOUR, max(_life_ns(issued) // 3, _S))
+    latest_ns = issued.not_after_ns - _life_ns(issued) // 10
+    return replace(issued, renew_ns=max(earliest_ns, min(wanted_ns, latest_ns)))
+
+
+def _useless_ns(certificate: Certificate) -> int:
+    """Return the time from which a service that is created again gains nothing from the record."""
+    issued, order, failure = certificate.issued, certificate.order, certificate.failure
+    return max(
+        issued.not_after_ns if issued else 0,
+        order.placed_ns + _ORDER_LIMIT_NS if order else 0,
+        max(failure.at_ns + _FIRST_REFUSAL_PAUSE_NS, failure.retry_after_ns) if failure else 0,
+    )

@@ -1,0 +1,178 @@
+"""Read certificates and private keys from PEM text, and check that a TLS server can use them.
+
+Errors never quote the text.
+"""
+
+from __future__ import annotations
+
+import re
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
+from collections.abc import Iterator, Sequence
+from math import lcm
+from typing import Final
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+)
+from msgspec import Struct
+
+MAX_BYTES: Final = 64 * 1024
+_MIN_RSA_BITS: Final = 2048
+_CURVES: Final = ("secp256r1", "secp384r1", "secp521r1")
+_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----((?:[^-]|-(?!----))*+)-----END \1-----")
+_DAMAGED: Final = (
+    ValueError,
+    UnsupportedAlgorithm,
+    x509.InvalidVersion,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
+)
+
+
+class UnusablePem(ValueError):
+    """The text cannot serve. The message continues a sentence that names the text's origin."""
+
+
+class KeyMismatch(UnusablePem):
+    """The private key belongs to none of the certificates."""
+
+
+class Bundle(Struct, frozen=True, kw_only=True):
+    """A chain, leaf first, and its key in one PEM text; the names and validity of the leaf."""
+
+    pem: bytes
+    names: tuple[str, ...]
+    not_before_ns: int
+    not_after_ns: int
+
+    def __repr__(self) -> str:
+        return f"Bundle(names={self.names})"
+
+    def covers(self, host: str) -> bool:
+        """Return whether the certificate is valid for a host name, which may be a wildcard."""
+        return host in self.names or f"*.{host.partition('.')[2]}" in self.names
+
+
+def read_bundle(*texts: bytes) -> Bundle:
+    """Return the chain and key that the texts have in any order. Errors: UnusablePem."""
+    certificates = read_certificates(*texts)
+    keys = _read_keys(texts)
+    try:
+        pairs = [(c, key) for c in certificates for key in keys if _is_key_of(c, key)]
+        if pairs:
+            leaf, key = max(pairs, key=lambda pair: pair[0].not_valid_after_utc)
+            others = [each for each in certificates if not _is_key_of(each, key)]
+            return _bundle(_chain(leaf, others), key)
+    except UnusablePem:
+        raise
+    except _DAMAGED:
+        raise UnusablePem("has a damaged certificate") from None
+    raise KeyMismatch("has a private key that does not match the certificate")
+
+
+def read_certificates(*texts: bytes) -> list[x509.Certificate]:
+    """Return the distinct certificates in the texts, at least one. Errors: UnusablePem."""
+    blocks = dict.fromkeys(block for kind, block in _blocks(texts) if kind == "CERTIFICATE")
+    if not blocks:
+        raise UnusablePem("has no certificate in PEM form (BEGIN CERTIFICATE)")
+    try:
+        return [x509.load_pem_x509_certificate(block) for block in blocks]
+    except _DAMAGED:
+        raise UnusablePem("has a damaged certificate") from None
+
+
+def _blocks(texts: Sequence[bytes]) -> Iterator[tuple[str, bytes]]:
+    """Yield the kind of each block, and the block without indentation and carriage returns."""
+    for data in texts:
+        if len(data) > MAX_BYTES:
+            raise UnusablePem(f"has {len(data)} bytes; the limit is {MAX_BYTES}")
+        is_utf16 = data.startswith((BOM_UTF16_LE, BOM_UTF16_BE))  # as PowerShell writes files
+        for kind, body in _BLOCK.findall(data.decode("utf-16" if is_utf16 else "ascii", "replace")):
+            lines = "\n".join([f"-----BEGIN {kind}-----", *body.split(), f"-----END {kind}-----"])
+            yield kind, lines.encode()
+
+
+def _read_keys(texts: Sequence[bytes]) -> list[PrivateKeyTypes]:
+    blocks = [block for kind, block in _blocks(texts) if kind.endswith("PRIVATE KEY")]
+    if not blocks:
+        raise UnusablePem("has no private key in PEM form (BEGIN PRIVATE KEY)")
+    return [_read_key(block) for block in blocks]
+
+
+def _read_key(block: bytes) -> PrivateKeyTypes:
+    if block.startswith(b"-----BEGIN ENCRYPTED") or b"Proc-Type:" in block:
+        raise UnusablePem("has an encrypted private key: decrypt it with `openssl pkey`")
+    try:
+        # The full validation tests primes, and would block the event loop for up to a second.
+        key = load_pem_private_key(block, None, unsafe_skip_rsa_key_validation=True)
+    except (*_DAMAGED, TypeError):
+        raise UnusablePem("has a damaged private key, or one of an unknown kind") from None
+    if isinstance(key, rsa.RSAPrivateKey) and not _is_consistent(key.private_numbers()):
+        raise UnusablePem("has a damaged private key")
+    return key
+
+
+def _is_consistent(key: rsa.RSAPrivateNumbers) -> bool:
+    public = key.public_numbers
+    if min(key.p, key.q) < 2 or key.p * key.q != public.n:
+        return False
+    return key.d * public.e % lcm(key.p - 1, key.q - 1) == 1
+
+
+def _is_key_of(certificate: x509.Certificate, key: PrivateKeyTypes) -> bool:
+    return certificate.public_key() == key.public_key()
+
+
+def _chain(leaf: x509.Certificate, others: Sequence[x509.Certificate]) -> list[x509.Certificate]:
+    """Return the leaf, then each certificate's issuer, then the remaining certificates."""
+    chain, rest = [leaf], list(others)
+    while issuer := next((each for each in rest if each.subject == chain[-1].issuer), None):
+        chain.append(issuer)
+        rest.remove(issuer)
+    return chain + rest
+
+
+def _bundle(chain: Sequence[x509.Certificate], key: PrivateKeyTypes) -> Bundle:
+    for certificate in chain:
+        _check_strength(certificate)
+    leaf = chain[0]
+    return Bundle(
+        pem=b"".join(each.public_bytes(Encoding.PEM) for each in chain)
+        + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
+        names=tuple(name.lower() for name in _names(leaf)),
+        not_before_ns=int(leaf.not_valid_before_utc.timestamp()) * 10**9,
+        not_after_ns=int(leaf.not_valid_after_utc.timestamp()) * 10**9,
+    )
+
+
+def _check_strength(certificate: x509.Certificate) -> None:
+    """Refuse a certificate that OpenSSL would not load with the distributions' settings."""
+    key = certificate.public_key()
+    if not (
+        (isinstance(key, rsa.RSAPublicKey) and key.key_size >= _MIN_RSA_BITS)
+        or (isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name in _CURVES)
+        or isinstance(key, ed25519.Ed25519PublicKey)
+    ):
+        raise UnusablePem(
+            f"has a certificate with a weak or unusual key: use RSA with {_MIN_RSA_BITS} bits or "
+            "more, P-256, P-384, P-521 or Ed25519"
+        )
+    digest = certificate.signature_hash_algorithm
+    if digest and digest.name in ("md5", "sha1") and certificate.issuer != certificate.subject:
+        raise UnusablePem(f"has a certificate that is signed with {digest.name}, which is too weak")
+
+
+def _names(leaf: x509.Certificate) -> list[str]:
+    try:
+        names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return [str(n.value) for n in leaf.subject.get_attributes_for_oid(x509.OID_COMMON_NAME)]
+    addresses = names.get_values_for_type(x509.IPAddress)
+    return [*names.get_values_for_type(x509.DNSName), *map(str, addresses)]

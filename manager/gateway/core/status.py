@@ -1,0 +1,127 @@
+"""The cluster's HTTP routes with their certificates, and the problems that need an operator."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from api.cluster_errors import InvalidSpec
+from api.types.gateway import GatewayReport
+from api.types.gateway_status import GatewayStatus, RouteStatus
+from manager.core.dispatcher.arrival import is_live
+from manager.core.objects.certificate import certificate_id
+from manager.core.objects.service import Service
+from manager.core.store.query import View
+from manager.gateway.core.acme_settings import acme_settings
+from manager.gateway.core.certificate_label import ACME, CERTIFICATE, certificate_source, host_names
+from manager.gateway.core.certificate_secrets import (
+    describe_invalidity,
+    format_time,
+    load_certificate,
+)
+from manager.gateway.core.certificates import (
+    ServedCertificate,
+    last_change_ns,
+    served_certificate,
+    uses_acme,
+)
+from manager.gateway.core.labels import PORT, http_settings
+from manager.gateway.core.orders import retry_time_ns
+
+_EXPIRY_WARNING_NS: Final = 14 * 24 * 3600 * 10**9
+
+
+def gateway_status(view: View, reports: Mapping[str, GatewayReport], now_ns: int) -> GatewayStatus:
+    """Return the status, given the latest report of each node."""
+    services = [each for each in view.services.by(label=PORT) if not each.is_removed]
+    served = served_certificates(view)
+    routes = [route for service in services for route in _routes(view, service, served)]
+    problems = [
+        *(line for service in services for line in _secret_problems(view, service, now_ns)),
+        *(line for host in _hosts(view) for line in _acme_problems(view, host, now_ns)),
+        *_node_problems(view, reports),
+    ]
+    return GatewayStatus(
+        Routes=sorted(routes, key=lambda route: (route.Host, route.Path, route.Service)),
+        Problems=list(dict.fromkeys(problems)),
+    )
+
+
+def served_certificates(view: View) -> dict[str, ServedCertificate]:
+    """Return the certificates that the nodes present, by host name."""
+    return {host: served for host in _hosts(view) if (served := served_certificate(view, host))}
+
+
+def _hosts(view: View) -> list[str]:
+    services = view.services.by(label=CERTIFICATE)
+    return sorted({host for service in services for host in host_names(service.spec.Labels)})
+
+
+def _routes(
+    view: View, service: Service, served: Mapping[str, ServedCertificate]
+) -> Iterator[RouteStatus]:
+    settings = http_settings(service.spec.Labels)
+    if settings is None:
+        return
+    if not settings.hosts:
+        yield RouteStatus(Service=service.spec.Name, Port=settings.port)
+    for rule in settings.hosts:
+        found = served.get(rule.name)
+        yield RouteStatus(
+            Service=service.spec.Name,
+            Port=settings.port,
+            Host=rule.name,
+            Path=rule.path,
+            IsPreview=rule.is_preview,
+            Certificate=found.origin if found else ACME if uses_acme(view, rule.name) else "",
+            ExpiresAt=format_time(found.content.not_after_ns) if found else "",
+        )
+
+
+def _secret_problems(view: View, service: Service, now_ns: int) -> Iterator[str]:
+    source = certificate_source(service.spec.Labels)
+    if source is None or source.is_acme:
+        return
+    found = load_certificate(view, service.spec, source)
+    if found.problem:
+        yield f"service {service.spec.Name}: {found.describe_problem()}"
+    if (bundle := found.bundle) is None:
+        return
+    life_ns = bundle.not_after_ns - bundle.not_before_ns
+    state = describe_invalidity(bundle, now_ns)
+    if not state and bundle.not_after_ns - now_ns < min(_EXPIRY_WARNING_NS, life_ns // 4):
+        state = f"expires at {format_time(bundle.not_after_ns)}"
+    if state:
+        yield f"the certificate in {found.origin} {state}: replace it with `skep secret rotate`"
+
+
+def _acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
+    changed_ns = last_change_ns(view, host)
+    if changed_ns is None:
+        return
+    try:
+        settings = acme_settings(view)
+    except InvalidSpec as error:
+        yield f"no certificate can be ordered: {error.reason}"
+        return
+    stored = view.certificates.get(certificate_id(host))
+    issued, failure = (stored.issued, stored.failure) if stored else (None, None)
+    why = "its order is in progress"
+    if failure is not None:
+        retry_ns = retry_time_ns(failure, settings, changed_ns)
+        when = f"at {format_time(retry_ns)}" if retry_ns > now_ns else "in progress"
+        why = f"{failure.reason}; the next attempt is {when}"
+    if issued is None:
+        yield f"{host} has no certificate from the authority yet: {why}"
+    elif issued.not_after_ns <= now_ns:
+        yield f"the certificate of {host} expired at {format_time(issued.not_after_ns)}: {why}"
+    elif failure is not None and failure.settings == settings.digest:
+        expiry = format_time(issued.not_after_ns)
+        yield f"the certificate of {host} expires at {expiry}, and its renewal failed: {why}"
+
+
+def _node_problems(view: View, reports: Mapping[str, GatewayReport]) -> Iterator[str]:
+    for node in view.nodes:
+        report = reports.get(node.id)
+        if report is not None and report.problem and is_live(node):
+            yield f"node {node.description.Hostname or node.id}: {report.problem}"

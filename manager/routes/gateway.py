@@ -1,0 +1,22 @@
+"""The request of `skep gateway status`."""
+
+from __future__ import annotations
+
+import asyncio
+
+from fastapi import APIRouter
+
+from api.http.bodies import Answer
+from manager.gateway.core.status import gateway_status
+from manager.routes.envs import Cluster, Manager
+
+router = APIRouter()
+
+
+@router.get("/cluster/gateway")
+async def get_gateway(env: Cluster, manager: Manager) -> Answer:
+    """Show the HTTP routes, their certificates, and problems. The leader has the nodes' reports."""
+    monitor = env.rollout_monitor()
+    latest = {} if monitor is None else dict(monitor.reports.latest)
+    view, now_ns = env.store.view(), manager.clock.now_ns()
+    return Answer(await asyncio.to_thread(gateway_status, view, latest, now_ns))

@@ -1,0 +1,170 @@
+"""An ACME authority in memory, and a cluster whose leader orders certificates."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+from msgspec.structs import replace
+
+from api.types.gateway import HttpRoute
+from api.types.secrets import SecretSpec
+from api.types.services import ServiceSpec
+from manager.cluster.contents import create_contents
+from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.secrets import SECRET
+from manager.cluster.swarm.update import Rotations, update_swarm
+from manager.core.objects.certificate import Certificate, certificate_id
+from manager.gateway.acme_authority import ConnectAuthority
+from manager.gateway.certificate_loop import CertificateLoop
+from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalAdvice
+from manager.gateway.core.routes import route_of
+from manager.gateway.core.status import gateway_status
+from process.cancelling import cancel
+from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.fakes.web_certificates import make_certificate
+from tests.unit.manager.core.orchestrator.world import replicas, spec
+
+DAY_S = 24 * 3600
+
+
+@dataclass
+class FakeOrder:
+    """An order and its progress."""
+
+    host: str
+    status: OrderStatus = OrderStatus.CHALLENGED
+    chain: bytes = b""
+
+
+class FakeAuthority:
+    """Fulfils `AcmeAuthority`. It issues certificates for 90 days.
+
+    outage: the error of every request. failing: names whose challenges fail.
+    """
+
+    def __init__(self, now_ns: Callable[[], int]) -> None:
+        self._now_ns = now_ns
+        self.orders: list[FakeOrder] = []
+        self.outage: AcmeError | None = None
+        self.failing: set[str] = set()
+        self.advice = RenewalAdvice()
+
+    def place_order(self, host: str) -> str:
+        self._check()
+        self.orders.append(FakeOrder(host))
+        return str(len(self.orders) - 1)
+
+    def read_order(self, url: str) -> OrderProgress:
+        order = self._order(url)
+        if order.status is OrderStatus.READY and order.host in self.failing:
+            raise AcmeError("no such name", is_refusal=True)
+        return OrderProgress(order.status, url)
+
+    def answer_challenge(self, url: str) -> None:
+        self._order(url).status = OrderStatus.READY
+
+    def finalize(self, url: str, host: str, key: bytes) -> None:
+        order = self._order(url)
+        made = make_certificate(host, key=load_pem_private_key(key, None), start_ns=self._now_ns())
+        order.status, order.chain = OrderStatus.VALID, made.chain
+
+    def download(self, url: str) -> bytes:
+        return self._order(url).chain
+
+    def advise(self, pem: bytes) -> RenewalAdvice:
+        del pem
+        self._check()
+        return self.advice
+
+    def _order(self, url: str) -> FakeOrder:
+        self._check()
+        return self.orders[int(url)]
+
+    def _check(self) -> None:
+        if self.outage is not None:
+            raise self.outage
+
+
+def https_spec(
+    hosts: str, certificate: str | None, name: str = "web", **labels: str
+) -> ServiceSpec:
+    """Return a service with host names, and the label `skep.http.certificate` unless None."""
+    labels |= {"skep.http.port": "80", "skep.http.host": hosts}
+    if certificate is not None:
+        labels["skep.http.certificate"] = certificate
+    return replace(spec(replicas(1)), Name=name, Labels=labels)
+
+
+class HttpsCluster:
+    """A cluster with the certificate loop. Its nodes confirm routes while `confirms` is set."""
+
+    def __init__(self, services: ServiceCluster) -> None:
+        self.services = services
+        self.env = services.cluster.env
+        self.authority = FakeAuthority(services.now_ns)
+        self.connect: ConnectAuthority = lambda *_: self.authority
+        self.confirms = asyncio.Event()
+        self.confirms.set()
+        self._running: list[asyncio.Task[None]] = []
+
+    async def elect(self) -> None:
+        """Start a new leader's loop in place of the present one."""
+        await self.stop()
+        store, clock = self.services.store, self.services.clock
+        loop = CertificateLoop(store, clock, store.now_ns, self.connect, self.confirms.wait)
+        self._running = [asyncio.create_task(loop.run())]
+
+    async def stop(self) -> None:
+        """End the loop."""
+        await cancel(*self._running)
+
+    async def until(self, is_so: Callable[[], object]) -> None:
+        """Advance the clock in small steps until a condition holds."""
+        async with asyncio.timeout(60):
+            while not is_so():
+                await asyncio.sleep(0.002)
+                self.services.advance(0.02)
+
+    async def add_secret(self, name: str, data: bytes) -> None:
+        """Create a secret."""
+        await create_contents(self.env, SECRET, SecretSpec(Name=name, Data=data))
+
+    async def label(self, labels: dict[str, str]) -> None:
+        """Add labels to the swarm."""
+        [cluster] = self.services.store.view().clusters
+        wanted = replace(cluster.spec, Labels={**cluster.spec.Labels, **labels})
+        await update_swarm(self.env, cluster.meta.version_index, wanted, Rotations())
+
+    def route(self, service: str = "web") -> HttpRoute:
+        """Return a service's route on the ingress network."""
+        view = self.services.store.view()
+        [ingress] = view.networks
+        return route_of(view, view.services.find(name=service), ingress, ())
+
+    def served(self, service: str = "web") -> dict[str, bytes]:
+        """Return the certificates in a service's route, by host name."""
+        return {name: each.pem for each in self.route(service).certificates for name in each.names}
+
+    def stored(self, host: str) -> Certificate | None:
+        """Return the record of a host name's ACME certificate."""
+        return self.services.store.view().certificates.get(certificate_id(host))
+
+    def problems(self) -> list[str]:
+        """Return the problems that `skep doctor` would print."""
+        return gateway_status(self.services.store.view(), {}, self.services.now_ns()).Problems
+
+
+@asynccontextmanager
+async def https_cluster() -> AsyncIterator[HttpsCluster]:
+    """Run a cluster with an ingress network; `elect` starts its certificate loop."""
+    async with service_cluster() as services:
+        await services.store.update(lambda tx: add_network(tx, ingress_network()))
+        cluster = HttpsCluster(services)
+        try:
+            yield cluster
+        finally:
+            await cluster.stop()

@@ -1,0 +1,61 @@
+"""The swarm's labels for ACME."""
+
+from __future__ import annotations
+
+import pytest
+
+from api.errors import InvalidArgument
+from api.types.swarm import SwarmSpec
+from manager.cluster.content_versions import rotate_contents
+from manager.cluster.contents import remove_contents
+from manager.cluster.secrets import SECRET
+from manager.core.features import Write, missing_feature
+from manager.gateway.core.acme_settings import CA, DIRECTORY, EMAIL, AcmeSettings, acme_settings
+from tests.fakes.acme import https_cluster
+from tests.fakes.web_certificates import make_certificate
+
+
+@pytest.mark.parametrize(
+    ("label", "value"),
+    [
+        (DIRECTORY, "http://ca.test/dir"),
+        (DIRECTORY, "https://ann:hunter2@ca.test/dir"),
+        (DIRECTORY, "https://ca.test/a\nb"),
+        (EMAIL, "ann"),
+        (EMAIL, "a@b.test,c@d.test"),
+        (CA, "missing"),
+        ("skep.acme.mail", "a@b.test"),
+    ],
+)
+async def test_invalid_label_is_refused_by_name(label, value):
+    async with https_cluster() as cluster:
+        with pytest.raises(InvalidArgument, match=label) as refusal:
+            await cluster.label({label: value})
+
+    assert "hunter2" not in refusal.value.message
+
+
+async def test_ca_is_kept_until_its_label_is_cleared():
+    root = make_certificate("root")
+    async with https_cluster() as cluster:
+        await cluster.add_secret("ca", root.pem)
+        await cluster.label({DIRECTORY: "https://ca.test/dir", EMAIL: "a@b.test", CA: "ca"})
+
+        assert acme_settings(cluster.services.store.view()) == AcmeSettings(
+            directory="https://ca.test/dir", email="a@b.test", ca=root.chain.decode()
+        )
+        with pytest.raises(InvalidArgument, match=CA):
+            await remove_contents(cluster.env, SECRET, "ca")
+        with pytest.raises(InvalidArgument, match=CA):
+            await rotate_contents(cluster.env, SECRET, "ca", b"text", "")
+
+        await cluster.label({DIRECTORY: "", EMAIL: "", CA: ""})
+        await remove_contents(cluster.env, SECRET, "ca")
+        assert acme_settings(cluster.services.store.view()) == AcmeSettings()
+
+
+def test_new_labels_need_schema_3():
+    spec = SwarmSpec(Labels={EMAIL: "a@b.test"})
+
+    assert missing_feature(Write("/swarm/update", spec, SwarmSpec()), 2).name == "ACME settings"
+    assert missing_feature(Write("/swarm/update", spec, spec), 2) is None

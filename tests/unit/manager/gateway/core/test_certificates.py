@@ -1,0 +1,67 @@
+"""Changed certificates reach the nodes, for the services concerned only."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from api.types.gateway import HostCertificate, HttpRoute
+from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
+from api.types.secrets import SecretSpec
+from manager.cluster.content_versions import rotate_contents
+from manager.cluster.contents import create_contents
+from manager.cluster.secrets import SECRET
+from manager.cluster.services.remove import remove_service
+from manager.core.store.tables import SECRETS
+from manager.core.store.watch import Match
+from manager.gateway.core.certificates import affected_services
+from manager.rpc.overlay import messages
+from protos.identity.channels import MESSAGE_LIMIT_BYTES
+from protos.overlay import from_wire
+from tests.fakes.acme import https_spec
+from tests.fakes.web_certificates import make_certificate
+from tests.unit.manager.loops.test_overlays import bed, on_net
+
+
+async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
+    first, second, other = (make_certificate(name).pem for name in ("a.test", "a.test", "b.test"))
+    async with bed() as it:
+        env, ids = it.cluster.cluster.env, {}
+        for name, data in (("one", first), ("two", other)):
+            await create_contents(env, SECRET, SecretSpec(Name=name, Data=data))
+        for name, host, secret in (
+            ("api", "a.test/api", None),
+            ("web", "a.test", "one"),
+            ("blog", "b.test", "two"),
+        ):
+            spec = replace(https_spec(host, secret, name), TaskTemplate=on_net(1).TaskTemplate)
+            ids[name] = await it.cluster.create(spec)
+
+        def served(name):
+            services = it.ears["w2"].networks.get("net", ({}, {}))[1]
+            return ids[name] in services and [c.pem for c in services[ids[name]].http.certificates]
+
+        await it.cluster.settle(lambda: served("api") == served("web") == [first])
+        with it.cluster.store.watch(Match(SECRETS)) as changes:
+            await rotate_contents(env, SECRET, "one", second, "")
+            view, events = it.cluster.store.view(), await anext(changes)
+        await it.cluster.settle(lambda: served("api") == served("web") == [second])
+        await remove_service(env, "web")
+        await it.cluster.settle(lambda: served("api") == [])
+
+    assert {s.spec.Name for event in events for s in affected_services(view, event)} == {
+        "api",
+        "web",
+    }
+
+
+def test_many_certificates_are_sent_in_messages_below_the_limit():
+    route = HttpRoute(port=80, certificates=(HostCertificate(names=("a",), pem=bytes(6000)),))
+    services = tuple(OverlayService(id=str(n), names=("a",), http=route) for n in range(1000))
+    change = NetworkUpdate(network_id="net", services=services)
+    update = OverlayUpdate(networks=(change,), sequence=1)
+
+    sent = list(messages(update))
+
+    assert max(message.ByteSize() for message in sent) < MESSAGE_LIMIT_BYTES
+    parts = [part for message in sent for part in from_wire(message).networks]
+    assert tuple(service for part in parts for service in part.services) == services

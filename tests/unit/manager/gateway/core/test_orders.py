@@ -1,0 +1,92 @@
+"""Times of retries and renewals."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from manager.core.objects.certificate import Certificate, PendingOrder
+from manager.gateway.core.acme_settings import AcmeSettings
+from manager.gateway.core.orders import (
+    AcmeError,
+    RenewalAdvice,
+    Step,
+    next_step,
+    with_advice,
+    with_chain,
+    with_failure,
+)
+from tests.fakes.web_certificates import make_certificate
+
+S = 10**9
+DAY = 24 * 3600 * S
+NOW = 1_700_000_000 * S
+SETTINGS = AcmeSettings(directory="https://ca.test/dir")
+MADE = make_certificate("a.test", start_ns=NOW, days=90)
+ORDER = PendingOrder(url="1", directory=SETTINGS.directory, key=MADE.key, placed_ns=NOW)
+ORDERED = Certificate(id="a", host="a.test", order=ORDER)
+ISSUED = with_chain(ORDERED, MADE.chain, NOW)
+REFUSAL = AcmeError("no", is_refusal=True)
+
+
+def failed(error: AcmeError, times: int) -> Certificate:
+    certificate = ORDERED
+    for _ in range(times):
+        certificate = with_failure(certificate, error, SETTINGS, NOW)
+    return certificate
+
+
+@pytest.mark.parametrize(
+    ("error", "times", "step", "pause_s"),
+    [
+        (REFUSAL, 1, Step.PLACE, 60),
+        (REFUSAL, 4, Step.PLACE, 480),
+        (REFUSAL, 100, Step.PLACE, 6 * 3600),
+        (AcmeError("down"), 1, Step.CONTINUE, 5),
+        (AcmeError("down"), 100, Step.CONTINUE, 1800),
+        (AcmeError("limit", retry_after_s=9000), 1, Step.CONTINUE, 9000),
+        (AcmeError("limit", retry_after_s=1e12), 1, Step.CONTINUE, 7 * 24 * 3600),
+    ],
+)
+def test_failures_back_off_and_only_refusals_end_the_order(error, times, step, pause_s):
+    assert next_step(failed(error, times), SETTINGS, NOW) == (step, NOW + pause_s * S)
+
+
+def test_changed_service_shortens_a_back_off_but_not_retry_after():
+    limited = failed(AcmeError("limit", retry_after_s=9000), 9)
+
+    assert next_step(failed(REFUSAL, 9), SETTINGS, NOW + 1) == (Step.PLACE, NOW + 60 * S)
+    assert next_step(limited, SETTINGS, NOW + 1) == (Step.CONTINUE, NOW + 9000 * S)
+
+
+@pytest.mark.parametrize("certificate", [failed(REFUSAL, 9), ORDERED, ISSUED], ids=range(3))
+def test_new_directory_gets_an_order_at_once(certificate):
+    assert next_step(certificate, AcmeSettings(directory="https://b.test"), NOW) == (Step.PLACE, 0)
+
+
+@pytest.mark.parametrize(
+    ("advised", "expected"),
+    [
+        (None, NOW + 60 * DAY),
+        (NOW + 70 * DAY, NOW + 70 * DAY),
+        (NOW - DAY, NOW + DAY // 24),
+        (NOW + 900 * DAY, NOW + 81 * DAY),
+    ],
+)
+def test_renewal_follows_advice_within_bounds(advised, expected):
+    assert with_advice(ISSUED, RenewalAdvice(advised), NOW).issued.renew_ns == expected
+
+
+def test_chain_for_another_key_or_name_is_a_refusal():
+    with pytest.raises(AcmeError, match="does not match"):
+        with_chain(ORDERED, make_certificate("a.test").chain, NOW)
+    with pytest.raises(AcmeError, match="another name"):
+        with_chain(replace(ORDERED, host="b.test"), MADE.chain, NOW)
+
+
+def test_reason_is_one_short_line():
+    assert str(AcmeError("a\n\x1b[2J" + "b" * 9999)) == "a  [2J" + "b" * 494
+
+
+def test_keys_stay_out_of_representations():
+    assert "PRIVATE" not in repr([ORDERED, ISSUED])

@@ -1,0 +1,44 @@
+"""The routes and problems of `skep gateway status`, and the metric of expiry."""
+
+from __future__ import annotations
+
+from api.types.gateway import GatewayReport
+from api.types.gateway_status import RouteStatus
+from manager.cluster.metrics import certificate_gauge
+from manager.core.dispatcher.arrival import gone
+from manager.gateway.core.status import gateway_status
+from tests.fakes.acme import DAY_S, https_cluster, https_spec
+from tests.fakes.small_cluster import NOW_NS
+from tests.fakes.web_certificates import make_certificate
+
+EXPIRY = "2024-02-12T22:13:20Z"
+
+
+async def test_status_lists_routes_and_warns_before_a_secret_expires():
+    async with https_cluster() as cluster:
+        await cluster.add_secret("tls", make_certificate("a.test", start_ns=NOW_NS).pem)
+        await cluster.services.create(https_spec("a.test", "tls"))
+        await cluster.services.create(https_spec("b.test/api", None, "api"))
+        view = cluster.services.store.view()
+
+    status = gateway_status(view, {}, NOW_NS + 75 * DAY_S * 10**9)
+    assert status.Routes == [
+        RouteStatus(
+            Service="web", Port=80, Host="a.test", Certificate="secret tls", ExpiresAt=EXPIRY
+        ),
+        RouteStatus(Service="api", Port=80, Host="b.test", Path="/api"),
+    ]
+    assert status.Problems == []
+    assert gateway_status(view, {}, NOW_NS + 77 * DAY_S * 10**9).Problems == [
+        f"the certificate in secret tls expires at {EXPIRY}: replace it with `skep secret rotate`"
+    ]
+    assert certificate_gauge(view).values == [(("a.test", "secret tls"), NOW_NS / 1e9 + 90 * DAY_S)]
+
+
+async def test_problems_of_nodes_that_are_down_or_removed_are_left_out():
+    reports = dict.fromkeys(("w1", "w2", "removed"), GatewayReport(problem="no haproxy"))
+    async with https_cluster() as cluster:
+        await cluster.services.cluster.change_node("w2", gone)
+        status = gateway_status(cluster.services.store.view(), reports, NOW_NS)
+
+    assert status.Problems == ["node host-w1: no haproxy"]
