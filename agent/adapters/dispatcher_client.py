@@ -2,7 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import (
+    AsyncIterable,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Mapping,
+    Sequence,
+)
 from functools import partial
 from typing import Any
 
@@ -10,6 +18,7 @@ import grpc.aio
 
 from agent.adapters.assignments_wire import piece_from_wire, to_wire
 from agent.core.assignments import Piece
+from agent.core.overlay_updates import merge_updates
 from agent.ports.dispatcher import (
     Beat,
     Dispatcher,
@@ -121,8 +130,8 @@ class _GrpcDispatcher:
         call = OverlayStub(self._channel).Watch(request)
         try:
             with raised_here():
-                async for message in call:
-                    yield update_from_wire(message)
+                async for update in join_pieces(call):
+                    yield update
         finally:
             call.cancel()
 
@@ -260,3 +269,16 @@ def _from_wire(message: wire.SessionMessage) -> News | Elsewhere:
         roots=message.root_certificates,
         renew_certificate=message.renew_certificate,
     )
+
+
+async def join_pieces(
+    messages: AsyncIterable[overlay_wire.OverlayMessage],
+) -> AsyncIterator[OverlayUpdate]:
+    """Yield whole updates: the first piece alone would remove the routes of the others."""
+    start: OverlayUpdate | None = None
+    async for message in messages:
+        piece = update_from_wire(message)
+        start = piece if start is None else merge_updates(start, piece)
+        if not message.has_more:
+            yield start
+            start = None

@@ -33,7 +33,7 @@ def certificate_gauge(view: View) -> Gauge:
         for host, served in served_certificates(view).items()
     ]
     text = "The end of a host name's certificate, in seconds since the epoch."
-    return Gauge("skep_gateway_certificate_expiry_seconds", text, values, ("host", "source"))
+    return Gauge("skep_gateway_certificate_end_timestamp_seconds", text, values, ("host", "source"))
 
 
 def service_gauges(view: View) -> list[Gauge]:

@@ -146,7 +146,7 @@ def messages(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
     pieces = [*_pieces(update.networks)]
     for number, piece in enumerate(pieces, start=1):
         is_last = number == len(pieces)
-        yield to_wire(
+        message = to_wire(
             OverlayUpdate(
                 is_complete=update.is_complete and number == 1,
                 networks=tuple(piece),
@@ -154,6 +154,8 @@ def messages(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
                 keys=update.keys if is_last else None,
             )
         )
+        message.has_more = not is_last
+        yield message
 
 
 def _pieces(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpdate]]:

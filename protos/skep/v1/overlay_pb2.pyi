@@ -16,16 +16,18 @@ class OverlayRequest(_message.Message):
     def __init__(self, session_id: _Optional[str] = ..., takes_targets: _Optional[bool] = ...) -> None: ...
 
 class OverlayMessage(_message.Message):
-    __slots__ = ("complete", "networks", "sequence", "keys")
+    __slots__ = ("complete", "networks", "sequence", "keys", "has_more")
     COMPLETE_FIELD_NUMBER: _ClassVar[int]
     NETWORKS_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
+    HAS_MORE_FIELD_NUMBER: _ClassVar[int]
     complete: bool
     networks: _containers.RepeatedCompositeFieldContainer[NetworkChange]
     sequence: int
     keys: NetworkKeys
-    def __init__(self, complete: _Optional[bool] = ..., networks: _Optional[_Iterable[_Union[NetworkChange, _Mapping]]] = ..., sequence: _Optional[int] = ..., keys: _Optional[_Union[NetworkKeys, _Mapping]] = ...) -> None: ...
+    has_more: bool
+    def __init__(self, complete: _Optional[bool] = ..., networks: _Optional[_Iterable[_Union[NetworkChange, _Mapping]]] = ..., sequence: _Optional[int] = ..., keys: _Optional[_Union[NetworkKeys, _Mapping]] = ..., has_more: _Optional[bool] = ...) -> None: ...
 
 class NetworkKeys(_message.Message):
     __slots__ = ("keys",)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from agent.adapters.dispatcher_client import join_pieces
 from api.types.gateway import HostCertificate, HttpRoute
 from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from api.types.secrets import SecretSpec
@@ -16,7 +17,6 @@ from manager.core.store.watch import Match
 from manager.gateway.core.certificates import affected_services
 from manager.rpc.overlay import messages
 from protos.identity.channels import MESSAGE_LIMIT_BYTES
-from protos.overlay import from_wire
 from tests.fakes.acme import https_spec
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.loops.test_overlays import bed, on_net
@@ -54,7 +54,7 @@ async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
     }
 
 
-def test_many_certificates_are_sent_in_messages_below_the_limit():
+async def test_many_certificates_travel_in_small_messages_and_arrive_as_one_update():
     route = HttpRoute(port=80, certificates=(HostCertificate(names=("a",), pem=bytes(6000)),))
     services = tuple(OverlayService(id=str(n), names=("a",), http=route) for n in range(1000))
     change = NetworkUpdate(network_id="net", services=services)
@@ -63,5 +63,9 @@ def test_many_certificates_are_sent_in_messages_below_the_limit():
     sent = list(messages(update))
 
     assert max(message.ByteSize() for message in sent) < MESSAGE_LIMIT_BYTES
-    parts = [part for message in sent for part in from_wire(message).networks]
-    assert tuple(service for part in parts for service in part.services) == services
+
+    async def stream():
+        for message in sent:
+            yield message
+
+    assert [joined async for joined in join_pieces(stream())] == [update]
