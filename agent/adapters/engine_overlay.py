@@ -17,6 +17,7 @@ from engine.overlay.flows import age_flows, delete_unanswered_flows
 from engine.overlay.ingress import close_ingress
 from engine.overlay.networks import drop_overlay, put_overlay
 from engine.overlay.record import overlay_record
+from engine.overlay.unweighted import reset_unweighted
 from engine.overlay.update import apply_update
 
 _DRIVER = "overlay"
@@ -67,8 +68,9 @@ class EngineOverlay:
                 await close_ingress(self._env)
 
     async def delete_unanswered_flows(self) -> None:
-        """Delete streams to recently retired targets that do not answer."""
+        """Delete streams to recently retired targets that do not answer, or have weight 0."""
         await delete_unanswered_flows(self._env)
+        await reset_unweighted(self._env)
 
     async def age_flows(self) -> None:
         """Delete flows to targets that were already retired or gone at the previous call."""

@@ -36,7 +36,7 @@ class OverlayPlane(Protocol):
         ...
 
     async def delete_unanswered_flows(self) -> None:
-        """Delete streams to recently retired targets that do not answer."""
+        """Delete streams to recently retired targets that do not answer, or have weight 0."""
         ...
 
     async def age_flows(self) -> None:

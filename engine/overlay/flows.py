@@ -20,6 +20,7 @@ from engine.networks.record import EndpointRecord, SandboxRecord
 from engine.networks.sandbox import HOST, INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import Flow
+from engine.overlay.unweighted import note_weights
 from engine.ports.flows import FlowKind
 
 log = structlog.get_logger(__name__)
@@ -56,6 +57,7 @@ def retire_targets(
     had = {target for targets in before.values() for target in targets}
     has = {target for targets in after.values() for target in targets}
     _retire(env, (Flow(network_id, each) for each in had - has))
+    note_weights(env, network_id, had - has, after.values())
     env.state.reinstate(Flow(network_id, each) for each in has)
 
 

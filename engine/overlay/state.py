@@ -78,6 +78,8 @@ class OverlayState:
         # `age_flows` calls since then.
         self.retired: dict[Flow, int] = {}
         self.gone: dict[Flow, int] = {}
+        # Targets with weight 0, each with the number of `reset_unweighted` calls since then.
+        self.unweighted: dict[Flow, int] = {}
 
     def of(self, network_id: str, tunnels: tuple[Tunnel, ...]) -> KnownOverlay:
         """Return the state of a network; create it if it is unknown or its tunnels changed."""
@@ -104,6 +106,9 @@ class OverlayState:
     def forget(self, network_id: str) -> None:
         """Drop the state of a network, if any."""
         self._known.pop(network_id, None)
+        self.unweighted = {
+            flow: age for flow, age in self.unweighted.items() if flow.network_id != network_id
+        }
         flows = *self.retired, *self.gone
         self.reinstate([each for each in flows if each.network_id == network_id])
 

@@ -42,3 +42,12 @@ class TrackedFlows(Protocol):
         flows. A deleted namespace has no flows. Returns the errors by namespace.
         """
         ...
+
+    async def reset(
+        self, namespace_paths: Sequence[str], targets: Collection[str], ports: Collection[int] = ()
+    ) -> dict[str, SkepError]:
+        """Delete the translated flows to these addresses, and reset their clients' connections.
+
+        `ports` limits this to flows whose clients asked for one of them. Returns as `delete`.
+        """
+        ...

@@ -200,6 +200,15 @@ class FakeFlows:
 
     def __init__(self) -> None:
         self.deleted: list[tuple[str, str, int, FlowKind]] = []
+        self.resets: list[tuple[str, str]] = []
+
+    async def reset(
+        self, namespace_paths: Sequence[str], targets: Collection[str], ports: Collection[int] = ()
+    ) -> dict[str, SkepError]:
+        """Record the namespaces and targets."""
+        del ports
+        self.resets += [(path, target) for path in namespace_paths for target in targets]
+        return {}
 
     async def delete(
         self,

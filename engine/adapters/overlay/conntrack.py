@@ -23,7 +23,7 @@ _NESTED = 0x8000
 _TUPLE_ORIG, _TUPLE_REPLY, _STATUS, _PROTOINFO, _TIMEOUT = 1, 2, 3, 4, 7
 _TUPLE_IP, _TUPLE_PROTO = 1, 2
 _SOURCES = {int(socket.AF_INET): 1, int(socket.AF_INET6): 3}
-_PROTO_NUMBER, _PROTO_SOURCE_PORT = 1, 2
+_PROTO_NUMBER, _PROTO_SOURCE_PORT, _PROTO_DESTINATION_PORT = 1, 2, 3
 _PROTOINFO_TCP, _TCP_STATE = 1, 1
 _ESTABLISHED = 3
 _FILTER, _FILTER_ORIG, _FILTER_REPLY = 25, 1, 2
@@ -46,6 +46,18 @@ class TrackedFlow(NamedTuple):
     is_translated: bool
     is_answered: bool
     unheard_s: int | None
+    is_established: bool = False
+
+    def ends(self) -> tuple[tuple[bytes, int], tuple[bytes, int]]:
+        """Return the packed address and port of the client, and those that it asked for."""
+        parts = dict(attributes(self.origin))
+        addresses = dict(attributes(parts[_TUPLE_IP]))
+        ports = dict(attributes(parts[_TUPLE_PROTO]))
+        source = _SOURCES[self.family]  # the destination has the next number
+        return (
+            (addresses[source], int.from_bytes(ports.get(_PROTO_SOURCE_PORT, b""))),
+            (addresses[source + 1], int.from_bytes(ports.get(_PROTO_DESTINATION_PORT, b""))),
+        )
 
 
 class Conntrack:
@@ -105,6 +117,7 @@ class Conntrack:
             is_translated=bool(status & _TRANSLATED),
             is_answered=bool(status & _ANSWERED),
             unheard_s=self._unheard_left_s - left_s if is_unheard else None,
+            is_established=is_established,
         )
 
 

@@ -8,7 +8,7 @@ import sys
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,6 +20,7 @@ from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow, conntrack
 from engine.adapters.own_thread import in_own_thread
 from engine.core.networks.dns import ADDRESS
 from engine.core.overlay.stuck_flows import Suspects
+from engine.core.overlay.syn_ack import syn_ack_packet
 from engine.ports.flows import FlowKind
 
 _NO_NAMESPACE = {errno.ENOENT, errno.EINVAL}  # EINVAL: a file, and no mount any more
@@ -55,44 +56,81 @@ class KernelFlows:
         by_sockets: bool = False,
     ) -> dict[str, SkepError]:
         """Delete flows to these addresses; their next packets are balanced again or refused."""
+        return await self._in_each(
+            namespace_paths,
+            lambda path: self._delete(path, targets, kinds, port, by_sockets=by_sockets),
+        )
+
+    async def reset(
+        self, namespace_paths: Sequence[str], targets: Collection[str], ports: Collection[int] = ()
+    ) -> dict[str, SkepError]:
+        """Delete the translated flows to these addresses, and reset their clients' connections."""
+        return await self._in_each(namespace_paths, lambda _: _reset(targets, ports))
+
+    async def _in_each(
+        self, paths: Sequence[str], action: Callable[[str], None]
+    ) -> dict[str, SkepError]:
+        """Run an action in each namespace that has flows; return the errors by namespace."""
 
         def work() -> dict[str, SkepError]:
             failed: dict[str, SkepError] = {}
             with self._lock:
-                for path in namespace_paths:
+                for path in paths:
                     try:
-                        self._delete(path, targets, kinds, port, by_sockets=by_sockets)
+                        with explained("delete tracked flows"):
+                            if self._enter(path) and _is_any_tracked():
+                                action(path)
                     except SkepError as error:
                         failed[path] = error
             return failed
 
         return await in_own_thread(work)
 
+    def _enter(self, path: str) -> bool:
+        try:
+            enter_network(Path(path))
+        except OSError as error:
+            if error.errno not in _NO_NAMESPACE:
+                raise
+            self._seen.pop(path, None)
+            return False  # the sending container is gone, too
+        return True
+
     def _delete(
         self, path: str, targets: Collection[str], kinds: FlowKind, port: int, *, by_sockets: bool
     ) -> None:
-        with explained("delete tracked flows"):
-            try:
-                enter_network(Path(path))
-            except OSError as error:
-                if error.errno in _NO_NAMESPACE:
-                    self._seen.pop(path, None)
-                    return  # the sending container is gone, too
-                raise
-            if not _is_any_tracked():
-                return
-            seen = self._seen.pop(path, _Seen())
-            self._seen[path] = seen
-            while len(self._seen) > _NAMESPACES_KEPT:
-                self._seen.popitem(last=False)
-            if by_sockets:
-                kinds &= _possible(seen)
-            if not kinds:
-                return
-            only_datagrams = kinds is FlowKind.DATAGRAMS
-            with conntrack() as table:
-                protocol = socket.IPPROTO_UDP if only_datagrams else 0
-                _delete_some(table, [*table.flows(targets, port, protocol=protocol)], kinds, seen)
+        seen = self._seen.pop(path, _Seen())
+        self._seen[path] = seen
+        while len(self._seen) > _NAMESPACES_KEPT:
+            self._seen.popitem(last=False)
+        if by_sockets:
+            kinds &= _possible(seen)
+        if not kinds:
+            return
+        only_datagrams = kinds is FlowKind.DATAGRAMS
+        with conntrack() as table:
+            protocol = socket.IPPROTO_UDP if only_datagrams else 0
+            _delete_some(table, [*table.flows(targets, port, protocol=protocol)], kinds, seen)
+
+
+def _reset(targets: Collection[str], ports: Collection[int]) -> None:
+    with conntrack() as table:
+        for flow in [*table.flows(targets)]:
+            client, server = flow.ends()
+            if flow.is_translated and (not ports or server[1] in ports):
+                table.delete(flow)
+                if flow.is_established:
+                    _provoke(flow.family, server, client)
+
+
+def _provoke(family: int, server: tuple[bytes, int], client: tuple[bytes, int]) -> None:
+    """Make a client send a segment, which is refused. Otherwise it learns at its next use."""
+    with suppress(OSError), socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
+        raw.sendto(
+            syn_ack_packet(server, client),
+            socket.MSG_DONTWAIT,
+            (socket.inet_ntop(family, client[0]), 0),
+        )
 
 
 def _is_any_tracked() -> bool:
