@@ -1,4 +1,4 @@
-"""Metrics over TCP for Prometheus: the node's own, and its manager's."""
+"""Read-only pages over TCP: metrics for Prometheus, and the configuration for Traefik."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import resource
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from urllib.parse import parse_qsl, urlencode
 
 import structlog
 from starlette.types import Receive, Scope, Send
@@ -23,12 +24,13 @@ log = structlog.get_logger(__name__)
 
 _MANAGER_TIMEOUT_S = 5.0
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
-_OK = 200
+_OK, _UNAVAILABLE = 200, 503
+_PLAIN = b"text/plain"
 
 
 @dataclass(frozen=True, slots=True)
 class NodeMetrics:
-    """An ASGI application with one page, `/metrics`."""
+    """An ASGI application with two pages, `/metrics` and `/traefik`."""
 
     data_root: Path
     counts: Callable[[], Counts]
@@ -38,15 +40,29 @@ class NodeMetrics:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         del receive
-        is_known = scope["path"] == "/metrics" and scope["method"] in ("GET", "HEAD")
-        body = await self._text() if is_known else b"the measurements are at /metrics\n"
-        headers = [
-            (b"content-type", MEDIA_TYPE if is_known else b"text/plain"),
-            (b"content-length", str(len(body)).encode()),
-        ]
-        status = _OK if is_known else 404
+        match scope["method"], scope["path"]:
+            case "GET" | "HEAD", "/metrics":
+                status, media_type, body = _OK, MEDIA_TYPE, await self._text()
+            case "GET" | "HEAD", "/traefik":
+                status, media_type, body = await self._traefik(scope["query_string"])
+            case _:
+                status, media_type, body = 404, _PLAIN, b"the measurements are at /metrics\n"
+        headers = [(b"content-type", media_type), (b"content-length", str(len(body)).encode())]
         await send({"type": "http.response.start", "status": status, "headers": headers})
         await send({"type": "http.response.body", "body": body})
+
+    async def _traefik(self, query: bytes) -> tuple[int, bytes, bytes]:
+        """Return the manager's answer. After an error, Traefik keeps its last configuration."""
+        if not has_control(self.membership.standing):
+            return _UNAVAILABLE, _PLAIN, b"this node is not a running manager: ask a manager\n"
+        network = dict(parse_qsl(query.decode("latin-1"))).get("network", "")
+        target = f"/cluster/traefik?{urlencode({'network': network})}".encode()
+        try:
+            async with asyncio.timeout(_MANAGER_TIMEOUT_S):
+                reply = await fetch(self.manager, Outgoing(b"GET", target))
+        except (SkepError, TimeoutError):
+            return _UNAVAILABLE, _PLAIN, b"this node's manager does not answer\n"
+        return reply.status, b"application/json", reply.body
 
     async def _text(self) -> bytes:
         node = render([*await asyncio.to_thread(_machine, self.data_root), *self._node()])

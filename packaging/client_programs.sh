@@ -50,6 +50,10 @@ install_conda() { # Nomad's licence is not open source from 1.7 on
         opentofu=1.11.5 redis-server=8.8.0 syft=1.44.0 terraform-provider-docker=4.2.0 traefik=3.7.1
 }
 
+install_traefik() { # for `make test`, which needs none of the other parts
+    conda_install "$PWD/env" traefik=3.7.1
+}
+
 install_prometheus() { # the stable suite keeps this upstream version
     "$top/../../packaging/take_packages.sh" trixie "$PWD/tree" 'prometheus=2.53.*' ||
         fail "cannot download Debian's package of Prometheus; this needs apt-get and dpkg."

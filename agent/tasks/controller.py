@@ -20,7 +20,7 @@ from agent.ports.task_files import TaskFiles
 from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
 from api.types.gateway import PORT_LABEL
-from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
+from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, READY_PORT_LABEL, UNHEALTHY
 from process.durations import duration_ns
 from process.racing import race
 
@@ -148,7 +148,8 @@ class Controller:
     async def _await_ports(self, container_id: str) -> None:
         """Keep traffic away from an HTTP task, or a rollout's new task, until it listens."""
         labels = self._task.ServiceLabels
-        ports = set(map(int, re.findall("[0-9]{1,5}", labels.get(PORT_LABEL, ""))[:1]))
+        http_port = labels.get(PORT_LABEL) or labels.get(READY_PORT_LABEL, "")
+        ports = set(map(int, re.findall("[0-9]{1,5}", http_port)[:1]))
         timeout_ns = duration_ns(labels.get(PORT_TIMEOUT_LABEL, _HTTP_TIMEOUT if ports else ""))
         if PORT_TIMEOUT_LABEL in labels:
             ports |= {port.TargetPort for port in self._task.Ports if port.Protocol in ("", "tcp")}

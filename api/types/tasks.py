@@ -170,6 +170,9 @@ UNHEALTHY = "unhealthy container"
 PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
 """Marks a rollout's new task for its node: how long the start may wait for its ports to open."""
 
+READY_PORT_LABEL = "internal.skep.ready-port"
+"""Tells a task's node the port to which a proxy sends requests as soon as the task runs."""
+
 NODE_RESTARTED = "the container ended while its node's daemon was down"
 """Ends the error of a task that died with its node; rollouts do not blame the version for it."""
 

@@ -42,7 +42,7 @@ class Forwarded:
 READS = frozenset({"GET", "HEAD"})
 # Requests about this manager itself, served with or without a leader.
 _OWN = ("/health/", "/metrics", "/cluster/", "/info", "/swarm/unlock", "/swarm/leave")
-_OWN_EXCEPTIONS = frozenset({"/swarm/unlockkey", "/cluster/gateway"})
+_OWN_EXCEPTIONS = frozenset({"/cluster/traefik", "/swarm/unlockkey", "/cluster/gateway"})
 # Reads to which the leader adds numbers from its memory.
 _LEADER_READS = re.compile(r"/services/[^/]+/rollouts?|/cluster/gateway")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Request
 
 from api.http.bodies import Answer
 from api.http.query import Query
@@ -13,9 +13,10 @@ router = APIRouter()
 
 
 @router.get("/tasks")
-async def get_tasks(env: Cluster, query: Query) -> Answer:
-    """List tasks."""
-    return Answer(await list_tasks(env, query.filters()))
+async def get_tasks(request: Request, env: Cluster, query: Query) -> Answer:
+    """List tasks. Traefik, which sends requests to every running task, gets those with traffic."""
+    is_traefik = request.headers.get("user-agent", "").startswith("Traefik")
+    return Answer(await list_tasks(env, query.filters(), only_serving=is_traefik))
 
 
 @router.get("/tasks/{ref}")

@@ -61,6 +61,7 @@ _OWN = {
     ("GET", "/cluster/events"),
     ("GET", "/cluster/gateway"),
     ("GET", "/cluster/status"),
+    ("GET", "/cluster/traefik"),
     ("POST", "/cluster/restore"),
     ("GET", "/health/live"),
     ("GET", "/health/ready"),

@@ -8,12 +8,23 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.tasks.filters import TaskFilters
 from manager.cluster.tasks.refs import resolve_task
 from manager.cluster.tasks.render import to_api
+from manager.gateway.core.serving import serving_tasks
 
 
-async def list_tasks(env: ClusterEnv, filters: Filters) -> list[Task]:
-    """Return the tasks that fit. Errors: InvalidArgument, NoSuchService, NoSuchNode."""
+async def list_tasks(
+    env: ClusterEnv, filters: Filters, *, only_serving: bool = False
+) -> list[Task]:
+    """Return the tasks that fit; with `only_serving`, only those that get traffic.
+
+    Errors:  InvalidArgument, NoSuchService, NoSuchNode.
+    """
     view = env.store.view()
-    return [to_api(task, view) for task in TaskFilters(filters, view).tasks()]
+    tasks = list(TaskFilters(filters, view).tasks())
+    if only_serving:
+        services = filter(None, map(view.services.get, {task.service_id for task in tasks}))
+        serving = {task.id for service in services for task in serving_tasks(view, service)}
+        tasks = [task for task in tasks if task.id in serving]
+    return [to_api(task, view) for task in tasks]
 
 
 async def inspect_task(env: ClusterEnv, ref: str) -> Task:

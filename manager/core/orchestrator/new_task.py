@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from api.types.cluster_networks import Endpoint, EndpointSpec
-from api.types.tasks import TaskState, TaskStatus
+from api.types.tasks import READY_PORT_LABEL, TaskState, TaskStatus
 from manager.core.objects.meta import Meta
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import ServiceView
+from manager.gateway.core.traefik_labels import polled_port
 from process.times import to_api_time
 
 NO_ENDPOINT = EndpointSpec()
@@ -29,6 +30,7 @@ def new_task(
     """
     service = source or view.service
     spec = service.spec
+    port = polled_port(spec.Labels) if service.job is None else 0
     return Task(
         id=task_id,
         meta=Meta(created_ns=now_ns, updated_ns=now_ns),
@@ -36,7 +38,7 @@ def new_task(
         spec_version=service.spec_version,
         service_id=service.id,
         service_name=spec.Name,
-        service_labels=spec.Labels,
+        service_labels={**spec.Labels, READY_PORT_LABEL: str(port)} if port else spec.Labels,
         slot=slot,
         node_id=node_id,
         desired_state=desired,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from api.types.tasks import TaskState
+from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.gateway.core.labels import http_settings
 from manager.gateway.core.stop_delay import stop_delay_ns
@@ -34,7 +35,14 @@ def drain_of(view: View, task_id: str) -> Drain:
     if task is None or service is None or task.desired_state <= TaskState.RUNNING:
         return Drain()
     settings = http_settings(service.spec.Labels)
+    delay_ns = 0 if service.is_removed else stop_delay_ns(service.spec)
     return Drain(
-        delay_s=0 if service.is_removed else stop_delay_ns(service.spec) / _NS,
+        delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / _NS,
         limit_s=0 if settings is None else settings.drain_ns / _NS,
     )
+
+
+def _is_outage(view: View, service: Service) -> bool:
+    """Return whether no task serves, and a new one waits for a stop: a delay would prolong that."""
+    states = {task.desired_state for task in view.tasks.by(service=service.id)}
+    return TaskState.READY in states and TaskState.RUNNING not in states

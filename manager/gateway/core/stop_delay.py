@@ -27,8 +27,7 @@ def stop_delay_ns(spec: ServiceSpec) -> int:
     if delay_ns is not None:
         return delay_ns
     traefik = traefik_labels(spec.Labels)
-    is_polled = traefik is not None and (traefik.uses_http_provider or not traefik.has_lbswarm)
-    return _TRAEFIK_DELAY_NS if is_polled else 0
+    return _TRAEFIK_DELAY_NS if traefik is not None and traefik.routes_to_tasks else 0
 
 
 def parse_stop_delay(spec: ServiceSpec) -> int | None:

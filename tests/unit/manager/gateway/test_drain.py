@@ -76,3 +76,20 @@ async def test_task_that_its_node_stops_as_unhealthy_does_not_drain():
         confirm(it, "w1", task_id)
 
         assert await wait_for_drain(it, task_id) == (False, 0)
+
+
+@pytest.mark.parametrize(("replicas", "expected_s"), [(1, 0), (2, 2)])
+async def test_stop_first_update_is_delayed_only_while_another_task_serves(replicas, expected_s):
+    async with bed() as it:
+        spec = replace(on_net(replicas), Labels={"skep.stop-delay": "2s"})
+        service_id = await it.cluster.create(spec)
+        await it.cluster.settle(lambda: len(it.cluster.running(service_id)) == replicas)
+        before = {task.id for task in it.cluster.running(service_id)}
+        for agent in it.cluster.agents.values():
+            agent.holds_stops = True
+        forced = replace(spec.TaskTemplate, ForceUpdate=1)
+        await it.cluster.change(service_id, replace(spec, TaskTemplate=forced))
+        await it.cluster.settle(lambda: len(it.cluster.running(service_id)) < replicas)
+        (task_id,) = before - {task.id for task in it.cluster.running(service_id)}
+
+        assert await wait_for_drain(it, task_id) == (False, expected_s)

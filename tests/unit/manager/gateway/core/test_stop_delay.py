@@ -25,6 +25,7 @@ LBSWARM = {**ROUTED, "traefik.swarm.lbswarm": "true"}
         ({**ROUTED, "traefik.docker.LBSwarm": "1"}, 0),
         ({**ROUTED, "traefik.swarm.lbswarm": "false"}, 18),
         ({**LBSWARM, "traefik.http.routers.web.service": "web@http"}, 18),
+        ({**ROUTED, "traefik.http.routers.web.service": "api@internal"}, 0),
         ({"skep.stop-delay": "1m"}, 60),
         ({**ROUTED, "skep.stop-delay": "0"}, 0),
         ({**ROUTED, "skep.stop-delay": "soon"}, 18),

@@ -1,0 +1,21 @@
+"""The tasks that a proxy may send requests to, if it chooses among the tasks itself."""
+
+from __future__ import annotations
+
+from manager.core.dispatcher.network_members import is_target
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.view import is_up
+from manager.core.rollout.traffic import weights_of
+from manager.core.store.query import View
+
+
+def serving_tasks(view: View, service: Service) -> list[Task]:
+    """Return the tasks that get traffic: running, healthy, and not on a side whose share is 0."""
+    targets = [
+        task
+        for task in view.tasks.by(service=service.id)
+        if is_target(task) and is_up(view.nodes.get(task.node_id))
+    ]
+    weights = weights_of(view, service, targets)
+    return [task for task in targets if weights[task.id]]

@@ -1,0 +1,99 @@
+"""Translate options from Traefik's labels into the format of its HTTP provider.
+
+Traefik rejects the whole document for one value that it cannot read. So only known options are
+translated, and only with valid values.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import Any, Final, TypeAlias
+
+from manager.gateway.core.traefik_labels import PORT_OPTION, Options, is_true
+
+Document: TypeAlias = dict[str, Any]
+_Table: TypeAlias = Mapping[str, tuple[str, Callable[[str], object]]]
+
+_MAX_LENGTH: Final = 4096
+_MAX_PRIORITY: Final = 2**62
+SCHEME_OPTION: Final = "loadbalancer.server.scheme"
+
+
+def _text(value: str) -> str | None:
+    is_plain = len(value) <= _MAX_LENGTH and re.sub("[\t\n]", "", value).isprintable()
+    return value if value and is_plain else None
+
+
+def _names(value: str) -> list[str] | None:
+    names = [name.strip() for name in value.split(",")]
+    return names if all(re.fullmatch(r"[\w@-]{1,200}", name, re.ASCII) for name in names) else None
+
+
+def _references(value: str) -> list[str] | None:
+    """Qualify names with the swarm provider, which is where the labels define them."""
+    names = _names(value)
+    return names and [name if "@" in name else f"{name}@swarm" for name in names]
+
+
+def _reference(value: str) -> str | None:
+    names = _references(value)
+    return names[0] if names and len(names) == 1 else None
+
+
+def _integer(value: str) -> int | None:
+    is_valid = re.fullmatch("-?[0-9]{1,19}", value) and abs(int(value)) < _MAX_PRIORITY
+    return int(value) if is_valid else None
+
+
+def _section(value: str) -> Document | bool:
+    return {} if is_true(value) else False
+
+
+_COOKIE: Final = "loadbalancer.sticky.cookie"
+# By option: its path in the document, and the parser of its value. A parser returns None for an
+# invalid value; an empty path is for an option that the caller reads.
+SERVICE_OPTIONS: Final[_Table] = {
+    PORT_OPTION: ("", _integer),
+    SCHEME_OPTION: ("", {"http": "http", "https": "https", "h2c": "h2c"}.get),
+    "loadbalancer.passhostheader": ("passHostHeader", is_true),
+    "loadbalancer.serverstransport": ("serversTransport", _reference),
+    "loadbalancer.sticky": ("sticky.cookie", _section),
+    _COOKIE: ("sticky.cookie", _section),
+    f"{_COOKIE}.name": ("sticky.cookie.name", _text),
+    f"{_COOKIE}.secure": ("sticky.cookie.secure", is_true),
+    f"{_COOKIE}.httponly": ("sticky.cookie.httpOnly", is_true),
+    f"{_COOKIE}.samesite": ("sticky.cookie.sameSite", _text),
+}
+ROUTER_OPTIONS: Final[_Table] = {
+    "service": ("", _text),
+    "rule": ("rule", _text),
+    "priority": ("priority", _integer),
+    "entrypoints": ("entryPoints", _names),
+    "middlewares": ("middlewares", _references),
+    "tls": ("tls", _section),
+    # The user's own router obtains the certificate, which then serves every router.
+    "tls.certresolver": ("tls", lambda _: {}),
+    "tls.options": (
+        "tls.options",
+        lambda value: value if value == "default" else _reference(value),
+    ),
+}
+
+
+def translate(options: Options, table: _Table) -> tuple[Document, list[str]]:
+    """Return the options as a document, and the names of those that are unknown or invalid."""
+    document: Document = {}
+    skipped = []
+    for option in sorted(options):  # a section comes before its parts
+        path, parse = table.get(option, ("", lambda _: None))
+        value = parse(options[option])
+        if value is None:
+            skipped.append(option)
+        elif path and not (value is False and parse is _section):
+            *parents, name = path.split(".")
+            parent = document
+            for key in parents:
+                parent = parent.setdefault(key, {})
+            parent.setdefault(name, value)
+    return document, skipped

@@ -1,0 +1,169 @@
+"""The configuration for Traefik's HTTP provider: services by task addresses, weighted by side.
+
+    web          the tasks; while both sides of a rollout have traffic, weights of the next two
+    web.stable   the old tasks
+    web.canary   the new tasks; also the target of the routers that match a header or cookie
+
+A service whose labels define several of Traefik's services has `web.NAME` for each of them.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from api.types.gateway import RequestField, Split
+from manager.core.allocator.vips import networks_of
+from manager.core.dispatcher.network_members import is_target_of
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.rollout.changes import active_rollout, sides
+from manager.core.store.query import View
+from manager.gateway.core.labels import HttpSettings, http_settings
+from manager.gateway.core.split import split_of
+from manager.gateway.core.traefik_labels import (
+    HTTP_PROVIDER,
+    Options,
+    TraefikLabels,
+    port_of,
+    traefik_labels,
+)
+from manager.gateway.core.traefik_options import (
+    ROUTER_OPTIONS,
+    SCHEME_OPTION,
+    SERVICE_OPTIONS,
+    Document,
+    translate,
+)
+
+_WHOLE: Final = 100
+_NAME = re.compile(r"[a-z0-9_-]{1,100}")
+_NO_LABELS: Final = TraefikLabels({})
+
+
+def traefik_configuration(view: View, default_network: str = "") -> Document:
+    """Return the configuration. default_network: its name, for services without a network label."""
+    http: Document = {"routers": {}, "services": {}}
+    for service in view.services:
+        if not service.is_removed:
+            _add_service(http, view, service, default_network)
+    # Traefik rejects an empty section.
+    sections = {name: section for name, section in http.items() if section}
+    return {"http": sections} if sections else {}
+
+
+def _add_service(http: Document, view: View, service: Service, default_network: str) -> None:
+    traefik = traefik_labels(service.spec.Labels) or _NO_LABELS
+    settings = http_settings(service.spec.Labels)
+    if traefik is _NO_LABELS and settings is None:
+        return
+    network_id = _choose_network(view, service, traefik.network or default_network)
+    if not network_id:
+        return
+    targets = {
+        task.id: task
+        for task in view.tasks.by(service=service.id)
+        if is_target_of(view, task, service.id, network_id)
+    }
+    split = _split(view, service, targets.keys())
+    canary = [targets.pop(task_id) for task_id in (split.canaries if split else ())]
+    for name, options, url in _backends(service.spec.Name, traefik, settings):
+        old = _load_balancer(options, url, targets.values(), network_id)
+        new = _load_balancer(options, url, canary, network_id)
+        if split is None or not canary:
+            http["services"][name] = old
+            continue
+        http["services"] |= {f"{name}.stable": old, f"{name}.canary": new}
+        share = _WHOLE if split.share and not targets else split.share
+        is_sticky = split.sticky is not None or "sticky" in old["loadBalancer"]
+        http["services"][name] = _weighted(name, share, split.salt if is_sticky else "")
+        http["routers"] |= _canary_routers(name, traefik, split.matches)
+
+
+def _choose_network(view: View, service: Service, name: str) -> str:
+    """Return the id of the service's network with this name; like Traefik, else of its first."""
+    networks = [view.networks.get(network_id) for network_id in networks_of(service.spec, "")]
+    names = {network.spec.Name: network.id for network in networks if network is not None}
+    return names.get(name) or next(iter(names.values()), "")
+
+
+def _split(view: View, service: Service, targets: Iterable[str]) -> Split | None:
+    rollout = active_rollout(view, service.id)
+    if rollout is None:
+        return None
+    new = {task.id for task in sides(view, service)[0]}
+    return split_of(rollout, service.spec.Labels, new.intersection(targets))
+
+
+def _backends(
+    service_name: str, traefik: TraefikLabels, settings: HttpSettings | None
+) -> Iterator[tuple[str, Options, str]]:
+    """Yield the name and options of each of Traefik's services, and the form of its addresses."""
+    defined = {name: options for name, options in traefik.services.items() if _NAME.fullmatch(name)}
+    is_h2c = settings is not None and settings.protocol == "h2c"
+    for name, options in (defined or {"": {}}).items():
+        port = port_of(options) or (0 if settings is None else settings.port)
+        scheme = options.get(SCHEME_OPTION)
+        if scheme not in ("http", "https", "h2c"):
+            scheme = "h2c" if is_h2c else "http"
+        if port:
+            full_name = f"{service_name}.{name}" if len(defined) > 1 else service_name
+            yield full_name, options, f"{scheme}://{{}}:{port}"
+
+
+def _load_balancer(options: Options, url: str, tasks: Iterable[Task], network_id: str) -> Document:
+    addresses = sorted(
+        network.addresses[0].partition("/")[0]
+        for task in tasks
+        for network in task.networks
+        if network.network_id == network_id and network.addresses
+    )
+    balancer = {"passHostHeader": True, **translate(options, SERVICE_OPTIONS)[0]}
+    if addresses:
+        hosts = (f"[{address}]" if ":" in address else address for address in addresses)
+        balancer["servers"] = [{"url": url.format(host)} for host in hosts]
+    return {"loadBalancer": balancer}
+
+
+def _weighted(name: str, share: int, salt: str) -> Document:
+    """Return a service that divides requests; with a salt, a cookie keeps a user on one side."""
+    weights = {"stable": _WHOLE - share, "canary": share}
+    # A side without traffic is left out, so that its cookie leads to the other side.
+    children = [
+        {"name": f"{name}.{side}", "weight": part} for side, part in weights.items() if part
+    ]
+    weighted: Document = {"services": children}
+    if salt:
+        weighted["sticky"] = {"cookie": {"name": f"skep-side-{salt}", "httpOnly": True}}
+    return {"weighted": weighted}
+
+
+def _canary_routers(name: str, traefik: TraefikLabels, matches: Iterable[RequestField]) -> Document:
+    """Return a twin of each router to this service, which takes the matching requests."""
+    condition = " || ".join(map(_matcher, matches))
+    routers: Document = {}
+    for router_name, options in traefik.routers.items() if condition else ():
+        router, skipped = translate(options, ROUTER_OPTIONS)
+        # An option that the twin lacks could be the one that keeps strangers out.
+        is_copied = not skipped and "rule" in router and _NAME.fullmatch(router_name)
+        if is_copied and options.get("service") == f"{name}{HTTP_PROVIDER}":
+            rule = router["rule"]
+            routers[f"{name}.{router_name}"] = router | {
+                "rule": f"({rule.strip()}) && ({condition})",
+                # Traefik's default is the rule's length, which would put the twin above others.
+                "priority": (router.get("priority") or len(rule.encode())) + 1,
+                "service": f"{name}.canary",
+            }
+    return routers
+
+
+def _matcher(field: RequestField) -> str:
+    """Return Traefik's condition for a field. JSON quotes ASCII text as Traefik's rules do."""
+    if field.is_cookie:
+        value = re.escape(field.value) + r"\s*(;|$)" if field.value else ""
+        header, pattern = "Cookie", rf"(^|;)\s*{re.escape(field.name)}={value}"
+    else:
+        header, pattern = field.name, f"^{re.escape(field.value)}$" if field.value else ".*"
+    return f"HeaderRegexp({json.dumps(header)}, {json.dumps(pattern)})"

@@ -1,0 +1,18 @@
+"""Configuration for proxies in front of services."""
+
+from __future__ import annotations
+
+from fastapi import APIRouter
+
+from api.http.bodies import Answer
+from api.http.query import Query
+from manager.gateway.core.traefik_provider import traefik_configuration
+from manager.routes.envs import Cluster
+
+router = APIRouter()
+
+
+@router.get("/cluster/traefik")
+async def get_traefik(env: Cluster, query: Query) -> Answer:
+    """Show the configuration for Traefik's HTTP provider."""
+    return Answer(traefik_configuration(env.store.view(), query.text("network")))

@@ -1,0 +1,139 @@
+"""The tasks and the configuration that Traefik gets."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from api.types.tasks import READY_PORT_LABEL
+from manager.core.objects.rollout import RolloutState
+from manager.core.rollout.machine import Verb
+from tests.fakes.manager_app import ManagerApp
+from tests.unit.manager.loops.test_overlays import bed, on_net
+from tests.unit.manager.loops.test_roll_out_faults import say, until
+
+ROUTER = "traefik.http.routers.shop."
+BALANCER = "traefik.http.services.shop.loadbalancer."
+ROUTED = {f"{ROUTER}rule": "Host(`a`)", f"{ROUTER}service": "web@http"}
+PORT = {"skep.http.port": "80"}
+
+
+async def start(it, labels, replicas=2):
+    service_id = await it.cluster.create(replace(on_net(replicas), Labels=labels))
+    await it.cluster.settle(lambda: len(it.cluster.running(service_id)) == replicas)
+    return service_id
+
+
+async def pause_rollout(it, steps, labels):
+    labels = {**labels, "skep.rollout.strategy": "canary", "skep.rollout.steps": steps}
+    service_id = await start(it, labels)
+    spec = it.cluster.service(service_id).spec
+    forced = replace(spec.TaskTemplate, ForceUpdate=1)
+    await it.cluster.change(service_id, replace(spec, TaskTemplate=forced))
+    await until(it.cluster, service_id, RolloutState.PAUSED)
+    return service_id
+
+
+async def configuration(it):
+    return (await ManagerApp(it.cluster.cluster).get("/cluster/traefik")).get("http")
+
+
+async def listed_versions(it, user_agent):
+    _, tasks = await ManagerApp(it.cluster.cluster).ask("GET", "/tasks", user_agent=user_agent)
+    return sorted(task["Spec"]["ForceUpdate"] for task in tasks)
+
+
+async def test_only_traefik_is_not_shown_the_side_without_traffic():
+    async with bed() as it:
+        service_id = await pause_rollout(it, "0:pause,100", {})
+        assert await listed_versions(it, "Traefik 3.7.1") == [0, 0]
+        assert await listed_versions(it, "Prometheus/2.53") == [0, 0, 1]
+
+        await say(it.cluster, service_id, Verb.PROMOTE)
+        await until(it.cluster, service_id, RolloutState.BAKING)
+
+        assert await listed_versions(it, "Traefik 2.11.2") == [1, 1]
+        assert await listed_versions(it, "Docker-Client/28.2") == [0, 0, 1, 1]
+
+
+@pytest.mark.parametrize(("lbswarm", "expected"), [("false", "8080"), ("true", None)])
+async def test_task_waits_for_the_port_to_which_traefik_sends(lbswarm, expected):
+    async with bed() as it:
+        labels = {f"{BALANCER}server.port": "8080", "traefik.swarm.lbswarm": lbswarm}
+        (task,) = it.cluster.running(await start(it, labels, replicas=1))
+
+        assert task.service_labels.get(READY_PORT_LABEL) == expected
+
+
+@pytest.mark.parametrize("labels", [{}, ROUTED, {f"{BALANCER}server.port": "80\n"}])
+async def test_service_without_a_port_is_left_out(labels):
+    async with bed() as it:
+        await start(it, labels)
+
+        assert await configuration(it) is None
+
+
+async def test_service_has_its_tasks_and_the_valid_options():
+    options = {
+        "server.Port": "8443", "server.scheme": "https", "serversTransport": "insecure",
+        "sticky.cookie.secure": "true", "sticky.cookie.name": "a\x7f", "unknown": "x",
+    }  # fmt: skip
+    async with bed() as it:
+        labels = PORT | {BALANCER + name: value for name, value in options.items()}
+        (task,) = it.cluster.running(await start(it, labels, replicas=1))
+        address = task.networks[0].addresses[0].partition("/")[0]
+
+        assert (await configuration(it))["services"]["web"]["loadBalancer"] == {
+            "servers": [{"url": f"https://{address}:8443"}],
+            "passHostHeader": True,
+            "serversTransport": "insecure@swarm",
+            "sticky": {"cookie": {"secure": True}},
+        }
+
+
+async def test_each_of_several_ports_is_a_service():
+    labels = {f"traefik.http.services.{name}.loadbalancer.server.port": "80" for name in "ab"}
+    async with bed() as it:
+        await start(it, labels, replicas=0)
+
+        assert (await configuration(it))["services"].keys() == {"web.a", "web.b"}
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [("7:pause", {"web.stable": 93, "web.canary": 7}), ("0:pause", {"web.stable": 100})],
+)
+async def test_sides_with_traffic_are_weighted_by_the_share(steps, expected):
+    async with bed() as it:
+        await pause_rollout(it, steps, PORT)
+
+        sides = (await configuration(it))["services"]["web"]["weighted"]["services"]
+
+        assert {side["name"]: side["weight"] for side in sides} == expected
+
+
+async def test_twin_router_keeps_the_guards_and_the_rank_of_the_original():
+    options = {"entrypoints": "a, b", "middlewares": "login,limit@file", "tls.options": "mutual"}
+    labels = {**PORT, **ROUTED, "skep.rollout.header": 'X-Beta=a"b'}
+    async with bed() as it:
+        await pause_rollout(it, "0:pause", labels | {ROUTER + k: v for k, v in options.items()})
+
+        assert (await configuration(it))["routers"] == {
+            "web.shop": {
+                "rule": r'(Host(`a`)) && (HeaderRegexp("X-Beta", "^a\"b$"))',
+                "priority": len("Host(`a`)") + 1,
+                "entryPoints": ["a", "b"],
+                "middlewares": ["login@swarm", "limit@file"],
+                "tls": {"options": "mutual@swarm"},
+                "service": "web.canary",
+            }
+        }
+
+
+@pytest.mark.parametrize("option", [{"parentrefs": "login"}, {"middlewares": "log in"}])
+async def test_router_that_cannot_be_copied_whole_gets_no_twin(option):
+    labels = {**PORT, **ROUTED, "skep.rollout.header": "X-Beta"}
+    async with bed() as it:
+        await pause_rollout(it, "0:pause", labels | {ROUTER + k: v for k, v in option.items()})
+
+        assert "routers" not in await configuration(it)
