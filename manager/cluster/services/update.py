@@ -37,6 +37,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.timetable import LABEL as SCHEDULE
 from manager.core.validate.services import check_service_spec
 from manager.gateway.core.certificate_admission import check_certificate
+from manager.gateway.core.warnings import gateway_warnings, outage_warnings
 from process.times import to_api_time
 
 
@@ -81,7 +82,13 @@ async def update_service(
         check_cycles(tx, stored)
         previous = tx.rollouts.get(service.id)
         change_service(tx, service, stored, author)
-        return certificate_warnings + admit_rollout(tx, stored, previous)
+        monitor = env.rollout_monitor()
+        return [
+            *certificate_warnings,
+            *admit_rollout(tx, stored, previous),
+            *outage_warnings(service.spec, wanted),
+            *gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
+        ]
 
     warnings += await env.store.update(change)
     return ServiceUpdateResponse(Warnings=warnings or None)

@@ -15,6 +15,7 @@ from manager.core.orchestrator.replicated import replicas_of
 from manager.core.revisions import revisions_of
 from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.transaction import Transaction
+from manager.gateway.core.warnings import share_warnings
 
 
 def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -> list[str]:
@@ -26,7 +27,8 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
     rollout = active_rollout(tx, service.id)
     if rollout is None or (previous is not None and previous.canary == rollout.canary):
         return []
-    _check_shared_endpoint(tx, stable_service(tx, service, rollout).spec, service.spec)
+    stable = stable_service(tx, service, rollout).spec
+    _check_shared_endpoint(tx, stable, service.spec)
     warnings = []
     if not replicas_of(service.spec):
         warnings.append(
@@ -38,7 +40,7 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
             f"this version was aborted as revision {previous.canary}, and is tried again: "
             f"{previous.reason}"
         )
-    return warnings
+    return [*warnings, *share_warnings(tx, service, stable, rollout)]
 
 
 def _repeats(tx: Transaction, service: Service, previous: Rollout) -> bool:

@@ -1,0 +1,208 @@
+"""Warn of set-ups that defeat a rollout's share, and of updates that will fail requests."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Final
+
+from api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode
+from api.types.gateway import GatewayReport
+from api.types.nodes import NodeAvailability
+from api.types.services import ServiceSpec
+from manager.core.allocator.vips import attachments_of, is_on_ingress, networks_of
+from manager.core.objects.node import Node
+from manager.core.objects.rollout import Rollout
+from manager.core.objects.service import Service
+from manager.core.orchestrator.defaults import update_policy
+from manager.core.orchestrator.replicated import replicas_of
+from manager.core.orchestrator.view import is_up
+from manager.core.rollout.changes import active_rollout
+from manager.core.rollout.policy import Strategy, policy_of
+from manager.core.store.transaction import Transaction
+from manager.gateway.core import split
+from manager.gateway.core.labels import PORT, http_settings
+from manager.gateway.core.traefik_labels import HTTP_PROVIDER, TraefikLabels, traefik_labels
+from manager.gateway.core.traefik_options import ROUTER_OPTIONS, SERVICE_OPTIONS, translate
+
+_WHOLE: Final = 100
+_MAX_NAMES: Final = 5
+_RELEASES_WITHOUT_GATEWAY: Final = ("0.1.", "0.2.")
+
+
+def share_warnings(
+    tx: Transaction, service: Service, stable: ServiceSpec, rollout: Rollout
+) -> Iterator[str]:
+    """Yield the reasons why a new rollout's traffic will not follow its steps, each with a cure."""
+    spec = service.spec
+    if spec.Mode.Replicated is None:
+        return
+    yield from _host_port_warnings(tx, spec, stable)
+    traefik = traefik_labels(spec.Labels)
+    if traefik is not None and traefik.uses_http_provider:
+        yield from _provider_warnings(spec, traefik)
+    if http_settings(spec.Labels) is not None and (names := _names(_old_nodes(tx.nodes))):
+        yield (
+            f"the release of Skep on {names} has no gateway, so the share counts connections "
+            "there, and their requests are not judged: upgrade these nodes"
+        )
+    # Every kind of client follows 0 % and 100 %.
+    is_divided = any(0 < step.share < _WHOLE for step in rollout.steps)
+    if is_divided:
+        yield from _client_warnings(spec, traefik)
+    if is_divided and (names := _names(_users_of_task_names(tx, service))):
+        yield (
+            f"tasks.{spec.Name} is used by {names}, whose requests will follow the number of "
+            f"tasks, not the share: use the name {spec.Name} there, except for monitoring"
+        )
+
+
+def outage_warnings(previous: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
+    """Yield a warning if a rolling update of an HTTP service stops all its tasks at once."""
+    if spec.Mode.Replicated is None or not replicas_of(spec) or not replicas_of(previous):
+        return
+    if policy_of(spec).strategy is not Strategy.ROLLING:
+        return
+    is_http = PORT in spec.Labels or traefik_labels(spec.Labels) is not None
+    is_replacing = previous.TaskTemplate != spec.TaskTemplate
+    policy = update_policy(spec, is_rollback=False)
+    is_at_once = not 0 < policy.parallelism < replicas_of(spec)
+    if is_http and is_replacing and is_at_once and not policy.is_start_first:
+        yield (
+            "requests will fail, because this update stops all tasks before it starts new ones: "
+            "use --update-order start-first, or more replicas than --update-parallelism"
+        )
+
+
+def gateway_warnings(
+    tx: Transaction, service: Service, reports: Mapping[str, GatewayReport]
+) -> Iterator[str]:
+    """Yield a warning if a service is in a rollout while the gateway of a node has a problem."""
+    if PORT not in service.spec.Labels or active_rollout(tx, service.id) is None:
+        return
+    nodes = (tx.nodes.get(node_id) for node_id, report in reports.items() if report.problem)
+    if names := _names([_node_name(node) for node in nodes if node and is_up(node)]):
+        yield (
+            f"the gateway on {names} reports a problem, so the share may count connections "
+            "there: run `skep doctor`"
+        )
+
+
+def _client_warnings(spec: ServiceSpec, traefik: TraefikLabels | None) -> Iterator[str]:
+    endpoint = spec.EndpointSpec or EndpointSpec()
+    has_gateway = http_settings(spec.Labels) is not None
+    add_port = f"the label {PORT}=PORT"
+    if traefik is not None and traefik.uses_http_provider:
+        return
+    if endpoint.Mode == ResolutionMode.DNSRR:
+        yield (
+            f"with the endpoint mode dnsrr, requests to the name {spec.Name} follow the number of "
+            "tasks, not the share: use the endpoint mode vip"
+        )
+    elif traefik is not None and not traefik.has_lbswarm:
+        yield (
+            "Traefik's requests will follow the number of tasks, not the share, and only from its "
+            f"next poll on: add the label {traefik.lbswarm_label}=true"
+            + ("" if has_gateway else f" and {add_port}")
+        )
+    elif traefik is not None and not has_gateway:
+        yield f"Traefik keeps its connections, and may never meet the new tasks: add {add_port}"
+    elif not has_gateway and (networks_of(spec, "") or is_on_ingress(spec)):
+        yield f"the share counts connections; for HTTP and gRPC, {add_port} makes it count requests"
+
+
+def _host_port_warnings(tx: Transaction, spec: ServiceSpec, stable: ServiceSpec) -> Iterator[str]:
+    ports = _host_ports(spec)
+    if not ports:
+        return
+    yield (
+        "ports published with mode=host ignore the share, since each leads to the task on its "
+        "node, even at 0 %: publish them with mode=ingress"
+    )
+    is_exclusive = any(port and (port, kind) in _host_ports(stable) for port, kind in ports)
+    nodes = sum(is_up(n) and n.spec.Availability != NodeAvailability.DRAIN for n in tx.nodes)
+    needed = 2 * replicas_of(spec)
+    if is_exclusive and nodes < needed:
+        yield (
+            f"the rollout cannot reach 100 %: with mode=host, its old and new tasks need {needed} "
+            f"nodes, and the cluster has {nodes}: add nodes, or abort it and update with the "
+            "label skep.rollout.strategy=rolling"
+        )
+
+
+def _host_ports(spec: ServiceSpec) -> list[tuple[int, str]]:
+    ports = (spec.EndpointSpec or EndpointSpec()).Ports
+    return [
+        (port.PublishedPort, port.Protocol or "tcp")
+        for port in ports
+        if port.PublishMode == PublishMode.HOST
+    ]
+
+
+def _provider_warnings(spec: ServiceSpec, traefik: TraefikLabels) -> Iterator[str]:
+    """Name the labels that the HTTP provider cannot pass on."""
+    skipped = [
+        f"traefik.http.services.{name}.{option}"
+        for name, options in traefik.services.items()
+        for option in translate(options, SERVICE_OPTIONS)[1]
+    ]
+    cure = f"use {traefik.lbswarm_label}=true instead of {HTTP_PROVIDER}"
+    if skipped:
+        yield f"Traefik's HTTP provider does not get {_names(skipped)}: remove them, or {cure}"
+    if split.HEADER in spec.Labels or split.COOKIE in spec.Labels:
+        for name, options in traefik.routers.items():
+            lacks = translate(options, ROUTER_OPTIONS)[1] or ([] if "rule" in options else ["rule"])
+            if lacks and options.get("service", "").endswith(HTTP_PROVIDER):
+                yield (
+                    f"the router {_names([name])} will not match the rollout's header or cookie, "
+                    f"because Skep cannot copy its {_names(lacks)}: {cure}"
+                )
+                return
+
+
+def _old_nodes(nodes: Iterable[Node]) -> list[str]:
+    return [
+        _node_name(node)
+        for node in nodes
+        if is_up(node)
+        and node.description.Engine.EngineVersion.startswith(_RELEASES_WITHOUT_GATEWAY)
+    ]
+
+
+def _node_name(node: Node) -> str:
+    return node.description.Hostname or node.id
+
+
+def _users_of_task_names(tx: Transaction, service: Service) -> list[str]:
+    """Return the other services on a service's networks that mention `tasks.NAME` of it."""
+    networks = set(networks_of(service.spec, ""))
+    aliases = (alias for network in attachments_of(service.spec) for alias in network.Aliases)
+    names = "|".join(map(re.escape, {service.spec.Name, *aliases}))
+    pattern = re.compile(rf"tasks\.(?:{names})(?![\w-])".encode())
+    in_config: dict[str, bool] = {}
+
+    def is_in_config(config_id: str) -> bool:
+        if config_id not in in_config:
+            config = tx.configs.get(config_id)
+            in_config[config_id] = bool(config and pattern.search(config.spec.Data))
+        return in_config[config_id]
+
+    users = []
+    for other in tx.services:
+        container = other.spec.TaskTemplate.ContainerSpec
+        if other.id == service.id or other.is_removed or container is None:
+            continue
+        if networks.isdisjoint(networks_of(other.spec, "")):
+            continue
+        texts = [*container.Command, *container.Args, *container.Env, *other.spec.Labels.values()]
+        if pattern.search("\n".join(texts).encode()) or any(
+            is_in_config(reference.ConfigID) for reference in container.Configs
+        ):
+            users.append(other.spec.Name)
+    return users
+
+
+def _names(names: Collection[str]) -> str:
+    """Return a short list of names on one line."""
+    shown = ", ".join(repr(name[:200])[1:-1] for name in sorted(names)[:_MAX_NAMES])
+    return shown + (f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else "")
