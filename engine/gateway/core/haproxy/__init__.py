@@ -1,0 +1,1 @@
+"""Routes in HAProxy's terms: configuration, map entries, commands, and their answers."""

@@ -1,0 +1,93 @@
+"""Certificates in the form in which HAProxy's files and commands take them."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.gateway import HostCertificate
+from engine.gateway.core.haproxy.validation import HOST_NAME
+
+CERTIFICATE_LIST: Final = "certificates.list"
+MAX_PEM_BYTES: Final = 48 * 1024
+"""A command and its payload must fit into one of HAProxy's buffers."""
+_MAX_NAMES: Final = 200
+_BLOCK = re.compile(
+    rb"-----BEGIN (CERTIFICATE|(?:RSA |EC )?PRIVATE KEY)-----([A-Za-z0-9+/=\s]++)-----END \1-----"
+)
+
+
+class Certificate(Struct, frozen=True, kw_only=True):
+    """A certificate whose PEM text has only its key and chain, and no empty line."""
+
+    id: str
+    names: tuple[str, ...]
+    pem: str
+
+    def __repr__(self) -> str:
+        return f"Certificate(names={self.names})"
+
+    @property
+    def list_line(self) -> str:
+        """Return the certificate's line in the list of port 443."""
+        return " ".join((file_of(self.id), *self.names))
+
+
+def id_of(certificate: HostCertificate) -> str:
+    """Return a name that changes with the certificate's content and host names."""
+    return hashlib.sha256(repr(certificate.names).encode() + certificate.pem).hexdigest()[:32]
+
+
+def file_of(certificate_id: str) -> str:
+    """Return a certificate's path in the proxy's directory, which is also its name in HAProxy."""
+    return f"certificates/{certificate_id}.pem"
+
+
+def normalize(certificate: HostCertificate) -> Certificate:
+    """Return the certificate in HAProxy's form. Errors: ValueError, with the reason."""
+    names = certificate.names
+    if not 0 < len(names) <= _MAX_NAMES or not all(map(HOST_NAME.fullmatch, names)):
+        raise ValueError(f"it needs 1 to {_MAX_NAMES} valid host names")
+    blocks = [
+        (kind.decode(), "".join(body.decode().split()))
+        for kind, body in _BLOCK.findall(certificate.pem)
+    ]
+    if {kind == "CERTIFICATE" for kind, _ in blocks} != {True, False}:
+        raise ValueError("it needs a certificate and an unencrypted private key in PEM form")
+    lines = []
+    for kind, body in blocks:
+        rows = (body[start : start + 64] for start in range(0, len(body), 64))
+        lines += [f"-----BEGIN {kind}-----", *rows, f"-----END {kind}-----"]
+    pem = "\n".join(lines) + "\n"
+    if len(pem) > MAX_PEM_BYTES:
+        raise ValueError(f"it has more than {MAX_PEM_BYTES} bytes")
+    return Certificate(id=id_of(certificate), names=names, pem=pem)
+
+
+def load_commands(certificate: Certificate) -> list[str]:
+    """Return the commands that put a certificate into use; the last one answers "Success!"."""
+    path = file_of(certificate.id)
+    return [
+        f"new ssl cert {path}",
+        f"set ssl cert {path} <<\n{certificate.pem}",
+        f"commit ssl cert {path}",
+        f"add ssl crt-list {CERTIFICATE_LIST} <<\n{certificate.list_line}\n",
+    ]
+
+
+def unload_commands(certificate_id: str) -> list[str]:
+    """Return the commands that remove a certificate, however far its loading got."""
+    path = file_of(certificate_id)
+    return [
+        f"abort ssl cert {path}",
+        f"del ssl crt-list {CERTIFICATE_LIST} {path}",
+        f"del ssl cert {path}",
+    ]
+
+
+def parse_ids(answer: str) -> set[str]:
+    """Return the certificates that an answer to `show ssl …` names."""
+    return set(re.findall(r"certificates/([0-9a-f]+)\.pem", answer))

@@ -1,0 +1,179 @@
+"""The files from which HAProxy starts. They always hold the present routes."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from itertools import pairwise
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from api.types.gateway import HTTP_PORT, HTTPS_PORT, LATENCY_BOUNDS_MS
+from engine.gateway.core.haproxy.backends import servers_of
+from engine.gateway.core.haproxy.certificates import CERTIFICATE_LIST, file_of, id_of
+from engine.gateway.core.haproxy.entries import DRAWS, PREFIXES, ROUTES, entries_of
+from engine.gateway.core.haproxy.rules import LATENCIES, host_rules, route_port_rules
+from engine.gateway.core.haproxy.slots import FIRST_PORT, Slot
+
+CONFIG: Final = "haproxy.cfg"
+SCRIPT: Final = "run.sh"
+ADMIN_SOCKET: Final = "admin.sock"
+MASTER_SOCKET: Final = "master.sock"
+LOG: Final = "haproxy.log"
+GROUP_FILE: Final = "group.pid"
+_NOBODY: Final = 65534
+_STATE: Final = "#state "
+
+# A change rewrites only its slot's file, so the files that HAProxy reads are assembled at a start.
+_SCRIPT: Final = f"""\
+# Usage: sh {SCRIPT} [HAPROXY]. Assembles the configuration; with a program, keeps that running.
+assemble() {{
+    cat slots/*.cfg | grep -v '^{_STATE}' >slots.cfg
+    for name in {ROUTES} {PREFIXES} {CERTIFICATE_LIST}; do
+        sed -n "s/^#$name //p" slots.cfg | LC_ALL=C sort -u >"$name"
+    done
+}}
+[ $# = 0 ] && {{ assemble; exit; }}
+echo $$ >{GROUP_FILE}
+while [ -e "$0" ]; do
+    assemble
+    : >{LOG}
+    "$1" -W -db -S unix@{MASTER_SOCKET} -f {CONFIG} -f slots.cfg 2>>{LOG}
+    cp {LOG} {LOG}.old
+    sleep 0.1
+done &
+"""
+
+
+class Machine(Struct, frozen=True, kw_only=True):
+    """The facts about the node that the configuration depends on."""
+
+    threads: int
+    has_ipv6: bool
+
+
+def static_files(machine: Machine, pool_size: int) -> tuple[dict[str, str], str]:
+    """Return the files that no route changes, by name, and the description of a worker on them."""
+    files = {SCRIPT: _SCRIPT, LATENCIES: _latencies(), CONFIG: _config(machine, pool_size)}
+    description = hashlib.sha256(repr(files).encode()).hexdigest()[:16]
+    files[CONFIG] = f"global\ndescription {description}\n{files[CONFIG]}"
+    return files, description
+
+
+def slot_file(slot: Slot) -> str:
+    """Return a slot's backends, and in comments its state and its lines of the other files."""
+    lines = [_STATE + msgspec.json.encode(slot).decode()]
+    lines += [f"#{name} {key} {value}" for (name, key), value in entries_of(slot).items()]
+    for certificate in slot.route.http.certificates if slot.route else ():
+        if (name := id_of(certificate)) in slot.certificates:
+            lines.append(" ".join((f"#{CERTIFICATE_LIST}", file_of(name), *certificate.names)))
+    for backend, servers in servers_of(slot).items():
+        lines.append(f"backend {backend}")
+        lines += [f"server {name} {settings}" for name, settings in servers.items()]
+    return "\n".join(lines) + "\n"
+
+
+def parse_slot_file(text: str) -> Slot:
+    """Return the slot that a file was written for. Errors: msgspec.MsgspecError."""
+    return msgspec.json.decode(text.partition("\n")[0].removeprefix(_STATE), type=Slot)
+
+
+def _latencies() -> str:
+    """Return the map from microseconds to the index of their bucket."""
+    bounds = [-1, *(1000 * bound for bound in LATENCY_BOUNDS_MS), 2**62]
+    return "".join(
+        f"{low + 1}:{high} {index}\n" for index, (low, high) in enumerate(pairwise(bounds))
+    )
+
+
+def _binds(machine: Machine, name: str, ports: object, options: str = "") -> str:
+    lines = [
+        f"bind ipv4@0.0.0.0:{ports} name {name} {options}",
+        f"bind abns@skep-{name} name {name} accept-proxy",
+    ]
+    if machine.has_ipv6:
+        lines.append(f"bind ipv6@:::{ports} name {name} v6only {options}")
+    return "\n".join(lines)
+
+
+def _successors() -> str:
+    """Return a server for each listener of the newest worker, in both versions of HTTP."""
+    return "\n".join(
+        f"server {name}{version} abns@skep-{name} proto h{version} send-proxy-v2 weight 0"
+        for name in ("routes", "http", "https")
+        for version in (1, 2)
+    )
+
+
+def _config(machine: Machine, pool_size: int) -> str:
+    tls = f"ssl crt-list {CERTIFICATE_LIST} strict-sni alpn h2,http/1.1"
+    text = f"""\
+stats socket unix@{ADMIN_SOCKET} mode 600 level admin
+stats timeout 1m
+stats maxconn 100
+chroot empty
+uid {_NOBODY}
+gid {_NOBODY}
+nbthread {machine.threads}
+fd-hard-limit 131072
+hard-stop-after 24h
+mworker-max-reloads 10
+tune.bufsize 65536
+tune.maxrewrite 4096
+tune.http.maxhdr 500
+tune.pattern.cache-size 0
+tune.ssl.cachesize 2000
+ssl-default-bind-options ssl-min-ver TLSv1.2
+set-var proc.first_place rand({DRAWS - 1})
+
+ring discarded
+format raw
+maxlen 64
+
+defaults
+mode http
+balance roundrobin
+http-reuse safe
+retries 3
+option redispatch 1
+option abortonclose
+option dontlognull
+option http-ignore-probes
+option idle-close-on-response
+# Streams may be silent for days. TCP's keep-alive finds the peers that have vanished.
+option clitcpka
+option srvtcpka
+clitcpka-idle 60s
+clitcpka-intvl 10s
+srvtcpka-idle 60s
+srvtcpka-intvl 10s
+timeout client 24d
+timeout server 24d
+timeout connect 2s
+timeout check 2s
+timeout http-request 1m
+timeout http-keep-alive 15m
+
+backend sequences
+stick-table type integer size 100k expire 24h store gpc0
+backend requests
+stick-table type string len 200 size 100k store conn_cnt,conn_cur,gpc0,gpc1
+backend answers
+stick-table type string len 200 size 1m store conn_cnt
+
+backend successor
+use-server %[so_name]%[fc_http_major] if TRUE
+{_successors()}
+
+frontend routes
+{_binds(machine, "routes", f"{FIRST_PORT}-{FIRST_PORT + pool_size - 1}")}
+{route_port_rules()}
+frontend hosts
+{_binds(machine, "http", HTTP_PORT)}
+{_binds(machine, "https", HTTPS_PORT, tls)}
+{host_rules()}
+"""
+    # HAProxy has no continuation lines.
+    return re.sub(r"\\\n +", "", text)

@@ -1,0 +1,65 @@
+"""The counts of a rollout's requests, read from HAProxy's tables.
+
+table     key                                 data
+requests  SERVICE/PERIOD/SIDE                 conn_cnt: begun; conn_cur: in progress; gpc0: logged;
+                                              gpc1: answered with 5xx by HAProxy itself
+answers   SERVICE/PERIOD/SIDE/BUCKET[/failed] conn_cnt: answered by a task
+
+If a task drops a request that came on a kept connection, HAProxy closes that connection, and runs
+no rule and writes no log line. So these requests are the ones that have ended without being logged.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Container, Iterator
+from typing import Final
+
+from api.types.gateway import RequestCount, Side, SideCount
+
+TABLES: Final = ("requests", "answers")
+SHOW_TABLES: Final = tuple(f"show table {table}" for table in TABLES)
+_ROW = re.compile(r" key=(\S+) (.*)")
+
+
+def parse_counts(requests: str, answers: str, services: Container[str]) -> tuple[SideCount, ...]:
+    """Return the counts of these services, from the answers to `SHOW_TABLES`."""
+    counts: defaultdict[tuple[str, ...], RequestCount] = defaultdict(RequestCount)
+    for key, data in _rows(requests, services):
+        dropped = max(data["conn_cnt"] - data["conn_cur"] - data["gpc0"], 0)
+        unanswered = dropped + data["gpc1"]
+        counts[key] += RequestCount(unanswered, unanswered)
+    for key, data in _rows(answers, services):
+        number, has_failed = data["conn_cnt"], key[-1] == "failed"
+        latencies = (0,) * int(key[3]) + (number,)
+        counts[key[:3]] += RequestCount(number, number if has_failed else 0, latencies)
+    return tuple(
+        SideCount(
+            service_id=service_id,
+            period=period,
+            side=Side.STABLE if side == "stable" else Side.CANARY,
+            is_chosen=side == "chosen",
+            count=count,
+        )
+        for (service_id, period, side), count in sorted(counts.items())
+        if count.requests
+    )
+
+
+def clear_commands(requests: str, answers: str, services: Container[str]) -> list[str]:
+    """Return the commands that delete the counts of all other services."""
+    return [
+        f"clear table {table} key {key}"
+        for table, answer in zip(TABLES, (requests, answers), strict=True)
+        for key, _ in _ROW.findall(answer)
+        if key.partition("/")[0] not in services
+    ]
+
+
+def _rows(
+    answer: str, services: Container[str]
+) -> Iterator[tuple[tuple[str, ...], dict[str, int]]]:
+    for key, data in _ROW.findall(answer):
+        if (parts := tuple(key.split("/")))[0] in services:
+            yield parts, {name: int(value) for name, value in re.findall(r"(\w+)=(\d+)", data)}

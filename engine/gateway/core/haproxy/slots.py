@@ -1,0 +1,109 @@
+"""The pool of slots. A slot is a port and a set of backends, which serve one route at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from engine.gateway.core.route import Route
+
+FIRST_PORT: Final = 20000
+FIRST_POOL_SIZE: Final = 128
+MAX_POOL_SIZE: Final = 8192
+"""Keeps all ports below the kernel's range for outgoing connections."""
+
+
+class Slot(Struct, frozen=True, kw_only=True):
+    """A slot and its route, if it has one.
+
+    serial:       is new for each owner, so a kept connection never reaches the next one.
+    certificates: the ids of the route's certificates that HAProxy has accepted.
+    speaks_http1: the probed tasks; False for those that speak only HTTP/2.
+    """
+
+    number: int
+    serial: int = 0
+    key: str = ""
+    route: Route | None = None
+    certificates: frozenset[str] = frozenset()
+    speaks_http1: dict[str, bool] = {}
+
+    @property
+    def port(self) -> int:
+        """Return the port on which the slot accepts connections."""
+        return FIRST_PORT + self.number
+
+    def with_route(self, route: Route, certificates: frozenset[str]) -> Slot:
+        """Return the slot with a new version of its route, and the probes that still hold."""
+        is_same_port = self.route is not None and self.route.http.port == route.http.port
+        probed = {
+            task: result
+            for task, result in self.speaks_http1.items()
+            if is_same_port and task in route.tasks
+        }
+        return replace(self, route=route, certificates=certificates, speaks_http1=probed)
+
+
+class SlotPool:
+    """All slots. The slot that has been free for the longest time is taken first."""
+
+    def __init__(self, stored: Iterable[Slot] = ()) -> None:
+        slots = {slot.number: slot for slot in stored}
+        self._slots: list[Slot] = []
+        self._by_key: dict[str, Slot] = {}
+        self._free: dict[int, None] = {}
+        self._serial = 0
+        while len(self._slots) <= max(slots, default=0):
+            self._grow()
+        for slot in sorted(slots.values(), key=lambda slot: slot.serial):
+            self.put(slot)
+
+    def __len__(self) -> int:
+        return len(self._slots)
+
+    def __iter__(self) -> Iterator[Slot]:
+        return iter(self._slots)
+
+    def __getitem__(self, number: int) -> Slot:
+        return self._slots[number]
+
+    def keys(self) -> set[str]:
+        """Return the keys of all routes."""
+        return set(self._by_key)
+
+    def find(self, key: str) -> Slot | None:
+        """Return the slot of a route."""
+        return self._by_key.get(key)
+
+    def next_free(self, key: str) -> Slot | None:
+        """Return a slot for a new route, to be passed to `put`; None at the pool's limit."""
+        if not self._free and len(self._slots) < MAX_POOL_SIZE:
+            self._grow()
+        if not self._free:
+            return None
+        return Slot(number=next(iter(self._free)), serial=self._serial + 1, key=key)
+
+    def emptied(self, slot: Slot) -> Slot:
+        """Return the slot without its route, to be passed to `put`."""
+        return Slot(number=slot.number, serial=self._serial + 1)
+
+    def put(self, slot: Slot) -> None:
+        """Replace the slot of the same number."""
+        if (old := self._slots[slot.number]).route is not None:
+            del self._by_key[old.key]
+        self._slots[slot.number] = slot
+        self._serial = max(self._serial, slot.serial)
+        self._free.pop(slot.number, None)
+        if slot.route is None:
+            self._free[slot.number] = None
+        else:
+            self._by_key[slot.key] = slot
+
+    def _grow(self) -> None:
+        size = len(self._slots)
+        for number in range(size, 2 * size or FIRST_POOL_SIZE):
+            self._slots.append(Slot(number=number))
+            self._free[number] = None

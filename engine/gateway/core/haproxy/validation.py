@@ -1,0 +1,56 @@
+"""Checks of the parts of a route that are written into maps and commands without encoding."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from ipaddress import ip_address, ip_network
+from typing import Final
+
+from api.types.gateway import Split
+from engine.gateway.core.route import Route
+
+MAX_MATCHES: Final = 2
+HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_][a-z0-9_.-]{0,252}")
+_PATH = re.compile(r"(/[A-Za-z0-9._~@+=%/-]{0,1000})?")
+_ID = re.compile(r"[A-Za-z0-9_.-]{1,80}")
+_FIELD_NAME = re.compile(r"[!-~]{1,200}")
+_FIELD_VALUE = re.compile(r"[ -~]{0,1000}")
+_THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{0,200}")
+_ADDRESS = re.compile(r"[0-9A-Fa-f.:/]+")
+
+
+def check_route(route: Route) -> None:
+    """Reject a route that HAProxy cannot serve. Errors: ValueError, with the reason."""
+    http = route.http
+    if not 0 < http.port <= 65535:
+        raise ValueError(f"{http.port} is not a port")
+    addresses = [*route.addresses, *route.tasks.values()]
+    _check("id", _ID, [route.service_id, *route.tasks])
+    _check("address", _ADDRESS, [*addresses, *http.trusted_proxies])
+    _check("host name", HOST_NAME, (rule.name for rule in http.hosts))
+    _check("path", _PATH, (rule.path for rule in http.hosts))
+    _check("thumbprint", _THUMBPRINT, [http.acme_thumbprint])
+    for address in addresses:
+        ip_address(address)
+    for subnet in http.trusted_proxies:
+        ip_network(subnet, strict=False)
+    if http.split is not None:
+        _check_split(http.split)
+
+
+def _check_split(split: Split) -> None:
+    if not 0 <= split.share <= 100:
+        raise ValueError(f"{split.share} is not a percentage")
+    if len(split.matches) > MAX_MATCHES:
+        raise ValueError(f"it has more than {MAX_MATCHES} matches")
+    fields = [*split.matches, *([split.sticky] if split.sticky else [])]
+    _check("period", _ID, [split.period])
+    _check("header or cookie name", _FIELD_NAME, (field.name for field in fields))
+    _check("header or cookie value", _FIELD_VALUE, (field.value for field in fields))
+
+
+def _check(kind: str, pattern: re.Pattern[str], texts: Iterable[str]) -> None:
+    for text in texts:
+        if not pattern.fullmatch(text):
+            raise ValueError(f"{text[:100]!r} is not a valid {kind}")

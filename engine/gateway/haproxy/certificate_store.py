@@ -1,0 +1,80 @@
+"""The certificates in the current worker and in the proxy's directory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Set
+from pathlib import Path
+
+from api.types.gateway import HostCertificate
+from engine.gateway.core.haproxy.certificates import (
+    CERTIFICATE_LIST,
+    file_of,
+    id_of,
+    load_commands,
+    normalize,
+    parse_ids,
+    unload_commands,
+)
+from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.haproxy import files
+from engine.gateway.haproxy.runtime_api import RuntimeApi
+from process.cancelling import finish_in_thread
+
+
+class CertificateStore:
+    """Loads and removes certificates. All methods raise OSError if HAProxy does not answer.
+
+    A certificate gets a file only after the worker has accepted it, since HAProxy does not start
+    with a broken one.
+    """
+
+    def __init__(self, directory: Path, api: RuntimeApi) -> None:
+        self._directory = directory
+        self._api = api
+        self._loaded: set[str] = set()
+
+    async def load(self, certificates: Iterable[HostCertificate]) -> tuple[frozenset[str], str]:
+        """Put certificates into use; return the ids of the good ones, and the others' faults."""
+        accepted, problems = set(), []
+        for certificate in certificates:
+            try:
+                if (certificate_id := id_of(certificate)) not in self._loaded:
+                    await self._load(certificate)
+                accepted.add(certificate_id)
+            except ValueError as error:
+                names = ascii(", ".join(certificate.names)[:200])
+                problems.append(f"the certificate for {names} is not served: {error}")
+        return frozenset(accepted), "; ".join(problems)
+
+    async def keep_only(self, ids: Set[str]) -> None:
+        """Remove all other certificates."""
+        if len(self._loaded) != len(ids) and (unused := self._loaded - ids):
+            await self._api.run([line for name in unused for line in unload_commands(name)])
+            await finish_in_thread(files.remove_certificates, self._directory, unused)
+            self._loaded -= unused
+
+    async def synchronize(self, slots: Iterable[Slot]) -> None:
+        """Read what a worker has, discard half-loaded certificates, and load the missing ones."""
+        known, listed = await self._api.run(
+            ["show ssl cert", f"show ssl crt-list {CERTIFICATE_LIST}"]
+        )
+        stored = await finish_in_thread(files.stored_certificates, self._directory)
+        self._loaded = parse_ids(listed) & stored
+        broken = parse_ids(known) - self._loaded
+        await self._api.run([line for name in broken for line in unload_commands(name)])
+        for slot in slots:
+            if slot.route is not None:
+                await self.load(slot.route.http.certificates)
+        await finish_in_thread(files.remove_certificates, self._directory, stored - self._loaded)
+
+    async def _load(self, given: HostCertificate) -> None:
+        certificate = normalize(given)
+        _, *answers = await self._api.run(load_commands(certificate))
+        for answer, sign in zip(answers, ("Transaction", "Success!", "Success!"), strict=True):
+            if sign not in answer:
+                await self._api.run(unload_commands(certificate.id))
+                reason = answer.replace(file_of(certificate.id), "PEM").strip()
+                raise ValueError(" ".join(reason.split())[:200])
+        text = {file_of(certificate.id): certificate.pem}
+        await finish_in_thread(files.write, self._directory, text)
+        self._loaded.add(certificate.id)

@@ -1,0 +1,90 @@
+"""The proxy's directory: a tmpfs, since it holds private keys. All functions block."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Collection, Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import structlog
+
+from engine.adapters.mounts import mount
+from engine.adapters.volume_mount import is_mounted, unmount_all
+from engine.gateway.core.haproxy.certificates import file_of
+from engine.gateway.core.haproxy.config import LOG, parse_slot_file, slot_file
+from engine.gateway.core.haproxy.slots import Slot
+
+log = structlog.get_logger(__name__)
+
+_NOSUID_NODEV_NOEXEC: Final = 0x2 | 0x4 | 0x8
+_OPTIONS: Final = "mode=0700,size=512m"
+
+
+def prepare(directory: Path) -> None:
+    """Mount the directory, unless an earlier daemon has."""
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if not is_mounted(directory):
+        try:
+            mount("tmpfs", directory, "tmpfs", _NOSUID_NODEV_NOEXEC, f"{_OPTIONS},noswap")
+        except OSError as error:
+            if error.errno != errno.EINVAL:  # `noswap` came with Linux 6.4
+                raise
+            mount("tmpfs", directory, "tmpfs", _NOSUID_NODEV_NOEXEC, _OPTIONS)
+    for name in ("slots", "certificates", "empty"):
+        (directory / name).mkdir(exist_ok=True)
+
+
+def remove(directory: Path) -> None:
+    """Remove the directory with all its files."""
+    if directory.exists():
+        unmount_all(directory)
+        directory.rmdir()
+
+
+def write(directory: Path, files: Mapping[str, str]) -> None:
+    """Replace each file in one step."""
+    temporary = directory / "new"
+    for name, text in files.items():
+        temporary.write_text(text, encoding="utf-8")
+        os.replace(temporary, directory / name)
+
+
+def write_slots(directory: Path, slots: Iterable[Slot]) -> None:
+    """Replace the files of these slots."""
+    write(directory, {f"slots/{slot.number}.cfg": slot_file(slot) for slot in slots})
+
+
+def read_slots(directory: Path) -> list[Slot]:
+    """Return the stored slots, without those whose files are damaged."""
+    slots = []
+    for path in (directory / "slots").iterdir():
+        try:
+            slots.append(parse_slot_file(path.read_text(encoding="utf-8", errors="replace")))
+        except msgspec.MsgspecError:
+            log.warning("gateway.slot_unreadable", file=path.name)
+            path.unlink()
+    return slots
+
+
+def remove_certificates(directory: Path, ids: Collection[str]) -> None:
+    """Remove the files of these certificates."""
+    for certificate_id in ids:
+        (directory / file_of(certificate_id)).unlink(missing_ok=True)
+
+
+def stored_certificates(directory: Path) -> set[str]:
+    """Return the ids of the certificates that have files."""
+    return {path.stem for path in (directory / "certificates").iterdir()}
+
+
+def last_alert(directory: Path) -> str:
+    """Return the first alert of HAProxy's latest run that had one; "" if there is none."""
+    for path in (directory / LOG, directory / f"{LOG}.old"):
+        lines = path.read_text(errors="replace").splitlines() if path.exists() else []
+        for line in lines:
+            if line.startswith("[ALERT]"):
+                return line.partition(" : ")[2][:300]
+    return ""

@@ -1,0 +1,110 @@
+"""Probes that find the tasks which speak HTTP/2 but not HTTP/1.1, such as gRPC servers."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from api.errors import SkepError
+from api.types.gateway import TaskProtocol
+from engine.adapters.network.netns import enter_network
+from engine.adapters.own_thread import in_own_thread
+from engine.gateway.core.haproxy.slots import Slot
+from process.backoff import Backoff
+from process.cancelling import cancel
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+_MAX_PARALLEL: Final = 16
+_BACKOFF: Final = Backoff(0.1, 10)
+_TIMEOUT_S: Final = 2
+# This request is about the server, and reaches no resource.
+_HTTP1: Final = (
+    b"OPTIONS * HTTP/1.1\r\nHost: localhost\r\nUser-Agent: skep-gateway\r\n"
+    b"Connection: close\r\n\r\n"
+)
+_HTTP2: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
+_SETTINGS_FRAME: Final = b"\4"
+
+
+class Prober:
+    """Probes each task of the routes with the protocol `auto` once, in the background.
+
+    `on_result` gets the slot's number, the task's id, and whether the task speaks HTTP/1.1.
+    """
+
+    def __init__(
+        self, clock: Clock, on_result: Callable[[int, str, bool], Awaitable[None]]
+    ) -> None:
+        self._clock = clock
+        self._on_result = on_result
+        self._places = asyncio.Semaphore(_MAX_PARALLEL)
+        self._probes: dict[int, dict[tuple[str, str, int], asyncio.Task[None]]] = {}
+        self._running: set[asyncio.Task[None]] = set()
+
+    def probe(self, namespace: Path, slot: Slot) -> None:
+        """Start the probes that a slot lacks, and cancel those that it no longer needs."""
+        old, new = self._probes.pop(slot.number, {}), {}
+        if (route := slot.route) is not None and route.http.protocol is TaskProtocol.AUTO:
+            for task in route.tasks.keys() - slot.speaks_http1.keys():
+                target = (task, route.tasks[task], route.http.port)
+                if (probe := old.pop(target, None)) is None:
+                    probe = asyncio.create_task(self._run(namespace, slot.number, *target))
+                    self._running.add(probe)
+                    probe.add_done_callback(self._running.discard)
+                new[target] = probe
+            self._probes[slot.number] = new
+        for probe in old.values():
+            probe.cancel()
+
+    async def stop(self) -> None:
+        """Cancel all probes."""
+        self._probes.clear()
+        await cancel(*self._running)
+
+    async def _run(self, namespace: Path, number: int, task: str, address: str, port: int) -> None:
+        failures = 0
+        while True:
+            try:
+                async with self._places:
+                    result = await _speaks_http1(namespace, address, port)
+                await self._on_result(number, task, result)
+            except (OSError, SkepError) as error:
+                log.debug("gateway.probe_failed", task_id=task, reason=str(error))
+                failures += 1
+                await self._clock.sleep(_BACKOFF.wait_s(failures, 0))
+            else:
+                return
+
+
+async def _speaks_http1(namespace: Path, address: str, port: int) -> bool:
+    """Return False if a task speaks only HTTP/2. Errors: OSError if it takes no connection."""
+    if (await _ask(namespace, address, port, _HTTP1)).startswith(b"HTTP/"):
+        return True
+    return (await _ask(namespace, address, port, _HTTP2))[3:4] != _SETTINGS_FRAME
+
+
+async def _ask(namespace: Path, address: str, port: int, request: bytes) -> bytes:
+    """Return the beginning of the answer; nothing if the task gives none."""
+
+    def open_socket() -> socket.socket:
+        enter_network(namespace)
+        return socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+
+    loop = asyncio.get_running_loop()
+    with await in_own_thread(open_socket) as connection:
+        connection.settimeout(0)
+        async with asyncio.timeout(_TIMEOUT_S):
+            await loop.sock_connect(connection, (address, port))
+        try:
+            async with asyncio.timeout(_TIMEOUT_S):
+                await loop.sock_sendall(connection, request)
+                return await loop.sock_recv(connection, 65536)
+        except OSError:
+            return b""

@@ -1,0 +1,124 @@
+"""The processes of the proxy: a shell loop that restarts HAProxy's master, and its workers.
+
+They form one process group in a session of their own, and all hold one lock. So they outlive the
+daemon, and any later daemon can tell whether one of them is left. All functions block.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import re
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from api.errors import Unsupported
+from engine.adapters.network.netns import enter_network
+from engine.adapters.runtime.monitor_group import enter_group
+from engine.gateway.core.haproxy.config import GROUP_FILE, SCRIPT, Machine
+
+log = structlog.get_logger(__name__)
+
+_OLDEST_VERSION: Final = (2, 6)
+_MAX_THREADS: Final = 8
+_TIMEOUT_S: Final = 30
+_SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_NAMESPACE_FILE: Final = "namespace"
+
+
+def find_program() -> str:
+    """Return the path of HAProxy. Errors: Unsupported if it is missing or too old."""
+    needed = "the HTTP gateway needs HAProxy {}.{} or newer".format(*_OLDEST_VERSION)
+    program = shutil.which("haproxy") or shutil.which("haproxy", path=_SYSTEM_PATH)
+    if program is None:
+        raise Unsupported(f"{needed}: install the package haproxy")
+    answer = subprocess.run(
+        [program, "-v"], capture_output=True, text=True, check=False, timeout=_TIMEOUT_S
+    )
+    found = re.search(r"version (\d+)\.(\d+)", answer.stdout)
+    if found is None or (int(found[1]), int(found[2])) < _OLDEST_VERSION:
+        raise Unsupported(f"{needed}, but {program} has {found[0] if found else 'no version'}")
+    return os.path.abspath(program)
+
+
+def inspect_machine() -> Machine:
+    """Return the facts for the configuration."""
+    threads = min(len(os.sched_getaffinity(0)), _MAX_THREADS)
+    return Machine(threads=threads, has_ipv6=os.path.exists("/proc/net/if_inet6"))
+
+
+def is_running(directory: Path) -> bool:
+    """Return whether any of the processes is left."""
+    if not directory.exists():
+        return False
+    with _lock(directory) as lock:
+        return lock is None
+
+
+def is_in_namespace(directory: Path, namespace: Path) -> bool:
+    """Return whether the processes were started in this network namespace."""
+    path = directory / _NAMESPACE_FILE
+    return path.exists() and path.read_text() == str(namespace.stat().st_ino)
+
+
+def ensure_running(directory: Path, program: str, namespace: Path, cgroup: str) -> None:
+    """Start the processes unless one is left. The calling thread stays in the namespace."""
+    with _lock(directory) as lock:
+        if lock is None:
+            return
+        (directory / GROUP_FILE).unlink(missing_ok=True)
+        (directory / _NAMESPACE_FILE).write_text(str(namespace.stat().st_ino))
+        enter_network(namespace)
+        # The shell waits for the end of its input, so that its children start in the cgroup.
+        with subprocess.Popen(
+            ["/bin/sh", "-c", 'read _; exec /bin/sh "$@"', "sh", directory / SCRIPT, program],
+            cwd=directory,
+            env={"PATH": _SYSTEM_PATH},
+            pass_fds=[lock],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        ) as shell:
+            try:
+                if cgroup:
+                    enter_group(cgroup, shell.pid)
+            except OSError as error:
+                log.warning("gateway.not_moved", cgroup=cgroup, reason=str(error))
+
+
+def assemble(directory: Path) -> None:
+    """Bring the files that HAProxy reads up to date, for a reload."""
+    environment = {"PATH": _SYSTEM_PATH}
+    subprocess.run(
+        ["/bin/sh", SCRIPT], cwd=directory, env=environment, check=True, timeout=_TIMEOUT_S
+    )
+
+
+def kill(directory: Path) -> None:
+    """Kill the processes. While one holds the lock, the number of their group is not reused."""
+    if is_running(directory):
+        with contextlib.suppress(FileNotFoundError, ValueError, ProcessLookupError):
+            os.killpg(int((directory / GROUP_FILE).read_text()), signal.SIGKILL)
+
+
+@contextlib.contextmanager
+def _lock(directory: Path) -> Iterator[int | None]:
+    """Yield a descriptor that holds the lock; None if the processes hold it."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            yield None
+        else:
+            yield descriptor
+    finally:
+        os.close(descriptor)

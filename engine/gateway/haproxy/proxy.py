@@ -1,0 +1,333 @@
+"""The proxy of a node's gateway, on HAProxy.
+
+Each change is written to its slot's file, and then sent to the worker. So a restarted HAProxy has
+all routes, and whenever the worker's state is in doubt, it is read and compared with the slots.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import subprocess
+from collections.abc import Iterator, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from api.errors import Internal
+from api.types.gateway import GatewayReport
+from engine.adapters.own_thread import in_own_thread
+from engine.adapters.runtime import pidfd
+from engine.gateway.core.haproxy.config import static_files
+from engine.gateway.core.haproxy.counts import SHOW_TABLES, clear_commands, parse_counts
+from engine.gateway.core.haproxy.slots import MAX_POOL_SIZE, Slot, SlotPool
+from engine.gateway.core.haproxy.state import Scope, WantedState
+from engine.gateway.core.haproxy.validation import check_route
+from engine.gateway.core.route import Route
+from engine.gateway.haproxy import files, process
+from engine.gateway.haproxy.certificate_store import CertificateStore
+from engine.gateway.haproxy.probes import Prober
+from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
+from engine.gateway.haproxy.worker import Worker
+from process.cancelling import cancel, finish_in_thread, to_the_end
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+_START_TIMEOUT_S: Final = 15
+_POLL_S: Final = 0.02
+_RETRY_S: Final = 1
+_MAX_PROBLEMS: Final = 10
+
+
+class HaProxy:
+    """Fulfils `Proxy`. The processes move to `cgroup`, if one is given."""
+
+    def __init__(self, directory: Path, clock: Clock, cgroup: str = "") -> None:
+        self._directory = directory
+        self._clock = clock
+        self._cgroup = cgroup
+        self._api = RuntimeApi(directory)
+        self._lock = asyncio.Lock()
+        self._machine = process.inspect_machine()
+        self._program = ""
+        self._namespace = Path()
+        self._watcher: asyncio.Task[None] | None = None
+        self._prober = Prober(clock, self._set_protocol)
+        self._forget()
+
+    def _forget(self) -> None:
+        self._pool = SlotPool()
+        self._wanted = WantedState()
+        self._certificates = CertificateStore(self._directory, self._api)
+        self._unwritten: set[int] = set()
+        self._worker: Worker | None = None
+        """None while the worker's state is in doubt."""
+        self._loaded_slots = 0
+        self._problems: dict[str, str] = {}
+        self._failure = ""
+
+    async def start(self, namespace_path: str) -> None:
+        """Adopt the running proxy with its routes, or start one; restart it whenever it dies."""
+        await self.detach()
+        async with self._lock:
+            with _as_internal("start"):
+                self._program = await asyncio.to_thread(process.find_program)
+                self._namespace = Path(namespace_path)
+                await finish_in_thread(files.prepare, self._directory)
+                if not process.is_in_namespace(self._directory, self._namespace):
+                    await self._kill()
+                self._forget()
+                self._pool = SlotPool(await finish_in_thread(files.read_slots, self._directory))
+                for slot in self._pool:
+                    self._wanted.replace(Slot(number=slot.number), slot, Scope())
+                await self._synchronize()
+            for slot in self._pool:
+                self._prober.probe(self._namespace, slot)
+            self._watcher = asyncio.create_task(self._watch())
+
+    async def apply(
+        self, changes: Mapping[str, Route | None], *, is_complete: bool = False
+    ) -> None:
+        """Set routes by key, and remove those given as None; a complete change replaces all."""
+        async with self._lock:
+            if self._watcher is None:
+                raise Internal("cannot configure the HTTP gateway: it is not started")
+            if is_complete:
+                changes = {**dict.fromkeys(self._pool.keys() | self._problems.keys()), **changes}
+            with _as_internal("configure"):
+                await to_the_end(self._apply(changes))
+
+    def port_of(self, key: str) -> int:
+        """Return a route's port; 0 if it has none."""
+        slot = self._pool.find(key)
+        return slot.port if slot else 0
+
+    async def draining(self) -> frozenset[str]:
+        """Return the tasks that have left their routes, but still have requests in progress."""
+        async with self._lock:
+            if self._watcher is None:
+                return frozenset()
+            with _as_internal("reach"):
+                worker = self._worker or await self._synchronize()
+                try:
+                    return await worker.draining(self._wanted)
+                except (ConnectionError, FileNotFoundError):
+                    return await (await self._synchronize()).draining(self._wanted)
+
+    async def report(self) -> GatewayReport:
+        """Return the counts of the routes with a split, for all periods of that rollout."""
+        if self._watcher is None:
+            return GatewayReport()
+        try:
+            info, requests, answers = await self._api.run(["show info", *SHOW_TABLES])
+            pid, _ = parse_info(info)
+        except OSError as error:
+            return GatewayReport(problem=self._failure or f"HAProxy does not answer: {error}")
+        problems = [self._failure] if self._failure else sorted(set(self._problems.values()))
+        if len(problems) > _MAX_PROBLEMS:
+            problems[_MAX_PROBLEMS:] = [f"and {len(problems) - _MAX_PROBLEMS} more"]
+        return GatewayReport(
+            instance=f"{pid}-{pidfd.start_time(pid)}",
+            counts=parse_counts(requests, answers, self._wanted.split_services),
+            problem="; ".join(problems),
+        )
+
+    async def detach(self) -> None:
+        """Stop watching the proxy, and leave it running."""
+        watcher, self._watcher = self._watcher, None
+        if watcher is not None:
+            await cancel(watcher)
+        await self._prober.stop()
+
+    async def stop(self) -> None:
+        """End the proxy and remove its files, also those that an earlier daemon left."""
+        await self.detach()
+        async with self._lock:
+            with _as_internal("stop"):
+                await self._kill()
+                await finish_in_thread(files.remove, self._directory)
+            self._forget()
+
+    async def _apply(self, changes: Mapping[str, Route | None]) -> None:
+        try:
+            await self._change(changes)
+        except OSError as error:
+            log.warning("gateway.change_repeated", reason=str(error))
+            await self._change(changes)
+
+    async def _change(self, changes: Mapping[str, Route | None]) -> None:
+        with self._doubting_on_failure():
+            if self._worker is None:
+                await self._synchronize()
+            scope, splits = Scope(), set(self._wanted.split_services)
+            slots = []
+            # Removals come first, since they may spare the pool from growing.
+            for key, route in sorted(changes.items(), key=lambda change: change[1] is not None):
+                slot = await self._slot_for(key, route)
+                if slot is not None and slot != self._pool[slot.number]:
+                    self._put(slot, scope)
+                    slots.append(slot)
+            if slots:
+                await self._load(scope)
+            if not splits.issubset(self._wanted.split_services):
+                await self._clear_counts()
+        for slot in slots:
+            self._prober.probe(self._namespace, slot)
+
+    async def _slot_for(self, key: str, route: Route | None) -> Slot | None:
+        """Return the slot as a change leaves it, with its certificates loaded."""
+        slot = self._pool.find(key)
+        is_known = slot is not None and slot.route == route
+        self._problems.pop(key, None)
+        if route is not None and not is_known:
+            try:
+                check_route(route)
+            except ValueError as error:
+                self._note_problem(key, route, f"its route is not served: {error}")
+                route = None
+        if route is None:
+            return slot and self._pool.emptied(slot)
+        if (slot := slot or self._pool.next_free(key)) is None:
+            self._note_problem(key, route, f"a node serves at most {MAX_POOL_SIZE} routes")
+            return None
+        accepted, problem = await self._certificates.load(route.http.certificates)
+        if problem:
+            self._note_problem(key, route, problem)
+        return slot.with_route(route, accepted)
+
+    def _note_problem(self, key: str, route: Route, problem: str) -> None:
+        self._problems[key] = f"service {route.service_id[:80]}: {problem}"
+
+    def _put(self, slot: Slot, scope: Scope) -> None:
+        self._wanted.replace(self._pool[slot.number], slot, scope)
+        self._pool.put(slot)
+        self._unwritten.add(slot.number)
+
+    async def _set_protocol(self, number: int, task: str, speaks_http1: bool) -> None:
+        async with self._lock:
+            slot, scope = self._pool[number], Scope()
+            if slot.route is not None and task in slot.route.tasks:
+                self._put(
+                    replace(slot, speaks_http1=slot.speaks_http1 | {task: speaks_http1}), scope
+                )
+                with _as_internal("configure"), self._doubting_on_failure():
+                    await to_the_end(self._load(scope))
+
+    async def _load(self, scope: Scope) -> None:
+        """Bring the files and then the worker up to date."""
+        if self._worker is None or self._loaded_slots != len(self._pool):
+            await self._synchronize()
+            return
+        await self._write_slots()
+        await self._worker.update(self._wanted, scope, self._clock.now_s())
+        await self._certificates.keep_only(self._wanted.certificates.keys())
+
+    async def _write_slots(self) -> None:
+        slots = [self._pool[number] for number in self._unwritten]
+        await finish_in_thread(files.write_slots, self._directory, slots)
+        self._unwritten.clear()
+
+    async def _clear_counts(self) -> None:
+        requests, answers = await self._api.run(SHOW_TABLES)
+        await self._api.run(clear_commands(requests, answers, self._wanted.split_services))
+
+    async def _synchronize(self) -> Worker:
+        """Start or reload HAProxy as needed, read the state of its worker, and correct it."""
+        self._worker = None
+        static, description = static_files(self._machine, len(self._pool))
+        for slot in self._pool:
+            if slot.route is None:
+                self._wanted.replace(slot, slot, Scope())
+        self._unwritten.update(range(len(self._pool)))
+        await self._write_slots()
+        await finish_in_thread(files.write, self._directory, static)
+        await self._wait_for_worker()
+        if parse_info((await self._api.run(["show info"]))[0])[1] != description:
+            log.info("gateway.reloading", slots=len(self._pool))
+            await finish_in_thread(process.assemble, self._directory)
+            with contextlib.suppress(ConnectionError):
+                await self._api.reload()
+            await self._wait_for_worker(description)
+        worker = await Worker.inspect(self._api, self._clock.now_s())
+        await self._certificates.synchronize(self._pool)
+        await worker.update(self._wanted, None, self._clock.now_s())
+        await self._certificates.keep_only(self._wanted.certificates.keys())
+        await self._clear_counts()
+        self._worker, self._loaded_slots, self._failure = worker, len(self._pool), ""
+        return worker
+
+    async def _wait_for_worker(self, description: str = "") -> None:
+        """Wait until the master and a worker answer; if given, one with this description."""
+        start = partial(
+            process.ensure_running, self._directory, self._program, self._namespace, self._cgroup
+        )
+        deadline_s = self._clock.now_s() + _START_TIMEOUT_S
+        while self._clock.now_s() < deadline_s:
+            if not process.is_running(self._directory):
+                await in_own_thread(start)
+            with contextlib.suppress(ConnectionError, FileNotFoundError):
+                pid, found = parse_info((await self._api.run(["show info"]))[0])
+                if description in ("", found) and pid in await self._api.workers():
+                    return
+            await self._clock.sleep(_POLL_S)
+        alert = await asyncio.to_thread(files.last_alert, self._directory)
+        raise OSError(f"HAProxy does not start: {alert or 'it gives no reason'}")
+
+    async def _watch(self) -> None:
+        """Check the state of each new worker: it may have started in the middle of a change."""
+        while True:
+            worker = self._worker
+            if worker is not None and not await _has_ended(worker.pid):
+                continue
+            try:
+                async with self._lock:
+                    if self._worker is None or self._worker is worker:
+                        log.warning("gateway.proxy_restarting")
+                        await self._synchronize()
+            except (OSError, subprocess.SubprocessError, Internal) as error:
+                self._failure = str(error)
+                log.warning("gateway.proxy_failed", reason=self._failure)
+                await self._clock.sleep(_RETRY_S)
+
+    async def _kill(self) -> None:
+        async with asyncio.timeout(_START_TIMEOUT_S):
+            while process.is_running(self._directory):
+                process.kill(self._directory)
+                await self._clock.sleep(_POLL_S)
+
+    @contextlib.contextmanager
+    def _doubting_on_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except BaseException:
+            self._worker = None
+            raise
+
+
+async def _has_ended(pid: int) -> bool:
+    """Return True once a process has ended, or False after a while: a reload may replace it."""
+    try:
+        descriptor = os.pidfd_open(pid)
+    except ProcessLookupError:
+        return True
+    try:
+        async with asyncio.timeout(_RETRY_S):
+            await pidfd.readable(descriptor)
+    except TimeoutError:
+        return False
+    finally:
+        os.close(descriptor)
+    return True
+
+
+@contextlib.contextmanager
+def _as_internal(verb: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, subprocess.SubprocessError) as error:
+        raise Internal(f"cannot {verb} the HTTP gateway: {str(error) or 'timed out'}") from error

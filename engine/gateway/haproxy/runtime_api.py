@@ -1,0 +1,71 @@
+"""Commands to HAProxy's master and workers, over their unix sockets."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from engine.gateway.core.haproxy.config import ADMIN_SOCKET, MASTER_SOCKET
+
+_TIMEOUT_S: Final = 30
+_PROMPT: Final = "\n> "
+
+
+def parse_info(answer: str) -> tuple[int, str]:
+    """Return a worker's pid and description from its answer to `show info`."""
+    info = dict(line.partition(": ")[::2] for line in answer.splitlines())
+    return int(info["Pid"]), info.get("description", "")
+
+
+class RuntimeApi:
+    """The sockets in the proxy's directory. Methods raise OSError if HAProxy does not answer."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    async def run(self, commands: Sequence[str]) -> list[str]:
+        """Return the current worker's answer to each command."""
+        if not commands:
+            return []
+        output = await self._exchange(ADMIN_SOCKET, "\n".join(["prompt", *commands, "quit"]))
+        answers = output.split(_PROMPT)[1:-1]
+        if len(answers) != len(commands):
+            raise ConnectionError("HAProxy closed the connection")
+        # Each line of a payload is answered with a prompt of its own.
+        return [re.sub(r"^(\s*\+ )+", "", answer).strip() for answer in answers]
+
+    async def run_in(self, pid: int, command: str) -> str:
+        """Return the answer of a worker from before a reload, which only the master reaches."""
+        return await self._exchange(MASTER_SOCKET, f"@!{pid} {command}")
+
+    async def workers(self) -> set[int]:
+        """Return the pids of all workers."""
+        answer = await self._exchange(MASTER_SOCKET, "show proc")
+        if "master" not in answer:
+            raise ConnectionError("HAProxy closed the connection")
+        return set(map(int, re.findall(r"^(\d+) +worker", answer, re.MULTILINE)))
+
+    async def reload(self) -> None:
+        """Ask the master to start a new worker, which takes over the listening sockets."""
+        await self._exchange(MASTER_SOCKET, "reload")
+
+    async def _exchange(self, socket_name: str, text: str) -> str:
+        # The path of a socket may have only 107 bytes, so it is given through a descriptor.
+        directory = os.open(self._directory, os.O_PATH | os.O_CLOEXEC)
+        try:
+            async with asyncio.timeout(_TIMEOUT_S):
+                path = f"/proc/self/fd/{directory}/{socket_name}"
+                reader, writer = await asyncio.open_unix_connection(path)
+                try:
+                    writer.write(f"{text}\n".encode())
+                    if socket_name == MASTER_SOCKET:
+                        writer.write_eof()
+                    return (await reader.read()).decode(errors="replace")
+                finally:
+                    writer.transport.abort()
+        finally:
+            os.close(directory)
