@@ -40,6 +40,7 @@ from engine.containers.disconnect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
 from engine.engine import Engine
+from engine.overlay.gateway import close_gateway
 from engine.ports.attachments import NoAttachments
 from process.clock import Clock
 
@@ -121,6 +122,7 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
                 group.create_task(_logged(removing, container=record.id))
     engine.overlay.state.attachments = NoAttachments()
     overlay = EngineOverlay(engine.overlay)
+    await _logged(close_gateway(engine.overlay))
     await overlay.set_keys(())
     for network_id in overlay.known():
         for box in engine.overlay.networks.store.sandboxes_on(network_id):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
@@ -83,8 +84,10 @@ from engine.networks.shut_down import shut_down as shut_down_networks
 from engine.networks.store import NetworkStore
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
+from engine.overlay.gateway import adopt_gateway, detach_gateway
 from engine.overlay.state import OverlayState
 from engine.ports.cluster import Cluster, NoCluster
+from engine.ports.gateway import NodeGateway
 from engine.ports.host import Machine
 from engine.ports.records import Records
 from engine.routes import (
@@ -179,6 +182,7 @@ async def start(settings: LiveSettings, cluster: Cluster | None = None) -> Engin
         resources.push_async_callback(shut_down_networks, env.networks)
         resources.push_async_callback(shut_down_containers, env)
         await restore_containers(env)
+        await adopt_gateway(engine.overlay)
         await engine.build.groups.sweep()
         await release_unused_layers(env.images)  # trees of interrupted steps held them until now
         resources.push_async_callback(engine.build.running.close)
@@ -322,9 +326,21 @@ def _overlay(
         state=OverlayState(),
         health=health,
     )
+    env.state.load_gateway = lambda: asyncio.to_thread(_gateway, env)
+    resources.push_async_callback(detach_gateway, env)
     add_built_in(networks, env.flows)
     networks.drivers.add("overlay", OverlayDriver(env))
     return env
+
+
+def _gateway(env: OverlayEnv) -> NodeGateway:
+    """Return the HTTP gateway. Its modules are imported here, since most nodes have none."""
+    from engine.gateway.gateway import Gateway  # noqa: PLC0415
+    from engine.gateway.haproxy.proxy import HaProxy  # noqa: PLC0415
+
+    clock, settings = SystemClock(), env.networks.settings.current
+    proxy = HaProxy(settings.exec_root / "gateway", clock, settings.monitor_cgroup)
+    return Gateway(env, proxy, clock)
 
 
 def _host_ports(settings: LiveSettings, resources: AsyncExitStack, clock: Clock) -> HostPorts:

@@ -82,6 +82,15 @@ stop_monitors() { # monitors whose directory is below ours, and through them the
     done
 }
 
+stop_gateway() { # it outlives the daemon, in a network namespace of its own
+    local space=$exec_root/netns/gateway-sbox entry
+    for entry in /proc/[0-9]*; do
+        if [ "$entry/ns/net" -ef "$space" ]; then kill -KILL "${entry#/proc/}" 2>/dev/null || true; fi
+    done
+    nft delete table inet "$table-gateway" 2>/dev/null || true
+    nft delete table inet "$table-ingress" 2>/dev/null || true
+}
+
 mounts_below() { # deepest first
     awk -v below="$1/" 'index($5, below) == 1 {print $5}' /proc/self/mountinfo | sort -r
 }
@@ -114,8 +123,11 @@ delete() { # DIRECTORY MARK...: only one that a daemon marked as its own, and ne
 
 bridges=$(our_bridges)
 if [ -S "$socket" ]; then stop_containers || true; fi
+# With this file, the daemon also stops the HTTP gateway, and removes its tables.
+if [ -e "$exec_root/netns/gateway-sbox" ]; then touch "$exec_root/stop-containers"; fi
 stop_daemon
 stop_monitors
+stop_gateway
 unmount_below "$exec_root"
 unmount_below "$data_root"
 nft delete table inet "$table" 2>/dev/null || true

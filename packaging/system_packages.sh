@@ -66,10 +66,16 @@ if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
         chmod 755 "$policy"
         trap 'rm -f "$policy"' EXIT
     fi
+    [ -e /etc/haproxy/haproxy.cfg ] && had_haproxy=1 || had_haproxy=
     apt-get install -y -q --no-install-recommends "${missing[@]}" >/dev/null 2>&1 || {
         apt-get update -q
         apt-get install -y -q --no-install-recommends "${missing[@]}"
     }
+    # Skep starts HAProxy itself. A service that the user has configured stays as it is.
+    if [ -z "$had_haproxy" ] && [[ " ${missing[*]} " = *" haproxy "* ]]; then
+        systemctl disable -q haproxy.service 2>/dev/null || true
+        systemctl stop haproxy.service 2>/dev/null || true
+    fi
     exit 0
 fi
 
@@ -79,6 +85,10 @@ fi
 } >&2
 if [ "$purpose" != run ]; then
     echo "Going on without them: what needs them will be skipped." >&2
+    exit 0
+fi
+if [ "${missing[*]}" = haproxy ]; then
+    echo "Going on without it: only services with the label skep.http.port need it." >&2
     exit 0
 fi
 exit 1

@@ -30,6 +30,7 @@ from agent.ports.dispatcher import (
 )
 from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
+from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import OverlayUpdate, Place, Settled
 from api.types.tasks import TaskStatus
@@ -39,7 +40,7 @@ from protos.identity.channels import Credentials, open_channel
 from protos.identity.refusal import refusal
 from protos.log_options import from_wire, positions_from_wire, positions_to_wire
 from protos.overlay import from_wire as update_from_wire
-from protos.overlay import place_from_wire
+from protos.overlay import place_from_wire, report_to_wire
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1 import overlay_pb2 as overlay_wire
 from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
@@ -135,11 +136,21 @@ class _GrpcDispatcher:
         finally:
             call.cancel()
 
-    async def confirm_overlays(self, session_id: str, sequence: int) -> None:
+    async def confirm_overlays(
+        self, session_id: str, sequence: int, draining: Collection[str] = ()
+    ) -> None:
         """Confirm that this node has applied updates of networks."""
-        request = overlay_wire.ConfirmRequest(session_id=session_id, sequence=sequence)
+        request = overlay_wire.ConfirmRequest(
+            session_id=session_id, sequence=sequence, draining=sorted(draining)
+        )
         with raised_here():
             await OverlayStub(self._channel).Confirm(request, timeout=_UPDATE_TIMEOUT_S)
+
+    async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
+        """Send the report of this node's gateway."""
+        request = report_to_wire(session_id, report)
+        with raised_here():
+            await OverlayStub(self._channel).Report(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
         """Wait until all nodes have the managers' present state, and a task has drained."""

@@ -7,13 +7,15 @@ from collections.abc import Collection, Sequence
 
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
-from api.types.overlay import NetworkUpdate, OverlayKey
+from api.types.gateway import GatewayReport
+from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 from engine.networks.record import SWARM
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.connections import Counting, count_connections, stop_counting_host
 from engine.overlay.encryption import is_rekeying_due, set_keys
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import age_flows, delete_unanswered_flows
+from engine.overlay.gateway import prepare_routes
 from engine.overlay.ingress import close_ingress
 from engine.overlay.networks import drop_overlay, put_overlay
 from engine.overlay.record import overlay_record
@@ -92,3 +94,27 @@ class EngineOverlay:
         """Apply an update to a known network."""
         async with self._changing:
             await apply_update(self._env, update, node_id)
+
+    async def prepare_routes(self, update: OverlayUpdate, node_id: str) -> None:
+        """Give the HTTP gateway the urgent part of an update, before its networks are applied."""
+        await prepare_routes(self._env, update, node_id)
+
+    async def apply_routes(self, update: OverlayUpdate) -> None:
+        """Give the HTTP gateway an update, after its networks are applied."""
+        if self._env.state.gateway is not None:
+            await self._env.state.gateway.apply(update)
+
+    async def draining(self) -> frozenset[str]:
+        """Return the tasks that are no targets any more, but have requests from the gateway."""
+        gateway = self._env.state.gateway
+        return frozenset() if gateway is None else await gateway.draining()
+
+    async def gateway_report(self) -> GatewayReport | None:
+        """Return the gateway's counts and problems; None while this node needs no gateway."""
+        gateway = self._env.state.gateway
+        return None if gateway is None else await gateway.report()
+
+    async def repair_gateway(self) -> None:
+        """Let the gateway repeat its failed steps."""
+        if self._env.state.gateway is not None:
+            await self._env.state.gateway.repair()

@@ -11,7 +11,17 @@ import sys
 from importlib.metadata import distributions
 from pathlib import Path
 
-from agent.core.requirements import FEATURES, PROGRAMS, Requirement, install_command, missing
+from engine.gateway.haproxy.process import find_program
+
+from agent.core.requirements import (
+    FEATURES,
+    PROGRAMS,
+    PROXY,
+    Requirement,
+    install_command,
+    missing,
+)
+from api.errors import Unsupported
 from process.version import DISTRIBUTION
 
 _MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
@@ -31,6 +41,9 @@ def run(parsed: argparse.Namespace) -> int:
     foreign = foreign_modules(Path(__file__).parents[2]) + former_distribution()
     for each in (*programs, *features):
         sys.stdout.write(f"{_line(each)}\n")
+    if problem := _proxy_problem():
+        sys.stdout.write(f"{'not found':<10} haproxy: {problem}\n")
+        programs.append(PROXY)
     for line in foreign:
         sys.stdout.write(f"{line}\n")
     manager = next(filter(shutil.which, _MANAGERS), "")
@@ -66,6 +79,14 @@ def former_distribution() -> list[str]:
                 f"uninstall both, then install {DISTRIBUTION} again"
             ]
     return []
+
+
+def _proxy_problem() -> str:
+    try:
+        find_program()
+    except Unsupported as error:
+        return error.message
+    return ""
 
 
 def _line(lacking: Requirement) -> str:

@@ -49,6 +49,7 @@ PROGRAMS = (
     ),
     Requirement(("git",), "docker build from repositories", _everywhere("git"), is_needed=False),
 )
+PROXY = Requirement(("haproxy",), "the HTTP gateway", _everywhere("haproxy"), is_needed=False)
 FEATURES = (
     Requirement(("overlay",), "images and containers (overlayfs)", {}),
     Requirement(("veth",), "networks", {}),

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from agent.core.assignments import Piece
 from api.types.connections import ConnectionCounts
+from api.types.gateway import GatewayReport
 from api.types.logs import LogOptions, LogPosition
 from api.types.nodes import NodeAvailability, NodeDescription, NodeRole
 from api.types.overlay import OverlayUpdate, Place, Settled
@@ -110,8 +111,17 @@ class Dispatcher(Protocol):
         """Yield the state of the node's overlay networks: first all of it, then changes."""
         ...
 
-    async def confirm_overlays(self, session_id: str, sequence: int) -> None:
-        """Confirm that this node has applied updates of networks up to this number."""
+    async def confirm_overlays(
+        self, session_id: str, sequence: int, draining: Collection[str] = ()
+    ) -> None:
+        """Confirm that this node has applied updates of networks up to this number.
+
+        `draining` are the tasks that are no targets any more, but have requests from its gateway.
+        """
+        ...
+
+    async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
+        """Send the report of this node's gateway. Errors: Unsupported from an older manager."""
         ...
 
     async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:

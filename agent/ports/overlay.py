@@ -7,7 +7,8 @@ from typing import Protocol
 
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
-from api.types.overlay import NetworkUpdate, OverlayKey
+from api.types.gateway import GatewayReport
+from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 
 
 class OverlayPlane(Protocol):
@@ -56,6 +57,26 @@ class OverlayPlane(Protocol):
 
     async def apply(self, update: NetworkUpdate, node_id: str) -> None:
         """Apply an update to a known network."""
+        ...
+
+    async def prepare_routes(self, update: OverlayUpdate, node_id: str) -> None:
+        """Give the HTTP gateway the urgent part of an update, before its networks are applied."""
+        ...
+
+    async def apply_routes(self, update: OverlayUpdate) -> None:
+        """Give the HTTP gateway an update, after its networks are applied."""
+        ...
+
+    async def draining(self) -> frozenset[str]:
+        """Return the tasks that are no targets any more, but have requests from the gateway."""
+        ...
+
+    async def gateway_report(self) -> GatewayReport | None:
+        """Return the gateway's counts and problems; None while this node needs no gateway."""
+        ...
+
+    async def repair_gateway(self) -> None:
+        """Let the gateway repeat its failed steps. Call it every few seconds."""
         ...
 
     async def count_connections(self, services: Collection[str]) -> ConnectionCounts | None:

@@ -14,6 +14,7 @@ from agent.core.overlay_updates import merge_updates
 from agent.ports.dispatcher import Dispatcher
 from agent.ports.overlay import OverlayPlane
 from agent.swarm.connections import CountedConnections
+from agent.swarm.gateway import Confirmations, GatewayWatch
 from agent.swarm.session import NoNews
 from api.errors import SkepError, Unavailable, Unsupported
 from api.types.cluster_networks import ClusterNetwork
@@ -72,6 +73,8 @@ class NodeOverlays:
         self._none_attaches = asyncio.Event()
         self._none_attaches.set()
         self._keeping = asyncio.Lock()
+        self._confirmations = Confirmations(plane, clock)
+        self._gateway = GatewayWatch(plane, clock)
         self.connections = CountedConnections(plane, clock)
 
     @property
@@ -171,6 +174,9 @@ class NodeOverlays:
             self._age_flows(),
             self._watch_keys(dispatcher, session_id),
             self.connections.count(),
+            self._gateway.report(dispatcher, session_id),
+            self._gateway.repair(),
+            self._confirmations.follow_draining(dispatcher, session_id),
         ]
 
     async def take_over(self, update: OverlayUpdate) -> bool:
@@ -179,6 +185,7 @@ class NodeOverlays:
         The failure of one network does not affect the others.
         """
         is_whole = True
+        await self._plane.prepare_routes(update, self._node_id())
         if update.is_complete:
             self._announced = {each.network_id for each in update.networks}
             self._leaving |= self._plane.known() - self._announced
@@ -192,6 +199,8 @@ class NodeOverlays:
         # in use.
         if update.keys is not None:
             is_whole = await self._set_keys(update.keys) and is_whole
+        await self._plane.apply_routes(update)
+        self._gateway.note_update()
         return is_whole
 
     async def _set_keys(self, keys: Sequence[OverlayKey]) -> bool:
@@ -229,6 +238,7 @@ class NodeOverlays:
 
         This happens some time after a failure, whose cause may have passed.
         """
+        await self._confirmations.reset()
         inbox = _Inbox()
         hearing = asyncio.ensure_future(inbox.hear(dispatcher.overlays(session_id)))
         again: asyncio.Future[None] | None = None
@@ -237,7 +247,7 @@ class NodeOverlays:
                 self._session = dispatcher, session_id
                 if not await self.take_over(update) and again is None:
                     again = asyncio.ensure_future(self._end_later(inbox, again_s))
-                await dispatcher.confirm_overlays(session_id, update.sequence)
+                await self._confirmations.confirm(dispatcher, session_id, update.sequence)
             if not hearing.done():
                 return False
             await hearing

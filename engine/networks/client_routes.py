@@ -14,6 +14,7 @@ from engine.core.networks.firewall import MasqueradedClients
 from engine.networks.env import NetworksEnv
 from engine.networks.gateway import gateways, publishing
 from engine.networks.record import SandboxRecord
+from engine.networks.sandbox import GATEWAY_SANDBOX
 
 
 def masqueraded_clients(env: NetworksEnv) -> set[MasqueradedClients]:
@@ -33,12 +34,16 @@ def _clients_of(env: NetworksEnv, sandbox: SandboxRecord) -> Iterator[Masquerade
         for endpoint in sandbox.endpoints
         if (network := env.store.find(endpoint.network_id)) is not None
     ]
-    if not sandbox.publications and not any(network.is_ingress for network, _ in pairs):
+    is_gateway = sandbox.container_id == GATEWAY_SANDBOX
+    is_published = sandbox.publications or any(network.is_ingress for network, _ in pairs)
+    if not is_published and not is_gateway:
         return
     target = publishing(gateways(pairs)).settings
     addresses = {4: target.IPAddress, 6: target.GlobalIPv6Address}
-    for network, _ in pairs:
-        for subnet in () if network.bridge else network.subnets:
+    for network, endpoint in pairs:
+        # The gateway routes its answers by their source, so only its own addresses capture any.
+        subnets = endpoint.addresses if is_gateway else [each.subnet for each in network.subnets]
+        for subnet in () if network.bridge else subnets:
             # Earlier releases stored subnets with a zone, which nftables cannot parse.
-            if "%" not in subnet.subnet and (address := addresses[version_of(subnet.subnet)]):
-                yield MasqueradedClients(address, subnet.subnet)
+            if "%" not in subnet and (address := addresses[version_of(subnet)]):
+                yield MasqueradedClients(address, subnet)

@@ -16,6 +16,7 @@ from api.types.networks import (
 )
 from engine.networks.env import NetworksEnv
 from engine.networks.record import NetworkRecord, SandboxRecord, SubnetRecord
+from engine.networks.sandbox import GATEWAY_SANDBOX
 from process.times import to_api_time
 
 _SECOND_NS = 1_000_000_000
@@ -25,7 +26,9 @@ async def inspect(env: NetworksEnv, ref: str) -> Network:
     """Return a network with the containers on it. Errors: NoSuchNetwork, AmbiguousPrefix."""
     record = env.store.get(ref)
     containers = {
-        box.container_id: _resource(box, record.id) for box in env.store.sandboxes_on(record.id)
+        box.container_id: _resource(box, record.id)
+        for box in env.store.sandboxes_on(record.id)
+        if box.container_id != GATEWAY_SANDBOX
     }
     subnets = {str(each.network): each.status() for each in env.store.subnets(record.id)}
     return msgspec.structs.replace(

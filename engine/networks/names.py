@@ -8,6 +8,7 @@ from api.ids import short_id
 from engine.core.networks.dns import Entry, View
 from engine.networks.gateway import by_priority
 from engine.networks.record import NetworkRecord, SandboxRecord
+from engine.networks.sandbox import GATEWAY_SANDBOX
 
 DEFAULT_BRIDGE = "bridge"
 OUTSIDE = "docker_gwbridge"
@@ -23,6 +24,8 @@ def dns_names(
 
 def entries_of(record: SandboxRecord) -> dict[str, Entry]:
     """Return a sandbox's names and addresses, by network id; the default bridge has none."""
+    if record.container_id == GATEWAY_SANDBOX:
+        return {}  # its names could hide those of a service
     return {
         each.network_id: Entry(
             names=tuple(each.settings.DNSNames),

@@ -53,7 +53,7 @@ async def _open(env: NetworksEnv, request: SandboxRequest, wanted: list[Wanted])
     if env.store.sandbox(request.container_id) is not None:
         await close_sandbox(env, request.container_id)
     async with env.store.lock(request.container_id), AsyncExitStack() as undo:
-        if needs_outside(env, networks):
+        if request.needs_outside or needs_outside(env, networks):
             networks.append(await outside_network(env))
         check_apart(networks)
         endpoints = await _endpoints(env, request, networks, undo)

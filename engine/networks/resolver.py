@@ -9,16 +9,16 @@ from engine.core.networks.dns_memory import AnswerMemory
 from engine.networks.env import NetworksEnv
 from engine.networks.names import DEFAULT_BRIDGE
 from engine.networks.record import SandboxRecord
-from engine.networks.sandbox import INGRESS_SANDBOX
+from engine.networks.sandbox import OWN_SANDBOXES
 
 
 def needs_resolver(record: SandboxRecord) -> bool:
     """Tell whether a container can resolve other containers' names.
 
-    The default bridge has no names, and the ingress sandbox asks for none.
+    The default bridge has no names, and the node's own sandboxes ask for none.
     """
     has_names = any(each.network_name != DEFAULT_BRIDGE for each in record.endpoints)
-    return has_names and record.container_id != INGRESS_SANDBOX
+    return has_names and record.container_id not in OWN_SANDBOXES
 
 
 async def open_resolver(env: NetworksEnv, record: SandboxRecord) -> None:

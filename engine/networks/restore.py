@@ -17,7 +17,7 @@ from engine.networks.predefined import ensure_predefined
 from engine.networks.publish import forward_ports, needs_process
 from engine.networks.record import SandboxRecord
 from engine.networks.resolver import open_resolver
-from engine.networks.sandbox import INGRESS_SANDBOX
+from engine.networks.sandbox import OWN_SANDBOXES
 
 log = structlog.get_logger(__name__)
 
@@ -34,8 +34,9 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
     """
     sandboxes = await env.store.load()
     alive = {*running}
-    if await env.links.has_namespace(INGRESS_SANDBOX):
-        alive.add(INGRESS_SANDBOX)
+    for key in OWN_SANDBOXES:
+        if await env.links.has_namespace(key):
+            alive.add(key)
     kept = [each for each in sandboxes if each.container_id in alive]
     for record in kept:
         env.store.hold(record)

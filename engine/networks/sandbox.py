@@ -10,6 +10,9 @@ from engine.ports.network import UserNamespace
 
 # The container id of the sandbox through which a node reaches other nodes' tasks.
 INGRESS_SANDBOX = "ingress-sbox"
+# The container id of the sandbox in which the node's HTTP proxy runs.
+GATEWAY_SANDBOX = "gateway-sbox"
+OWN_SANDBOXES = frozenset({INGRESS_SANDBOX, GATEWAY_SANDBOX})
 # The daemon's own namespace, for threads that enter no other.
 HOST = "/proc/thread-self/ns/net"
 
@@ -20,7 +23,8 @@ class SandboxRequest:
 
     `endpoints` are by network name or id (none in mode `none`). `exposed` and the keys of
     `port_bindings` have the form "80/tcp". `nameservers` resolve outside names. `owner` is the user
-    namespace for the network namespace, None for the host's.
+    namespace for the network namespace, None for the host's. With `needs_outside`, the sandbox is
+    on the bridge to the outside whatever its other networks.
     """
 
     container_id: str
@@ -32,6 +36,7 @@ class SandboxRequest:
     publish_all: bool = False
     nameservers: tuple[str, ...] = ()
     owner: UserNamespace | None = None
+    needs_outside: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

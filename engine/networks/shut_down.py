@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from engine.networks.bridge import widen_outside_routes
 from engine.networks.env import NetworksEnv
-from engine.networks.sandbox import INGRESS_SANDBOX
+from engine.networks.sandbox import INGRESS_SANDBOX, OWN_SANDBOXES
 
 
 async def shut_down(env: NetworksEnv) -> None:
     """Take the firewall's table, and our rules in others' chains, away if no sandbox is open.
 
-    `restore` sets them up again. Errors: Internal.
+    `restore` sets them up again. With live restore, the HTTP gateway serves on like a container.
+    Errors:  Internal.
     """
-    if any(each.container_id != INGRESS_SANDBOX for each in env.store.all_sandboxes()):
+    closable = {INGRESS_SANDBOX} if env.settings.current.live_restore else OWN_SANDBOXES
+    if any(each.container_id not in closable for each in env.store.all_sandboxes()):
         await widen_outside_routes(env)
         return
     for driver in reversed(env.drivers.all()):

@@ -9,6 +9,7 @@ import structlog
 from api.errors import SkepError
 from engine.core.overlay.balance import Balance
 from engine.networks.record import SandboxRecord
+from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.env import OverlayEnv
 from engine.overlay.space import known_overlay, overlays
 from engine.ports.overlay import Transaction
@@ -21,6 +22,8 @@ _NONE: Mapping[str, Mapping[str, int]] = {}
 async def balance_sandbox(env: OverlayEnv, record: SandboxRecord) -> None:
     """Let a sandbox reach exactly the services of its overlay networks. Errors: Internal."""
     container_id = record.container_id
+    if container_id == GATEWAY_SANDBOX:
+        return  # it connects to tasks only
     networks = overlays(env, record)
     if not networks and container_id not in env.state.balances:
         return

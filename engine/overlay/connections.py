@@ -9,9 +9,10 @@ from msgspec import Struct, field
 
 from api.errors import SkepError
 from api.types.connections import ConnectionCount
+from engine.core.networks.sandbox import host_link_name
 from engine.core.overlay.connections import ConnectionTable, Key
 from engine.networks.record import NetworkRecord
-from engine.networks.sandbox import HOST
+from engine.networks.sandbox import GATEWAY_SANDBOX, HOST
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import outside_addresses
 from engine.overlay.space import overlays
@@ -150,7 +151,9 @@ def _new_table(env: OverlayEnv, key: str) -> ConnectionTable:
     """Return a table. The host's has the firewall's prefix, since daemons may share a host."""
     is_host = key == _HOST_KEY
     name = f"{env.networks.settings.current.firewall_table}-connections" if is_host else TABLE
-    return ConnectionTable(name, is_host=is_host)
+    # The gateway reuses good connections and repeats failed ones, so its counts would mislead.
+    gateway_link = host_link_name(GATEWAY_SANDBOX, key)
+    return ConnectionTable(name, is_host=is_host, ignored_link=gateway_link)
 
 
 def _path(env: OverlayEnv, key: str) -> str:

@@ -30,6 +30,7 @@ from engine.overlay.balance import balance_sandbox, stop_balancing
 from engine.overlay.connections import stop_counting_host
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import delete_flows_to_endpoints
+from engine.overlay.gateway import close_gateway
 from engine.overlay.ingress import close_ingress
 from engine.overlay.space import adopt_space, close_unused_spaces, open_space, sweep_spaces
 from engine.overlay.tunnel_guard import tunnel_ports
@@ -93,11 +94,15 @@ class OverlayDriver(NetworkDriver):
     async def follow(self, sandbox: SandboxRecord) -> None:
         """Balance the services of all networks that the sandbox is on."""
         await balance_sandbox(self._env, sandbox)
+        if self._env.state.gateway is not None:
+            await self._env.state.gateway.steer(sandbox.container_id)
 
     def leave(self, sandbox: SandboxRecord) -> None:
         """Release the sandbox's addresses, and stop balancing in it."""
         release_addresses(self._env, sandbox.container_id, sandbox.endpoints)
         stop_balancing(self._env, sandbox.container_id)
+        if self._env.state.gateway is not None:
+            self._env.state.gateway.forget(sandbox.container_id)
 
     async def left(self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]) -> None:
         """Close the namespaces of networks without containers on this node."""
@@ -136,6 +141,7 @@ class OverlayDriver(NetworkDriver):
 
     async def shut_down(self) -> None:
         """Stop publishing services' ports on this node."""
+        await close_gateway(self._env)
         if self._env.networks.store.sandbox(INGRESS_SANDBOX) is not None:
             await stop_counting_host(self._env)
             await close_ingress(self._env)

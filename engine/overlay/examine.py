@@ -12,6 +12,7 @@ from engine.core.overlay.discovery import service_entries
 from engine.core.overlay.overlay import Change, difference
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver
+from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.encryption import encryption_change, is_encrypted, wanted_encryption
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress_examine import examine_ingress, slot_lines
@@ -25,18 +26,19 @@ async def examine(env: OverlayEnv) -> list[str]:
     """Return a line for each difference, [] if there is none.
 
     Covers namespaces, tunnels, forwarding and neighbour tables, balanced addresses, published
-    ports, DNS answers, and encryption. A second look, with all networks locked, rules out changes
-    that were in progress.
+    ports, DNS answers, encryption, and the HTTP gateway. A second look, with all networks locked,
+    rules out changes that were in progress.
     Errors:  Internal.
     """
+    of_gateway = [] if env.state.gateway is None else await env.state.gateway.examine()
     found = await _differences(env)
     if not found:
-        return []
+        return of_gateway
     async with AsyncExitStack() as stack:
         for network_id in sorted(each.id for each in overlays(env)):
             await stack.enter_async_context(env.state.lock(network_id))
         lasting = set(await _differences(env))
-    return [each for each in found if each in lasting]
+    return [each for each in found if each in lasting] + of_gateway
 
 
 async def _differences(env: OverlayEnv) -> list[str]:
@@ -129,7 +131,7 @@ def _state_lines(change: esp.Change) -> Iterator[str]:
 
 async def _balance(env: OverlayEnv, box: SandboxRecord) -> list[str]:
     known = [known_overlay(env, each) for each in overlays(env, box)]
-    if not known:
+    if not known or box.container_id == GATEWAY_SANDBOX:
         return []
     if any(map(_is_untold, known)):
         return []

@@ -17,7 +17,7 @@ import structlog
 
 from engine.core.overlay.mesh import Port
 from engine.networks.record import EndpointRecord, SandboxRecord
-from engine.networks.sandbox import HOST, INGRESS_SANDBOX
+from engine.networks.sandbox import HOST, INGRESS_SANDBOX, OWN_SANDBOXES
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import Flow
 from engine.overlay.unweighted import note_weights
@@ -158,7 +158,7 @@ async def _delete_on_network(
 ) -> None:
     """Delete flows in the namespaces of a network's containers, and in the ingress sandbox."""
     ids = [each.container_id for each in env.networks.store.sandboxes_on(network_id)]
-    own = [env.networks.links.namespace_path(each) for each in ids if each != INGRESS_SANDBOX]
+    own = [env.networks.links.namespace_path(each) for each in ids if each not in OWN_SANDBOXES]
     await _delete(env, own, addresses, kinds, by_sockets=by_sockets)
     if INGRESS_SANDBOX in ids and env.state.published_ports:
         passing = [env.networks.links.namespace_path(INGRESS_SANDBOX)]

@@ -73,8 +73,9 @@ async def close_ingress(env: OverlayEnv) -> None:
     Errors:  Internal.
     """
     state = env.state
-    for port in list(state.published_ports):
-        _release(env, port)
+    for port in state.published_ports:
+        release_port(env, port)
+    state.published_ports.clear()
     host = state.host_mesh or host_mesh(env)
     state.host_mesh = state.sandbox_mesh = None
     state.published.clear()
@@ -270,17 +271,18 @@ def _hold_ports(env: OverlayEnv) -> None:
     state = env.state
     wanted = {port for service in state.published.values() for port in _ports(service)}
     for port in state.published_ports - wanted:
-        _release(env, port)
+        release_port(env, port)
+        state.published_ports.discard(port)
     for port in wanted - state.published_ports:
         try:
-            _reserve(env, port)
+            reserve_port(env, port)
         except SkepError as error:
             log.warning("network.port_not_reserved", port=port[1], error=error.message)
             continue
         state.published_ports.add(port)
 
 
-def _reserve(env: OverlayEnv, port: Port) -> None:
+def reserve_port(env: OverlayEnv, port: Port) -> None:
     """Reserve a port in each IP family that the host has. Errors: PortInUse."""
     with ExitStack() as undo:
         for address in _ANY:
@@ -296,7 +298,7 @@ def _reserve(env: OverlayEnv, port: Port) -> None:
         undo.pop_all()
 
 
-def _release(env: OverlayEnv, port: Port) -> None:
+def release_port(env: OverlayEnv, port: Port) -> None:
+    """Release a reserved port."""
     for address in _ANY:
         env.networks.reservations.release(port[0], address, port[1])
-    env.state.published_ports.discard(port)

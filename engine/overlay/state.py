@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
@@ -15,9 +15,10 @@ from engine.core.overlay.mesh import Mesh, Port
 from engine.core.overlay.overlay import PeerTable, Tunnel
 from engine.core.overlay.source_guard import SourceGuard
 from engine.core.overlay.tunnel_guard import TunnelGuard
-from engine.networks.sandbox import INGRESS_SANDBOX
+from engine.networks.sandbox import OWN_SANDBOXES
 from engine.overlay.encryption_state import EncryptionState
 from engine.ports.attachments import Attachments, NoAttachments
+from engine.ports.gateway import NodeGateway
 
 
 class Flow(NamedTuple):
@@ -64,8 +65,8 @@ class OverlayState:
         self.encryption = EncryptionState()
         self.balances: dict[str, Balance] = {}
         self.restored: set[str] = set()
-        # Containers with addresses from the managers' updates: tasks and the ingress sandbox.
-        self.placed: set[str] = {INGRESS_SANDBOX}
+        # Containers with addresses from the managers' updates: tasks and the node's own sandboxes.
+        self.placed: set[str] = set(OWN_SANDBOXES)
         self.attachments: Attachments = NoAttachments()
         # Reserved addresses without a sandbox so far: (container's id, network's id).
         self.granted: set[tuple[str, str]] = set()
@@ -73,6 +74,9 @@ class OverlayState:
         self.published_ports: set[Port] = set()
         self.host_mesh: Mesh | None = None
         self.sandbox_mesh: Mesh | None = None
+        # The HTTP gateway is loaded with the node's first route.
+        self.gateway: NodeGateway | None = None
+        self.load_gateway: Callable[[], Awaitable[NodeGateway]] | None = None
         self.guard: TunnelGuard | None = None
         # Targets that left their service, and targets that are gone, each with the number of
         # `age_flows` calls since then.

@@ -5,7 +5,7 @@ Every call is atomic: when it raises, cancelled calls included, it has ended and
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -101,6 +101,12 @@ class Links(Protocol):
 
     async def set_default_routes(self, key: str, routes: Sequence[Route]) -> None:
         """Replace a namespace's default routes by these, one per family. Errors: Internal."""
+
+    async def route_by_source(self, key: str, routes: Mapping[str, Route]) -> None:
+        """Send all packets from these addresses of a namespace by these routes. Errors: Internal.
+
+        Idempotent. Does nothing on a kernel without routing rules.
+        """
 
     async def ensure_parent(self, name: str) -> bool:
         """Create the parent "eth0.10", a VLAN of eth0, or a dummy if its name is "dm-...".

@@ -123,10 +123,13 @@ class Balancers(Protocol):
         """
         ...
 
-    async def elements(self, namespace_path: str, table: str, family: str = INET) -> set[str]:
+    async def elements(
+        self, namespace_path: str, table: str, family: str = INET, *, with_maps: bool = False
+    ) -> set[str]:
         """Return the elements of the table's sets, such as "senders4 4789 . 4097 . 10.0.0.1".
 
-        Skips interval sets. Returns nothing if there is no such table. Errors: Internal.
+        Skips interval sets. `with_maps` adds those of maps: "routes4 80 : 10.0.0.1 . 81".
+        Returns nothing if there is no such table. Errors: Internal.
         """
         ...
 

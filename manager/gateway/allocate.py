@@ -22,16 +22,21 @@ from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.networks import GatewayNetworks
+from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
 _SCHEMA = FIELDS[Node]["gateway_networks"]
+# After an update has taken a route from a network, its requests in progress may still finish.
+_LINGER_S = 30.0
 
 
 class GatewayAllocator:
     """The gateways' part of the allocator's loop, with which it shares the addresses."""
 
-    def __init__(self, view: View, allocation: Allocation) -> None:
+    def __init__(self, view: View, allocation: Allocation, clock: Clock) -> None:
+        self._clock = clock
+        self._linger_until_s: dict[str, float] = {}
         self._allocation = allocation
         self._networks = GatewayNetworks(view.services, allocation.ingress_id)
         self._due = {node.id for node in view.nodes}
@@ -46,8 +51,12 @@ class GatewayAllocator:
                 if is_new and self._networks.is_client(task):
                     self._due.add(task.node_id)
             case Service() as service:
+                before = self._networks.of_service(service.id)
                 if self._networks.note_service(service, is_gone=is_gone):
                     self._due.update(node.id for node in view.nodes)
+                if not is_gone:
+                    unneeded = before - self._networks.of_service(service.id)
+                    self._linger_until_s |= dict.fromkeys(unneeded, self._clock.now_s() + _LINGER_S)
             case Network() as network:
                 if network.spec.Ingress:
                     self._networks = GatewayNetworks(view.services, self._allocation.ingress_id)
@@ -58,12 +67,14 @@ class GatewayAllocator:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether a gateway still lacks an address; `changes` tries again."""
+        """Whether a gateway lacks an address, or must give one up later; `changes` tries again."""
         return bool(self._waiting)
 
     def changes(self, view: View) -> list[Callable[[Transaction], None]]:
         """Allocate for the scheduled nodes, and return the changes to store."""
         due, self._due = self._due | self._waiting, set()
+        now_s = self._clock.now_s()
+        self._linger_until_s = {id_: s for id_, s in self._linger_until_s.items() if s > now_s}
         known, self._waiting = self._waiting, set()
         changes: list[Callable[[Transaction], None]] = []
         for node in filter(None, map(view.nodes.get, sorted(due))):
@@ -74,7 +85,11 @@ class GatewayAllocator:
 
     def _attachments(self, view: View, node: Node, *, is_quiet: bool) -> Iterator[TaskNetwork]:
         members = (task for task in view.tasks.by(node=node.id) if is_member(task))
-        for network_id in self._networks.of_node(node, members):
+        needed = set(self._networks.of_node(node, members))
+        present = {each.network_id for each in node.gateway_networks}
+        if lingering := (present & self._linger_until_s.keys()) - needed:
+            self._waiting.add(node.id)
+        for network_id in sorted(needed | lingering):
             if network_id not in view.networks:
                 continue
             if view.schema < _SCHEMA:  # an older release stored the label

@@ -40,7 +40,7 @@ class AllocateLoop:
         self._store = store
         self._clock = clock
         self._given = Allocation(store.view())
-        self._gateways = GatewayAllocator(store.view(), self._given)
+        self._gateways = GatewayAllocator(store.view(), self._given, clock)
         self._services: dict[str, None] = {}
         self._tasks: dict[str, None] = {}
         self._nodes: dict[str, None] = {}
@@ -55,7 +55,7 @@ class AllocateLoop:
     def look(self, view: View) -> None:
         """Read all allocations; schedule objects that lack one."""
         self._given = Allocation(view)
-        self._gateways = GatewayAllocator(view, self._given)
+        self._gateways = GatewayAllocator(view, self._given, self._clock)
         self._look_at_services(view)
         self._tasks = {each.id: None for each in view.tasks if _is_new(each)}
         self._nodes = {each.id: None for each in view.nodes}

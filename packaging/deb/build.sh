@@ -102,7 +102,7 @@ control() {
         -e "s/@PYTHON@/$python/g" -e "s/@NEXT@/$next/" \
         -e "s/@SIZE@/$(du -sk "$root" | cut -f1)/" packaging/deb/control >"$root/DEBIAN/control"
     echo /etc/skep/daemon.json >"$root/DEBIAN/conffiles"
-    install -m 755 packaging/deb/postinst packaging/deb/prerm packaging/deb/postrm "$root/DEBIAN/"
+    install -m 755 packaging/deb/{preinst,postinst,prerm,postrm} "$root/DEBIAN/"
 }
 
 packaging/environment.sh run

@@ -34,6 +34,7 @@ import pytest
 from engine.adapters.network.netns import enter_network
 from tests.cluster.host import Host
 from tests.cluster.hosts import Cluster
+from tests.cluster.lan import kill_all, run
 from tests.root.images import ImageFile, ImageSpec, busybox_layer, docker_archive, make_layer
 from tests.root.node import wait_until
 
@@ -116,6 +117,15 @@ def load_web(hosts: Cluster, versions: Mapping[str, Mapping[str, str]] = VERSION
     archive = web_archive(versions)
     with ThreadPoolExecutor(len(hosts)) as pool:
         list(pool.map(lambda host: host.docker("load", stdin=archive), hosts))
+
+
+def cut_power(host: Host) -> None:
+    """End a host's processes, mounts and firewall, as a reboot does; `start` boots it again."""
+    host.crash()
+    kill_all(host.network.processes(host.number))
+    for mount in reversed(host.mounts()):
+        run("umount", "-l", mount)
+    host.run("nft", "flush", "ruleset")
 
 
 def host_space(host: Host) -> Path:

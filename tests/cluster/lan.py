@@ -7,6 +7,7 @@ takes links, addresses and rules along. So many networks can stand beside one an
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 from collections.abc import Iterable
@@ -78,9 +79,12 @@ class Lan:
         return f"{_PREFIX6}{_FIRST_HOST + number}"
 
     def processes(self, number: int) -> list[int]:
-        """Return who runs in a host's network, and their children, containers' processes too."""
+        """Return the processes of a host: those in its network, its gateway, and their children."""
         inode = os.stat(f"/run/netns/{self.namespace(number)}").st_ino
-        return descendants(pid for pid in _all_pids() if _network_of(pid) == inode)
+        script = re.compile(rf"/skep-{self.name}-{number}(-\w+)?/exec/gateway/".encode())
+        return descendants(
+            pid for pid in _all_pids() if _network_of(pid) == inode or script.search(_command(pid))
+        )
 
     def cut(self, *senders: int, to: Iterable[int]) -> None:
         """Drop what these hosts send to those; the other way stays open."""
@@ -170,6 +174,13 @@ def _network_of(pid: int) -> int:
         return os.stat(f"/proc/{pid}/ns/net").st_ino
     except OSError:
         return 0
+
+
+def _command(pid: int) -> bytes:
+    try:
+        return Path(f"/proc/{pid}/cmdline").read_bytes()
+    except OSError:
+        return b""
 
 
 def descendants(pids: Iterable[int]) -> list[int]:

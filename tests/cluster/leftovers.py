@@ -35,11 +35,12 @@ def swarms_traces(host: Host) -> list[str]:
     """Return what is on a host of a swarm that it is not in: networks, links, files, mounts."""
     scopes = host.docker("network", "ls", "--format", "{{.Name}} {{.Scope}}").stdout.splitlines()
     links = host.run("ip", "-o", "link", "show", "type", "vxlan").splitlines()
-    spaces = [each for each in host.leftovers()["netns"] if "ingress" in each]
+    spaces = [each for each in host.leftovers()["netns"] if each.endswith("-sbox")]
     return [
         *(each for each in scopes if each.endswith(" swarm")),
         *links,
         *spaces,
+        *map(str, (host.root / "exec").glob("gateway")),
         *map(str, (host.root / "exec" / "tasks").glob("*")),
         *map(str, (host.root / "data" / "swarm").glob("*")),
     ]

@@ -18,6 +18,7 @@ from agent.ports.dispatcher import (
 )
 from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
+from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import OverlayUpdate, Place, Settled
 from api.types.tasks import TaskStatus
@@ -69,6 +70,9 @@ class FakeManager:
     settled_tasks: list[str] = field(default_factory=list)
     settled_answers: list[Settled | SkepError] = field(default_factory=list)
     confirmed: list[int] = field(default_factory=list)
+    draining: list[set[str]] = field(default_factory=list)
+    gateway_reports: list[GatewayReport] = field(default_factory=list)
+    report_errors: list[SkepError] = field(default_factory=list)
     places: list[Place] = field(default_factory=list)
     kept: list[set[tuple[str, str]]] = field(default_factory=list)
     renewals: int = 0
@@ -118,10 +122,20 @@ class FakeManager:
         while True:
             yield await self.overlay_news.get()
 
-    async def confirm_overlays(self, session_id: str, sequence: int) -> None:
+    async def confirm_overlays(
+        self, session_id: str, sequence: int, draining: Collection[str] = ()
+    ) -> None:
         """Note the confirmation."""
         del session_id
         self.confirmed.append(sequence)
+        self.draining.append(set(draining))
+
+    async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
+        """Note the report, or raise the next prepared error."""
+        del session_id
+        if self.report_errors:
+            raise self.report_errors.pop(0)
+        self.gateway_reports.append(report)
 
     async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
         """Give the next prepared answer; without one, the task may stop."""

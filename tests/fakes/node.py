@@ -363,6 +363,9 @@ class _Links:
     async def set_default_routes(self, key: str, routes: object) -> None:
         self._machine.step("routes")
 
+    async def route_by_source(self, key: str, routes: object) -> None:
+        return
+
     async def ensure_bridge(self, order: BridgeOrder) -> None:
         return
 

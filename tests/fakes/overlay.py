@@ -178,9 +178,11 @@ class FakeBalancers:
         del namespace_path, table
         return {}
 
-    async def elements(self, namespace_path: str, table: str, family: str = INET) -> set[str]:
+    async def elements(
+        self, namespace_path: str, table: str, family: str = INET, *, with_maps: bool = False
+    ) -> set[str]:
         """Return nothing."""
-        del namespace_path, table, family
+        del namespace_path, table, family, with_maps
         return set()
 
     async def counters(

@@ -9,7 +9,8 @@ from agent.swarm.overlay import NodeOverlays
 from api.errors import Internal
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
-from api.types.overlay import NetworkUpdate, OverlayKey
+from api.types.gateway import GatewayReport
+from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 from process.clock import Clock
 
 
@@ -30,6 +31,10 @@ class FakeOverlayPlane:
         self.keys: list[tuple[OverlayKey, ...]] = []
         self.counted: list[tuple[str, ...]] = []
         self.connections: ConnectionCounts | None = {}
+        self.routed: list[OverlayUpdate] = []
+        self.draining_tasks: frozenset[str] = frozenset()
+        self.report: GatewayReport | None = None
+        self.repairs = 0
 
     def known(self) -> set[str]:
         """Return what was put."""
@@ -77,6 +82,25 @@ class FakeOverlayPlane:
         if news.network_id in self.failing:
             raise Internal("no room in the kernel")
         self.applied.append(news)
+
+    async def prepare_routes(self, update: OverlayUpdate, node_id: str) -> None:
+        """Do nothing."""
+
+    async def apply_routes(self, update: OverlayUpdate) -> None:
+        """Note the update."""
+        self.routed.append(update)
+
+    async def draining(self) -> frozenset[str]:
+        """Return what a test says."""
+        return self.draining_tasks
+
+    async def gateway_report(self) -> GatewayReport | None:
+        """Return what a test says."""
+        return self.report
+
+    async def repair_gateway(self) -> None:
+        """Count the call."""
+        self.repairs += 1
 
 
 def idle_overlays(clock: Clock) -> NodeOverlays:

@@ -6,7 +6,7 @@ import asyncio
 import errno
 import os
 import socket
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from ipaddress import ip_interface
 from pathlib import Path
 from typing import TypeVar
@@ -34,6 +34,7 @@ _GONE = {errno.ENODEV, errno.ENOENT}
 _AT_ONCE = 8
 _PORTS_OF_GUESTS = frozenset({"veth", "tun"})
 _GOES_BY_ITSELF_S = 3.0
+_SOURCE_TABLE = 100
 _MOST_ROUTES = 64
 _IPV6 = Path("/proc/sys/net/ipv6")
 _FORWARDING = {4: "net/ipv4/ip_forward", 6: "net/ipv6/conf/all/forwarding"}
@@ -99,6 +100,10 @@ class KernelLinks:
     async def set_default_routes(self, key: str, routes: Sequence[Route]) -> None:
         """Give a namespace these default routes and no others. Errors: Internal."""
         await self._run(lambda: _set_default_routes(self._directory / key, routes))
+
+    async def route_by_source(self, key: str, routes: Mapping[str, Route]) -> None:
+        """Send all packets from these addresses by these routes. Errors: Internal."""
+        await self._run(lambda: _route_by_source(self._directory / key, routes))
 
     async def ensure_parent(self, name: str) -> bool:
         """Create a parent; return False if it exists. Errors: Internal, InvalidArgument."""
@@ -412,6 +417,18 @@ def _set_default_routes(path: Path, routes: Sequence[Route]) -> None:
         for route in routes:
             index = socket.if_nametoindex(route.link)
             inside.send(netlink.add_default_route(index, route.gateway))
+
+
+def _route_by_source(path: Path, routes: Mapping[str, Route]) -> None:
+    fine = {errno.EEXIST, errno.EOPNOTSUPP, errno.EAFNOSUPPORT}
+    with namespaces.inside(path, "add a routing rule") as inside:
+        for source, route in routes.items():
+            index = socket.if_nametoindex(route.link)
+            inside.send(
+                netlink.add_default_route(index, route.gateway, _SOURCE_TABLE),
+                netlink.add_source_rule(source, _SOURCE_TABLE),
+                fine=fine,
+            )
 
 
 def _delete_default_routes(inside: NetlinkSocket, family: int) -> None:

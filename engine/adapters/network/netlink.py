@@ -28,6 +28,7 @@ _ERROR, _DONE = 2, 3
 NEW_LINK, DELETE_LINK, GET_LINK = 16, 17, 18
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
 NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
+NEW_RULE = 32
 
 _REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
 _CREATE, _EXCLUSIVE = 0x400, 0x200
@@ -53,6 +54,7 @@ _BRPORT_MODE, _BRPORT_ISOLATED = 4, 33
 _IFA_ADDRESS, _IFA_LOCAL = 1, 2
 _IFA_FLAG_NODAD, _IFA_FLAG_PERMANENT = 0x02, 0x80
 _RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_TABLE = 1, 4, 5, 15
+_FRA_SRC, _FRA_PRIORITY, _RULE_TO_TABLE = 2, 6, 1
 _IFF_UP = 1
 _TABLE_MAIN, _PROTOCOL_BOOT, _TYPE_UNICAST, _SCOPE_LINK = 254, 3, 1, 253
 _ANY_SCOPE = 255
@@ -302,14 +304,22 @@ def delete_address(index: int, address: str) -> Message:
     return Message(DELETE_ADDRESS, _CHANGE, _address_body(index, address))
 
 
-def add_default_route(index: int, gateway: str) -> Message:
+def add_default_route(index: int, gateway: str, table: int = _TABLE_MAIN) -> Message:
     """Add a default route to the gateway, over this interface."""
     family, packed = _family(gateway), ip_address(gateway).packed
-    head = struct.pack(
-        "=BBBBBBBBI", family, 0, 0, 0, _TABLE_MAIN, _PROTOCOL_BOOT, 0, _TYPE_UNICAST, 0
-    )
+    head = struct.pack("=BBBBBBBBI", family, 0, 0, 0, table, _PROTOCOL_BOOT, 0, _TYPE_UNICAST, 0)
     body = head + attribute(_RTA_GATEWAY, packed) + attribute(_RTA_OIF, u32(index))
     return Message(NEW_ROUTE, _MAKE, body)
+
+
+def add_source_rule(source: str, table: int) -> Message:
+    """Look up the routes of packets from an address in another table, before the main one."""
+    packed = ip_address(source).packed
+    head = struct.pack(
+        "=BBBBBBBBI", _family(source), 0, 8 * len(packed), 0, table, 0, 0, _RULE_TO_TABLE, 0
+    )
+    body = head + attribute(_FRA_SRC, packed) + attribute(_FRA_PRIORITY, u32(table))
+    return Message(NEW_RULE, _MAKE, body)
 
 
 def add_near_route(index: int, subnet: str) -> Message:

@@ -81,13 +81,20 @@ class SandboxNft:
                 targets[spelled] = targets.get(spelled, 0) + 1
         return found
 
-    async def elements(self, namespace_path: str, table: str, family: str = INET) -> set[str]:
-        """Return the elements of the table's sets, each behind its set's name.
+    async def elements(
+        self, namespace_path: str, table: str, family: str = INET, *, with_maps: bool = False
+    ) -> set[str]:
+        """Return the elements of the table's sets, and perhaps maps, each behind its name.
 
         Skips interval sets.
         """
         listed = await in_own_thread(lambda: _list(Path(namespace_path), table, family))
-        return {
+        mapped = {
+            f"{item['map']['name']} {_spelled_element(key)} : {_spelled_element(value)}"
+            for item in (listed if with_maps else ())
+            for key, value in item.get("map", {}).get("elem", [])
+        }
+        return mapped | {
             f"{item['set']['name']} {_spelled_element(element)}"
             for item in listed
             if "interval" not in item.get("set", {}).get("flags", [])

@@ -71,7 +71,7 @@ chain arriving {
     type filter hook prerouting priority 10; policy accept;
     @th,109,2 0 accept
     meta l4proto != tcp accept
-    iifname != "vx*" jump requests
+    iifname != "vx*" IGNORED jump requests
     jump answers
 }
 """
@@ -101,12 +101,13 @@ class ConnectionTable:
     """The counting table of one network or of the host.
 
     `rebuild` and `change` return transactions and assume that they succeed; after a failure, call
-    `rebuild`.
+    `rebuild`. Connections that begin at a network's `ignored_link` are not counted.
     """
 
-    def __init__(self, name: str, *, is_host: bool) -> None:
+    def __init__(self, name: str, *, is_host: bool, ignored_link: str = "") -> None:
         self.name = name
-        self._chains = _HOST if is_host else _NETWORK
+        ignored = f'iifname != "{ignored_link}"' if ignored_link else ""
+        self._chains = _HOST if is_host else _NETWORK.replace("IGNORED", ignored)
         self._targets: dict[str, str] = {}
         self._had: dict[str, str] = {}
         self._pending: list[dict[Key, int]] = []

@@ -12,6 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
+from api.types.gateway import PORT_LABEL
 from api.types.services import ServiceSpec
 from manager.core.credentials import is_address
 from manager.core.label_values import parse_duration, unquote
@@ -141,6 +142,9 @@ def policy_of(spec: ServiceSpec) -> Policy:
         raise _refused("strategy", f"{strategy} needs a replicated service")
     names = {"replicas": "canaries", "bake": "bake_ns", "deadline": "deadline_ns"}
     names["on-fail"] = "pauses_on_failure"
+    if PORT_LABEL in spec.Labels and read.get(_CONNECTIONS) is not None:
+        # Connections through the gateway are not counted, so there may never be enough.
+        read[_CONNECTIONS] = replace(read[_CONNECTIONS], is_required=False)
     analysis = _analysis(read, checks)
     changes: dict[str, Any] = {names.get(key, key): value for key, value in read.items()}
     found = Policy(**{**_DEFAULTS[strategy], **changes, "strategy": strategy}, analysis=analysis)

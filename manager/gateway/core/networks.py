@@ -71,6 +71,11 @@ class GatewayNetworks:
         self._near_clients -= Counter(before.near_clients)
         return True
 
+    def of_service(self, service_id: str) -> frozenset[str]:
+        """Return the networks on which a service needs gateways."""
+        needs = self._needs.get(service_id, _Needs())
+        return needs.everywhere | needs.near_clients
+
     def is_client(self, task: Task) -> bool:
         """Return whether a task is on a network with the virtual address of an HTTP service."""
         return any(each.network_id in self._near_clients for each in task.networks)

@@ -91,6 +91,21 @@ async def test_gateways_leave_a_network_with_its_last_http_service():
         assert [node.gateway_networks for node in it.cluster.store.view().nodes] == [[], [], []]
 
 
+async def test_gateways_stay_for_requests_in_progress_after_the_label_is_removed():
+    async with bed() as it:
+        service_id = await it.cluster.create(replace(on_net(2), Labels=PORT))
+        await it.cluster.settle(lambda: gateways_on(it, "net") == {"w1", "w2"})
+
+        await it.cluster.change(service_id, on_net(2))
+
+        await it.cluster.settle(lambda: route(it, "w1", "net", service_id) is None)
+        it.cluster.advance(10)
+        await it.cluster.change(service_id, on_net(3))
+        await it.cluster.settle(lambda: len(it.ears["w1"].targets("net", service_id)) == 3)
+        assert gateways_on(it, "net") == {"w1", "w2"}
+        await it.cluster.settle(lambda: not gateways_on(it, "net"))
+
+
 async def test_new_leader_gives_no_task_the_address_of_a_gateway():
     async with bed() as it:
         service_id = await it.cluster.create(replace(on_net(1), Labels=HOST))

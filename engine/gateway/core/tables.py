@@ -1,0 +1,179 @@
+"""The nftables tables that lead connections to the gateway, and keep its networks apart.
+
+For each family (here 4):
+
+    in a client     routes4   virtual address . port -> the gateway's address . the route's port
+                    held4     virtual address . port whose first packets wait for the gateway
+    on the host     routes4   published port, 80 or 443 -> the gateway's address . port
+    in the gateway  open4     address . port that accepts connections
+
+A connection is translated only once, and these tables come before those that balance by
+connection. So without its element here, a service falls back to them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from msgspec import Struct
+
+from api.addresses import version_of
+from engine.core.networks.nft_batch import Batch, replacement
+from engine.gateway.core.plan import Plan
+
+Elements = Mapping[tuple[str, str], str]
+"""The values of elements by (map, key); "" for the elements of a set."""
+
+HOLD_S: Final = 10
+# The sandbox starts with this link alone.
+_OUTSIDE_LINK: Final = "eth0"
+
+
+class Table(Struct, frozen=True):
+    """A table with fixed rules, whose elements change. Methods return transactions."""
+
+    name: str
+    content: str
+
+    def rebuild(self, elements: Elements) -> str:
+        """Return the transaction that replaces the whole table."""
+        return replacement(self.name, self.content, self.change({}, elements))
+
+    def change(self, before: Elements, after: Elements) -> str:
+        """Return the transaction that replaces some elements by others, "" for none."""
+        batch = Batch(self.name)
+        for element, value in before.items():
+            if after.get(element) != value:
+                batch.delete(*element)
+        for (place, key), value in after.items():
+            if before.get((place, key)) != value:
+                batch.add(place, f"{key} : {value}" if value else key)
+        return batch.text()
+
+
+CLIENT: Final = Table(
+    "skep-gateway",
+    """
+map routes4 { type ipv4_addr . inet_service : ipv4_addr . inet_service; }
+map routes6 { type ipv6_addr . inet_service : ipv6_addr . inet_service; }
+chain output {
+    type nat hook output priority -120; policy accept;
+    tcp flags & (fin | syn | rst | ack) != syn return
+    dnat ip to ip daddr . tcp dport map @routes4
+    dnat ip6 to ip6 daddr . tcp dport map @routes6
+}
+""",
+)
+# The client repeats a dropped first packet. The kernel ends a hold even if the daemon has died.
+HOLD: Final = Table(
+    "skep-gateway-hold",
+    f"""
+set held4 {{ type ipv4_addr . inet_service; timeout {HOLD_S}s; }}
+set held6 {{ type ipv6_addr . inet_service; timeout {HOLD_S}s; }}
+chain output {{
+    type nat hook output priority -115; policy accept;
+    ip daddr . tcp dport @held4 drop
+    ip6 daddr . tcp dport @held6 drop
+}}
+""",
+)
+_HOST: Final = """
+map routes4 { type inet_service : ipv4_addr . inet_service; }
+map routes6 { type inet_service : ipv6_addr . inet_service; }
+chain steer {
+    meta l4proto != tcp return
+    tcp flags & (fin | syn | rst | ack) != syn return
+    fib daddr type != local return
+    meta nfproto ipv4 dnat ip to tcp dport map @routes4
+    meta nfproto ipv6 dnat ip6 to tcp dport map @routes6
+}
+chain prerouting {
+    type nat hook prerouting priority -102; policy accept;
+    ip daddr 127.0.0.0/8 return
+    ip6 daddr fe80::/10 return
+    jump steer
+}
+chain output {
+    type nat hook output priority -102; policy accept;
+    ip6 daddr { ::1, fe80::/10 } return
+    jump steer
+}
+"""
+# The gateway's tables need no connection tracking, which would cost time for every packet.
+PORTS: Final = Table(
+    "skep-gateway-ports",
+    """
+set open4 { type ipv4_addr . inet_service; }
+set open6 { type ipv6_addr . inet_service; }
+chain input {
+    type filter hook input priority 0; policy accept;
+    tcp flags & (syn | ack) != syn accept
+    iif lo accept
+    ip daddr . tcp dport @open4 accept
+    ip6 daddr . tcp dport @open6 accept
+    meta l4proto tcp reject with tcp reset
+}
+""",
+)
+# A packet must be for an address of its link, so nothing is forwarded. Only clients from the
+# outside may have any address: others could direct answers into another network.
+ISOLATION: Final = Table(
+    "skep-gateway-isolation",
+    f"""
+chain prerouting {{
+    type filter hook prerouting priority raw; policy accept;
+    iif lo accept
+    icmpv6 type {{ nd-neighbor-solicit, nd-neighbor-advert }} accept
+    fib daddr . iif type != local counter drop
+    iifname != "{_OUTSIDE_LINK}" fib saddr . iif oif missing counter drop
+}}
+""",
+)
+
+
+def host_table(firewall_table: str) -> Table:
+    """Return the host's table. It has the firewall's prefix, since daemons may share a host."""
+    return Table(f"{firewall_table}-gateway", _HOST)
+
+
+class Rules(Struct, frozen=True, kw_only=True):
+    """The elements of one route: in the clients on its network, on the host, in the gateway."""
+
+    network_id: str = ""
+    client: Elements = {}
+    host: Elements = {}
+    gateway: Elements = {}
+
+
+def rules_of(plan: Plan, port: int) -> Rules:
+    """Return the elements that lead to a route, which the proxy serves at `port`."""
+    targets = {version_of(address): f"{address} . {port}" for address in plan.route.addresses}
+    return Rules(
+        network_id=plan.network_id,
+        client={
+            (f"routes{family}", f"{address} . {plan.route.http.port}"): targets[family]
+            for address in plan.virtual_addresses
+            if (family := version_of(address)) in targets
+        },
+        host={
+            (f"routes{family}", str(published)): target
+            for published in plan.published_ports
+            for family, target in targets.items()
+        },
+        gateway={(f"open{family}", target): "" for family, target in targets.items()},
+    )
+
+
+def host_name_rules(outside: Iterable[str], ports: Iterable[int]) -> Rules:
+    """Return the elements that lead ports of the host to the same ports of the gateway."""
+    targets = [(version_of(ip), port, f"{ip} . {port}") for port in ports for ip in outside]
+    return Rules(
+        host={(f"routes{family}", str(port)): target for family, port, target in targets},
+        gateway={(f"open{family}", target): "" for family, _, target in targets},
+    )
+
+
+def held_elements(addresses: Iterable[str], port: int) -> Elements:
+    """Return the elements that hold back connections to a port of virtual addresses."""
+    return {(f"held{version_of(address)}", f"{address} . {port}"): "" for address in addresses}

@@ -1,0 +1,266 @@
+"""The node's HTTP gateway, which follows the managers' updates of overlay networks.
+
+It exists while the managers give it an address on any network. Where it fails, connections are
+balanced as without it, the report names the problem, and `repair` tries again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+
+import structlog
+from msgspec.structs import replace
+
+from api.errors import SkepError
+from api.types.gateway import GatewayReport
+from api.types.overlay import NetworkUpdate, OverlayUpdate
+from engine.gateway import sandbox
+from engine.gateway.core.plan import Addresses, Attachment, Plan, addresses_after, plans_of
+from engine.gateway.holds import Holds
+from engine.gateway.proxy import Proxy
+from engine.gateway.routes import ServedRoutes
+from engine.gateway.steering import Steering
+from engine.networks.sandbox import OWN_SANDBOXES
+from engine.overlay.env import OverlayEnv
+from process.backoff import Backoff
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+_RETRY = Backoff(first_s=2.0, longest_s=30.0)
+
+
+class Gateway:
+    """Fulfils `NodeGateway`."""
+
+    def __init__(self, env: OverlayEnv, proxy: Proxy, clock: Clock) -> None:
+        self._env = env
+        self._proxy = proxy
+        self._clock = clock
+        self._steering = Steering(env)
+        self._routes = ServedRoutes(env, proxy, self._steering)
+        self._holds = Holds(env, clock)
+        self._lock = asyncio.Lock()
+        # None until the first update: an adopted gateway serves on as it is.
+        self._addresses: Addresses | None = None
+        self._attachments: Mapping[str, Attachment] = {}
+        self._is_running = False
+        # Proxy and tables have all routes, so that differences are enough.
+        self._is_synced = False
+        self._failure = ""
+        self._network_problems: list[str] = []
+        self._proxy_problem = ""
+        self._draining: frozenset[str] = frozenset()
+        self._retries = 0
+        self._retry_at_s = 0.0
+
+    async def adopt(self) -> None:
+        """Supervise the proxy that an earlier daemon left, with its routes as they are."""
+        async with self._lock:
+            try:
+                await self._start()
+            except SkepError as error:
+                await self._fall_back(error)
+
+    async def prepare(self, update: OverlayUpdate) -> None:
+        """Hold connections to new services, and apply new shares before the slower tables."""
+        async with self._lock:
+            for network in () if self._failure else update.networks:
+                await self._holds.expect(network)
+            if self._is_synced and not update.is_complete:
+                parts = map(self._urgent_plans, update.networks)
+                await self._change({key: plan for part in parts for key, plan in part.items()})
+
+    async def apply(self, update: OverlayUpdate) -> None:
+        """Apply an update, after the networks got it."""
+        async with self._lock:
+            before = self._addresses
+            self._addresses = after = addresses_after(before or {}, update, self._env.state.node_id)
+            has_new_state = any(n.network and n.network_id in after for n in update.networks)
+            if after != before or has_new_state:
+                self._is_synced = False
+            if self._is_synced:
+                parts = (self._plans(n.network_id, _service_ids(n)) for n in update.networks)
+                await self._change({key: plan for part in parts for key, plan in part.items()})
+            # After a failure only `repair` tries again, since each attempt delays the updates.
+            if not self._is_synced and (not self._failure or after != before):
+                await self._sync()
+            await self._holds.release(lambda id_: id_ in after or bool(self._failure))
+
+    async def repair(self) -> None:
+        """Repeat failed steps that are due."""
+        async with self._lock:
+            if self._addresses is None:
+                return
+            if self._is_synced and self._routes.problems:
+                try:
+                    await self._routes.retry_ports()
+                except SkepError as error:
+                    log.warning("gateway.ports_not_served", error=error.message)
+                    self._is_synced = False
+            if self._is_synced and not self._network_problems:
+                self._retries = 0
+            elif self._clock.now_s() >= self._retry_at_s:
+                await self._sync()
+                self._retry_at_s = self._clock.now_s() + _RETRY.wait_s(self._retries, 0)
+                self._retries += 1
+
+    async def steer(self, container_id: str) -> None:
+        """Steer a sandbox's HTTP connections on its present networks. Errors: Internal."""
+        record = self._env.networks.store.sandbox(container_id)
+        if record is not None and container_id not in OWN_SANDBOXES:
+            await self._holds.hold(record)
+            await self._steering.steer(record)
+
+    def forget(self, container_id: str) -> None:
+        """Drop the state of a sandbox that is being removed."""
+        self._holds.forget(container_id)
+        self._steering.forget(container_id)
+
+    async def draining(self) -> frozenset[str]:
+        """Return the tasks that have left their routes, but still have requests in progress."""
+        try:
+            self._draining = await self._proxy.draining() if self._is_running else frozenset()
+        except SkepError as error:
+            log.warning("gateway.draining_unknown", error=error.message)
+            self._is_synced = False
+        return self._draining
+
+    async def report(self) -> GatewayReport | None:
+        """Return counts and problems; None while this node needs no gateway."""
+        if not self._addresses and not self._is_running and not self._failure:
+            return None
+        report = await self._proxy.report() if self._is_running else GatewayReport()
+        if report.problem != self._proxy_problem:
+            # The proxy may have died for good, or may serve other routes now: `repair` finds out.
+            self._proxy_problem = report.problem
+            self._is_synced = False
+        problems = self._failure, *self._network_problems, *self._routes.problems, report.problem
+        return replace(report, problem="; ".join(filter(None, problems)))
+
+    async def examine(self) -> list[str]:
+        """Return a line for each problem, and each difference in the kernel. Errors: Internal."""
+        report = await self.report()
+        lines = [report.problem] if report is not None and report.problem else []
+        async with self._lock:
+            if self._is_synced and self._is_running:
+                lines += await self._steering.examine()
+        return [f"HTTP gateway: {line}" for line in lines]
+
+    async def detach(self) -> None:
+        """Leave the proxy running for the next daemon."""
+        if self._is_running:
+            self._is_running = self._is_synced = False
+            await self._proxy.detach()
+
+    async def close(self) -> None:
+        """Remove routes, proxy and sandbox. Errors: Internal."""
+        async with self._lock:
+            self._addresses = {}
+            await self._holds.release(lambda _: True)
+            await self._remove()
+
+    async def _change(self, plans: Mapping[str, Plan | None]) -> None:
+        """Apply a difference. After a failure, the gateway is no longer in sync."""
+        try:
+            await self._routes.change(plans)
+        except SkepError as error:
+            log.warning("gateway.change_failed", error=error.message)
+            self._is_synced = False
+        except BaseException:
+            self._is_synced = False
+            raise
+
+    async def _sync(self) -> None:
+        """Bring sandbox, proxy and tables in line with everything that the node knows."""
+        self._is_synced = False
+        try:
+            if self._addresses:
+                await self._serve(self._addresses)
+            else:
+                await self._remove()
+        except SkepError as error:
+            await self._fall_back(error)
+
+    async def _serve(self, addresses: Addresses) -> None:
+        env = self._env
+        for network_id in sandbox.outdated_networks(env, addresses):
+            await self._routes.change(dict.fromkeys(self._routes.on_network(network_id)))
+            await sandbox.leave_network(env, network_id)
+        if not self._is_running:
+            await self._start()
+        self._network_problems = await sandbox.join_networks(env, addresses)
+        self._attachments = sandbox.attachments(env)
+        plans: dict[str, Plan | None] = {}
+        is_complete = True
+        for network_id in self._attachments:
+            known = env.state.find(network_id)
+            if known is not None and known.is_synced:
+                plans |= self._plans(network_id, known.services)
+            else:
+                is_complete = False
+        served = {key: plan for key, plan in plans.items() if plan is not None}
+        await self._routes.replace(served, is_complete=is_complete)
+        self._failure, self._is_synced = "", True
+
+    async def _start(self) -> None:
+        if not sandbox.has_sandbox(self._env):
+            await self._proxy.stop()  # a proxy in a lost namespace must not be adopted
+        await sandbox.ensure_sandbox(self._env)
+        await self._proxy.start(sandbox.sandbox_path(self._env))
+        self._is_running = True
+
+    async def _stop(self) -> None:
+        self._is_running = self._is_synced = False
+        self._network_problems = []
+        try:
+            await self._routes.clear()
+        finally:
+            await self._proxy.stop()
+
+    async def _remove(self) -> None:
+        if sandbox.has_sandbox(self._env):
+            await self._stop()
+            await sandbox.remove_sandbox(self._env)
+        self._attachments = {}
+        self._failure, self._is_synced = "", True
+
+    async def _fall_back(self, error: SkepError) -> None:
+        """Balance by connection. The proxy must stop: its clients would reach outdated tasks."""
+        failure = f"{error.message} (connections are balanced whole, and host names not served)"
+        if failure != self._failure:
+            log.warning("gateway.failed", error=error.message)
+        self._failure = failure
+        try:
+            await self._stop()
+        except SkepError as second:
+            log.warning("gateway.not_stopped", error=second.message)
+
+    def _plans(self, network_id: str, service_ids: Iterable[str]) -> dict[str, Plan | None]:
+        attachment, known = self._attachments.get(network_id), self._env.state.find(network_id)
+        plans: dict[str, Plan | None] = {}
+        if attachment is not None and known is not None:
+            for id_ in service_ids:
+                plans |= plans_of(attachment, id_, known.services.get(id_), known.members)
+        return plans
+
+    def _urgent_plans(self, update: NetworkUpdate) -> dict[str, Plan | None]:
+        """Return the plans of the update's rollouts whose targets the node can already reach."""
+        network_id = update.network_id
+        attachment, known = self._attachments.get(network_id), self._env.state.find(network_id)
+        plans: dict[str, Plan | None] = {}
+        if attachment is None or known is None or update.network is not None or update.targets:
+            return plans
+        for service in update.services:
+            if service.http is not None and known.members.keys() >= service.targets.keys():
+                plans |= plans_of(attachment, service.id, service, known.members)
+        return plans
+
+
+def _service_ids(update: NetworkUpdate) -> list[str]:
+    return [
+        *update.removed_services,
+        *(service.id for service in update.services),
+        *(change.service_id for change in update.targets),
+    ]

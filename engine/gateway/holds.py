@@ -1,0 +1,102 @@
+"""Hold back connections to new HTTP services until the gateway serves them.
+
+A node learns of a virtual address before its gateway is on the network. A connection made in
+between would bypass the gateway for as long as it lives.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+
+import structlog
+
+from api.types.overlay import NetworkUpdate
+from engine.core.networks.nft_batch import removal
+from engine.gateway.core.tables import HOLD, HOLD_S, Elements, held_elements
+from engine.gateway.steering import clients
+from engine.networks.record import SandboxRecord
+from engine.overlay.env import OverlayEnv
+from engine.ports.overlay import Transaction
+from process.clock import Clock
+
+log = structlog.get_logger(__name__)
+
+
+class Holds:
+    """The virtual addresses that wait for the gateway, for a limited time."""
+
+    def __init__(self, env: OverlayEnv, clock: Clock) -> None:
+        self._env = env
+        self._clock = clock
+        # The end of the wait and the held addresses, by network.
+        self._waiting: dict[str, tuple[float, Elements]] = {}
+        self._containers: set[str] = set()
+        self._lock = asyncio.Lock()
+
+    async def expect(self, update: NetworkUpdate) -> None:
+        """Hold connections to the update's new HTTP services, before clients can find them."""
+        network_id = update.network_id
+        known = self._env.state.find(network_id)
+        elements = {
+            element: ""
+            for service in update.services
+            # Services with ports are on the ingress network, whose addresses no client uses.
+            if service.http is not None and not service.ports
+            if known is None or service.id not in known.services
+            for element in held_elements(service.addresses, service.http.port)
+        }
+        if not elements:
+            return
+        async with self._lock:
+            self._waiting[network_id] = (
+                self._clock.now_s() + HOLD_S,
+                self._of(network_id) | elements,
+            )
+            restored = self._env.state.restored
+            records = clients(self._env, {network_id})
+            await self._write(r for r in records if r.container_id not in restored)
+
+    async def hold(self, record: SandboxRecord) -> None:
+        """Hold the connections of a container that has just joined its networks."""
+        if self._waiting:
+            async with self._lock:
+                await self._write([record])
+
+    async def release(self, is_decided: Callable[[str], bool]) -> None:
+        """End the wait on the networks, by id, where the gateway serves or has failed."""
+        async with self._lock:
+            over = [id_ for id_ in self._waiting if is_decided(id_) or not self._of(id_)]
+            for network_id in over:
+                del self._waiting[network_id]
+            if over:
+                await self._write(
+                    filter(None, map(self._env.networks.store.sandbox, self._containers))
+                )
+
+    def forget(self, container_id: str) -> None:
+        """Drop the state of a container's sandbox."""
+        self._containers.discard(container_id)
+
+    def _of(self, network_id: str) -> dict[tuple[str, str], str]:
+        end_s, elements = self._waiting.get(network_id, (0.0, {}))
+        return dict(elements) if self._clock.now_s() < end_s else {}
+
+    async def _write(self, records: Iterable[SandboxRecord]) -> None:
+        orders = []
+        for record in list(records):
+            container_id = record.container_id
+            networks = (endpoint.network_id for endpoint in record.endpoints)
+            if elements := {element: "" for id_ in networks for element in self._of(id_)}:
+                self._containers.add(container_id)
+                text = HOLD.rebuild(elements)
+            elif container_id in self._containers:
+                self._containers.discard(container_id)
+                text = removal(HOLD.name)
+            else:
+                continue
+            path = self._env.networks.links.namespace_path(container_id)
+            orders.append(Transaction(container_id, path, text))
+        failed = await self._env.balancers.run_all(orders) if orders else {}
+        for container_id, error in failed.items():
+            log.info("gateway.hold_failed", container_id=container_id, error=error.message)

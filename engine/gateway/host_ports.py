@@ -1,0 +1,47 @@
+"""Reserve ports 80 and 443 of the host while routes have host names."""
+
+from __future__ import annotations
+
+from api.errors import SkepError
+from api.types.gateway import HTTP_PORT, HTTPS_PORT
+from engine.overlay.env import OverlayEnv
+from engine.overlay.ingress import release_port, reserve_port
+
+
+class HostNamePorts:
+    """The ports that the gateway has `reserved`, and `problems` for those that others have."""
+
+    def __init__(self, env: OverlayEnv) -> None:
+        self._env = env
+        self.reserved: list[int] = []
+        self.problems: list[str] = []
+
+    def reserve(self) -> None:
+        """Reserve each port that is free."""
+        self.problems = []
+        if not self._env.networks.settings.current.iptables:
+            self.problems.append("host names are not served: the daemon runs with iptables=false")
+            return
+        for port in (HTTP_PORT, HTTPS_PORT):
+            if port in self.reserved:
+                continue
+            try:
+                reserve_port(self._env, ("tcp", port))
+            except SkepError:
+                self.problems.append(
+                    f"host names are not served on port {port}: {self._owner(port)} uses it"
+                )
+            else:
+                self.reserved.append(port)
+
+    def release(self) -> None:
+        """Release the ports."""
+        for port in self.reserved:
+            release_port(self._env, ("tcp", port))
+        self.reserved, self.problems = [], []
+
+    def _owner(self, port: int) -> str:
+        for record in self._env.networks.store.all_sandboxes():
+            if any((p.protocol, p.host_port) == ("tcp", port) for p in record.publications):
+                return f"the container {record.container_name}"
+        return f"another program (see `ss -ltnp sport = :{port}`)"

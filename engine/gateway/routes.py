@@ -1,0 +1,105 @@
+"""Give routes to the proxy, and lead connections to those that it serves."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from engine.gateway.core.plan import Plan
+from engine.gateway.core.route import Route
+from engine.gateway.core.tables import Rules, host_name_rules, rules_of
+from engine.gateway.host_ports import HostNamePorts
+from engine.gateway.proxy import Proxy
+from engine.gateway.sandbox import outside_addresses
+from engine.gateway.steering import Steering
+from engine.overlay.env import OverlayEnv
+
+_HOST_NAMES_KEY = "host names"
+
+
+class ServedRoutes:
+    """The node's routes by key. After an error or a cancellation, call `replace` or `clear`."""
+
+    def __init__(self, env: OverlayEnv, proxy: Proxy, steering: Steering) -> None:
+        self._env = env
+        self._proxy = proxy
+        self._steering = steering
+        self._ports = HostNamePorts(env)
+        self._plans: dict[str, Plan] = {}
+        self._with_hosts: set[str] = set()
+
+    @property
+    def problems(self) -> list[str]:
+        """Why host names are not served."""
+        return self._ports.problems
+
+    def on_network(self, network_id: str) -> list[str]:
+        """Return the keys of a network's routes."""
+        return [key for key, plan in self._plans.items() if plan.network_id == network_id]
+
+    async def change(self, changes: Mapping[str, Plan | None]) -> None:
+        """Set plans by key, and remove those given as None. Errors: Internal."""
+        changed = {key: plan for key, plan in changes.items() if self._plans.get(key) != plan}
+        if not changed:
+            return
+        routes = {
+            key: _route(plan)
+            for key, plan in changed.items()
+            if _route(plan) != _route(self._plans.get(key))
+        }
+        self._record(changed)
+        # The proxy may give the port of a removed route to another one.
+        await self._steering.change({key: None for key, plan in changed.items() if plan is None})
+        if routes:
+            await self._proxy.apply(routes)
+        rules = {key: self._rules(key) for key in changed}
+        await self._steering.change(rules | {_HOST_NAMES_KEY: self._host_name_rules()})
+
+    async def replace(self, plans: Mapping[str, Plan], *, is_complete: bool) -> None:
+        """Replace all plans and tables. Errors: Internal.
+
+        Without `is_complete`, the proxy keeps the routes that it has from an earlier daemon.
+        """
+        gone: dict[str, None] = dict.fromkeys(self._plans.keys() - plans.keys())
+        self._record({**gone, **plans})
+        await self._steering.change(gone)
+        routes = {key: plan.route for key, plan in plans.items()}
+        await self._proxy.apply({**gone, **routes}, is_complete=is_complete)
+        rules = {key: self._rules(key) for key in plans}
+        rules[_HOST_NAMES_KEY] = self._host_name_rules()
+        await self._steering.rebuild({key: found for key, found in rules.items() if found})
+
+    async def retry_ports(self) -> None:
+        """Serve host names on the ports that have become free. Errors: Internal."""
+        await self._steering.change({_HOST_NAMES_KEY: self._host_name_rules()})
+
+    async def clear(self) -> None:
+        """Lead no more connections to the proxy. Errors: Internal."""
+        self._record(dict.fromkeys(self._plans))
+        self._ports.release()
+        await self._steering.rebuild({})
+
+    def _record(self, changes: Mapping[str, Plan | None]) -> None:
+        for key, plan in changes.items():
+            self._with_hosts.discard(key)
+            if plan is None:
+                self._plans.pop(key, None)
+                continue
+            self._plans[key] = plan
+            if plan.route.http.hosts:
+                self._with_hosts.add(key)
+
+    def _rules(self, key: str) -> Rules | None:
+        port = self._proxy.port_of(key) if key in self._plans else 0
+        return rules_of(self._plans[key], port) if port else None
+
+    def _host_name_rules(self) -> Rules | None:
+        """Reserve or release ports 80 and 443, and return the rules for the reserved ones."""
+        if not self._with_hosts:
+            self._ports.release()
+            return None
+        self._ports.reserve()
+        return host_name_rules(outside_addresses(self._env), self._ports.reserved)
+
+
+def _route(plan: Plan | None) -> Route | None:
+    return None if plan is None else plan.route

@@ -1,0 +1,191 @@
+"""Keep the tables that lead connections to the gateway: in clients, on the host, in its sandbox."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable, Mapping
+
+import structlog
+
+from api.errors import SkepError
+from engine.core.networks.nft_batch import removal
+from engine.core.overlay.difference_lines import difference_lines
+from engine.gateway.core.tables import CLIENT, PORTS, Elements, Rules, Table, host_table
+from engine.gateway.sandbox import has_sandbox, sandbox_path
+from engine.networks.record import SandboxRecord
+from engine.networks.sandbox import GATEWAY_SANDBOX, HOST, OWN_SANDBOXES
+from engine.overlay.env import OverlayEnv
+from engine.ports.overlay import Transaction
+
+log = structlog.get_logger(__name__)
+
+_HOST_KEY = "host"
+
+
+class Steering:
+    """The rules of all routes, by key. The kernel's tables are unknown until `rebuild`."""
+
+    def __init__(self, env: OverlayEnv) -> None:
+        self._env = env
+        self._host = host_table(env.networks.settings.current.firewall_table)
+        self._rules: dict[str, Rules] = {}
+        # The containers whose tables follow `_rules`.
+        self._clients: set[str] = set()
+        self._lock = asyncio.Lock()
+
+    async def rebuild(self, rules: Mapping[str, Rules]) -> None:
+        """Replace all tables. Errors: Internal."""
+        async with self._lock:
+            self._rules = dict(rules)
+            try:
+                await self._rebuild_gateway()
+                await self._rebuild_host()
+            finally:
+                await self._rebuild_clients(clients(self._env))
+
+    async def change(self, changes: Mapping[str, Rules | None]) -> None:
+        """Set rules by key, and remove those given as None. Errors: Internal."""
+        async with self._lock:
+            keys = [key for key, rules in changes.items() if self._rules.get(key) != rules]
+            before = [self._rules.pop(key) for key in keys if key in self._rules]
+            after = {key: rules for key in keys if (rules := changes[key]) is not None}
+            self._rules |= after
+            # A port opens before connections are led to it, and closes afterwards.
+            steps = [self._change_gateway, self._change_host, self._change_clients]
+            for step in steps if after else reversed(steps):
+                await step(before, after.values())
+
+    async def steer(self, record: SandboxRecord) -> None:
+        """Give a container the table for its present networks. Errors: Internal."""
+        async with self._lock:
+            if record.container_id in self._clients or self._client_elements(record):
+                order = self._client_rebuild(record)
+                await self._env.balancers.run(order.key, order.namespace_path, order.text)
+
+    def forget(self, container_id: str) -> None:
+        """Drop the state of a container's sandbox."""
+        self._clients.discard(container_id)
+
+    async def examine(self) -> list[str]:
+        """Return a line for each difference in the kernel's tables. Errors: Internal."""
+        env = self._env
+        async with self._lock:
+            rules = self._rules.values()
+            places = [
+                ("on the host", HOST, self._host, self._host_elements()),
+                ("in its sandbox", sandbox_path(env), PORTS, _merged(r.gateway for r in rules)),
+            ]
+            for record in clients(env):
+                path = env.networks.links.namespace_path(record.container_id)
+                place = f"in container {record.container_name}"
+                places.append((place, path, CLIENT, self._client_elements(record)))
+            return [
+                f"{place}: {line}"
+                for place, path, table, elements in places
+                for line in await self._differences(path, table, elements)
+            ]
+
+    async def _differences(self, path: str, table: Table, elements: Elements) -> list[str]:
+        wanted = {
+            f"{place} {key} : {value}" if value else f"{place} {key}"
+            for (place, key), value in elements.items()
+        }
+        present = await self._env.balancers.elements(path, table.name, with_maps=True)
+        return difference_lines(wanted, present)
+
+    async def _change_gateway(self, before: Iterable[Rules], after: Iterable[Rules]) -> None:
+        text = PORTS.change(_merged(r.gateway for r in before), _merged(r.gateway for r in after))
+        if not await self._try(GATEWAY_SANDBOX, sandbox_path(self._env), text):
+            await self._rebuild_gateway()
+
+    async def _change_host(self, before: Iterable[Rules], after: Iterable[Rules]) -> None:
+        if not self._env.networks.settings.current.iptables:
+            return
+        text = self._host.change(_merged(r.host for r in before), _merged(r.host for r in after))
+        if not await self._try(_HOST_KEY, HOST, text):
+            await self._rebuild_host()
+
+    async def _change_clients(self, before: Collection[Rules], after: Collection[Rules]) -> None:
+        networks = {rules.network_id for rules in (*before, *after) if rules.client}
+        if not networks:
+            return
+        records = clients(self._env, networks)
+        orders = [
+            self._order(record, text)
+            for record in records
+            if record.container_id in self._clients
+            and (text := CLIENT.change(_of_client(record, before), _of_client(record, after)))
+        ]
+        failed = await self._env.balancers.run_all(orders)
+        self._clients -= failed.keys()
+        await self._rebuild_clients(r for r in records if r.container_id not in self._clients)
+
+    async def _try(self, key: str, path: str, text: str) -> bool:
+        """Run a change of a table; return False if the table must be rebuilt."""
+        try:
+            if text:
+                await self._env.balancers.run(key, path, text)
+        except SkepError as error:
+            log.warning("gateway.table_rebuilt", key=key, error=error.message)
+            return False
+        return True
+
+    async def _rebuild_gateway(self) -> None:
+        if has_sandbox(self._env):
+            text = PORTS.rebuild(_merged(rules.gateway for rules in self._rules.values()))
+            await self._env.balancers.run(GATEWAY_SANDBOX, sandbox_path(self._env), text)
+
+    async def _rebuild_host(self) -> None:
+        is_wanted = self._rules and self._env.networks.settings.current.iptables
+        text = self._host.rebuild(self._host_elements()) if is_wanted else removal(self._host.name)
+        await self._env.balancers.run(_HOST_KEY, HOST, text)
+
+    async def _rebuild_clients(self, records: Iterable[SandboxRecord]) -> None:
+        orders = [self._client_rebuild(record) for record in records]
+        failed = await self._env.balancers.run_all(orders) if orders else {}
+        for container_id, error in failed.items():
+            self._clients.discard(container_id)
+            log.warning("gateway.not_steered", container_id=container_id, error=error.message)
+
+    def _client_rebuild(self, record: SandboxRecord) -> Transaction:
+        if elements := self._client_elements(record):
+            self._clients.add(record.container_id)
+            return self._order(record, CLIENT.rebuild(elements))
+        self._clients.discard(record.container_id)
+        return self._order(record, removal(CLIENT.name))
+
+    def _order(self, record: SandboxRecord, text: str) -> Transaction:
+        path = self._env.networks.links.namespace_path(record.container_id)
+        return Transaction(record.container_id, path, text)
+
+    def _client_elements(self, record: SandboxRecord) -> Elements:
+        return _of_client(record, self._rules.values())
+
+    def _host_elements(self) -> Elements:
+        if not self._env.networks.settings.current.iptables:
+            return {}
+        return _merged(rules.host for rules in self._rules.values())
+
+
+def clients(env: OverlayEnv, networks: Collection[str] | None = None) -> list[SandboxRecord]:
+    """Return the open sandboxes of containers on these overlay networks, or on any."""
+    state = env.state
+    return [
+        record
+        for record in env.networks.store.all_sandboxes()
+        if record.container_id not in OWN_SANDBOXES
+        and (record.container_id in state.balances or record.container_id in state.restored)
+        and any(
+            state.find(endpoint.network_id) if networks is None else endpoint.network_id in networks
+            for endpoint in record.endpoints
+        )
+    ]
+
+
+def _of_client(record: SandboxRecord, all_rules: Iterable[Rules]) -> Elements:
+    networks = {endpoint.network_id for endpoint in record.endpoints}
+    return _merged(rules.client for rules in all_rules if rules.network_id in networks)
+
+
+def _merged(parts: Iterable[Elements]) -> Elements:
+    return {element: value for part in parts for element, value in part.items()}

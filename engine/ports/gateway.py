@@ -1,0 +1,48 @@
+"""The port to the node's HTTP gateway, which is imported on first use."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from api.types.gateway import GatewayReport
+from api.types.overlay import OverlayUpdate
+
+
+class NodeGateway(Protocol):
+    """Serves the HTTP routes of overlay networks. Failures become the report's problem."""
+
+    async def adopt(self) -> None:
+        """Supervise the proxy that an earlier daemon left, with its routes as they are."""
+
+    async def prepare(self, update: OverlayUpdate) -> None:
+        """Apply the urgent part of an update, before the networks get it."""
+
+    async def apply(self, update: OverlayUpdate) -> None:
+        """Apply an update, after the networks got it."""
+
+    async def repair(self) -> None:
+        """Repeat failed steps that are due. Call it every few seconds."""
+
+    async def steer(self, container_id: str) -> None:
+        """Steer a sandbox's HTTP connections on its present networks. Errors: Internal."""
+
+    def forget(self, container_id: str) -> None:
+        """Drop the state of a sandbox that is being removed."""
+
+    async def draining(self) -> frozenset[str]:
+        """Return the tasks that have left their routes, but still have requests in progress."""
+        ...
+
+    async def report(self) -> GatewayReport | None:
+        """Return counts and problems; None while this node needs no gateway."""
+        ...
+
+    async def examine(self) -> list[str]:
+        """Return a line for each problem, and each difference in the kernel. Errors: Internal."""
+        ...
+
+    async def detach(self) -> None:
+        """Leave the proxy running for the next daemon."""
+
+    async def close(self) -> None:
+        """Remove routes, proxy and sandbox. Errors: Internal."""
