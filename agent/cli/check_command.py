@@ -11,8 +11,6 @@ import sys
 from importlib.metadata import distributions
 from pathlib import Path
 
-from engine.gateway.haproxy.process import find_program
-
 from agent.core.requirements import (
     FEATURES,
     PROGRAMS,
@@ -22,6 +20,7 @@ from agent.core.requirements import (
     missing,
 )
 from api.errors import Unsupported
+from engine.gateway.haproxy.process import find_program
 from process.version import DISTRIBUTION
 
 _MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")

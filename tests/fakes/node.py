@@ -407,6 +407,9 @@ class _Links:
 
 
 class _Firewall:
+    async def remove_table(self) -> None:
+        return
+
     async def add_network(self, rules: object) -> None:
         return
 

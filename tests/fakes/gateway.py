@@ -1,0 +1,111 @@
+"""A proxy and nftables in memory, for the node's HTTP gateway."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from itertools import count
+
+from api.errors import Internal, SkepError
+from api.types.gateway import GatewayReport
+from engine.gateway.core.route import Route
+from engine.ports.overlay import Transaction
+from tests.fakes.overlay import FakeBalancers
+
+_COMMAND = re.compile(
+    r"^(add|delete) (table|element) inet (\S*gateway\S*)(?: (\S+) \{ (.*) \})?$", re.M
+)
+
+
+class FakeProxy:
+    """Fulfils `Proxy`. `error` fails `start` and `apply`; `refused` services get no port."""
+
+    def __init__(self) -> None:
+        self.is_running = False
+        self.routes: dict[str, Route] = {}
+        self.changes: list[Mapping[str, Route | None]] = []
+        self.error: SkepError | None = None
+        self.refused: set[str] = set()
+        self.problem = ""
+        self.draining_tasks: frozenset[str] = frozenset()
+        self._ports: dict[str, int] = {}
+        self._free_ports = count(20000)
+
+    async def start(self, namespace_path: str) -> None:
+        if self.error is not None:
+            raise self.error
+        self.is_running = True
+
+    async def apply(
+        self, changes: Mapping[str, Route | None], *, is_complete: bool = False
+    ) -> None:
+        if self.error is not None:
+            raise self.error
+        assert self.is_running
+        self.changes.append(changes)
+        routes = changes if is_complete else {**self.routes, **changes}
+        self.routes = {
+            key: route
+            for key, route in routes.items()
+            if route is not None and route.service_id not in self.refused
+        }
+        self._ports = {key: self._ports.get(key) or next(self._free_ports) for key in self.routes}
+
+    def port_of(self, key: str) -> int:
+        return self._ports.get(key, 0)
+
+    async def draining(self) -> frozenset[str]:
+        if self.error is not None:
+            raise self.error
+        return self.draining_tasks
+
+    async def report(self) -> GatewayReport:
+        return GatewayReport(problem=self.problem)
+
+    async def detach(self) -> None:
+        return
+
+    async def stop(self) -> None:
+        self.is_running, self.routes, self._ports = False, {}, {}
+
+
+class FakeTables(FakeBalancers):
+    """Keeps the elements of the gateway's tables, and refuses to delete a missing one."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.tables: dict[tuple[str, str], dict[str, str]] = {}
+
+    async def run(self, key: str, namespace_path: str, text: str) -> None:
+        await super().run(key, namespace_path, text)
+        tables = {place: dict(elements) for place, elements in self.tables.items()}
+        for verb, kind, table, name, elements in _COMMAND.findall(text):
+            place = namespace_path, table
+            if kind == "table":
+                tables.pop(place, None)
+                if verb == "delete" and f"table inet {table} {{" in text:
+                    tables[place] = {}
+                continue
+            for element in (f"{name} {element}" for element in elements.split(", ")):
+                key_ = element.partition(" : ")[0]
+                if place not in tables or (verb == "delete" and key_ not in tables[place]):
+                    raise Internal("No such file or directory")
+                if verb == "delete":
+                    del tables[place][key_]
+                else:
+                    assert tables[place].setdefault(key_, element) == element
+        self.tables = tables
+
+    async def run_all(self, orders: Sequence[Transaction]) -> dict[str, SkepError]:
+        failed: dict[str, SkepError] = {}
+        for order in orders:
+            try:
+                await self.run(order.key, order.namespace_path, order.text)
+            except SkepError as error:
+                failed[order.key] = error
+        return failed
+
+    async def elements(
+        self, namespace_path: str, table: str, family: str = "", *, with_maps: bool = False
+    ) -> set[str]:
+        return set(self.tables.get((namespace_path, table), {}).values())
