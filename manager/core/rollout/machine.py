@@ -93,12 +93,25 @@ def advance(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
     if facts.failure:
         return _fail(rollout, facts.failure, now_ns), 0
     if rollout.state is S.PAUSED:
-        return rollout, 0
+        return _resume_for_requests(rollout, facts.requests, now_ns)
     if rollout.state is S.BAKING:
         return _bake(rollout, facts, now_ns)
     if not facts.replicas or rollout.reason == reasons.NO_REPLICAS:
         return _await_replicas(rollout, facts, now_ns)
     return (_start if rollout.state is S.STARTING else _hold)(rollout, facts, now_ns)
+
+
+def _resume_for_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Rollout, int]:
+    """End a pause for too few requests once they have arrived, if the rollout resumes itself."""
+    if not reasons.lacks_requests(rollout) or not _resumes(rollout):
+        return rollout, 0
+    if verdict.lack or verdict.is_early:
+        return rollout, now_ns + _REQUESTS_POLL_NS
+    return _enter(rollout, S.STARTING, now_ns), now_ns
+
+
+def _resumes(rollout: Rollout) -> bool:
+    return rollout.analysis is not None and rollout.analysis.resumes
 
 
 def _await_replicas(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
@@ -175,7 +188,7 @@ def _judge_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     if reasons.is_planned_pause(rollout):
         reason = reasons.with_note(rollout, verdict.lack)
         return rollout if reason == rollout.reason else replace(rollout, reason=reason)
-    resumes = rollout.analysis is not None and rollout.analysis.resumes
+    resumes = _resumes(rollout) and not reasons.lacks_requests(rollout)
     # The step is held again, as after `resume`: nothing is known about the time without data.
     return _enter(rollout, S.STARTING, now_ns) if resumes and verdict == Verdict() else rollout
 
@@ -228,6 +241,8 @@ def _hold(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
 
 def is_time_over(rollout: Rollout, now_ns: int) -> bool:
     """Return whether a timed step, or the time for which old tasks are kept, is over."""
+    if reasons.lacks_requests(rollout):
+        return True
     step = rollout.steps[rollout.step]
     is_timed = rollout.state is S.HOLDING and step.hold_ns is not None and step.share < _WHOLE
     return (is_timed or rollout.state is S.BAKING) and now_ns >= _end_ns(rollout)
@@ -240,7 +255,7 @@ def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Ro
     if verdict.is_early:
         return rollout, now_ns + _REQUESTS_POLL_NS
     if verdict.lack and now_ns >= _end_ns(rollout) + rollout.deadline_ns:
-        reason = f"the step needs {verdict.lack}, and did not get them in time"
+        reason = f"{reasons.TOO_FEW_REQUESTS} {verdict.lack}"
         return _enter(rollout, S.PAUSED, now_ns, reason=reason), 0
     if verdict.lack:
         reason = f"{reasons.REQUESTS} {verdict.lack}"

@@ -10,6 +10,7 @@ GATE: Final = "waits to be promoted"
 BY_HAND: Final = "paused by hand"
 NO_REPLICAS: Final = "the service has no replicas"
 REQUESTS: Final = "waits until this step has had"
+TOO_FEW_REQUESTS: Final = "the deadline passed before this step had"
 SMOKE_TEST: Final = "waits for the smoke test"
 
 _MAX_LENGTH: Final = 500
@@ -23,6 +24,11 @@ def is_planned_pause(rollout: Rollout) -> bool:
 def is_halted(rollout: Rollout) -> bool:
     """Return whether a rollout is paused by a failure or by missing data."""
     return rollout.state is RolloutState.PAUSED and not is_planned_pause(rollout)
+
+
+def lacks_requests(rollout: Rollout) -> bool:
+    """Return whether a rollout is paused because its step had too few requests."""
+    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(TOO_FEW_REQUESTS)
 
 
 def with_note(rollout: Rollout, note: str) -> str:

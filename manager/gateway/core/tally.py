@@ -52,9 +52,11 @@ class Tally:
             key = entry.period, entry.side, entry.is_chosen
             before = reported.get(key, _NONE)
             if entry.count.requests > before.requests:
-                reported[key] = entry.count
+                gained = increase(entry.count, before)
+                # Proxies read their counters one after another, so a number may fall for a moment.
+                reported[key] = before + gained
                 name = f"chosen_{entry.side}" if entry.is_chosen else entry.side
-                setattr(batches[entry.period], name, increase(entry.count, before))
+                setattr(batches[entry.period], name, gained)
         for period, batch in batches.items():
             self.total.add(batch)
             self.periods[period].add(batch)

@@ -100,6 +100,21 @@ async def test_a_step_without_requests_pauses_at_the_deadline_and_can_be_promote
         await cluster.settle(lambda: rollout(cluster, service_id).share == 100)
 
 
+async def test_a_rollout_that_resumes_itself_does_so_only_when_requests_arrive() -> None:
+    async with service_cluster() as cluster:
+        service_id = await begun(cluster, resume="auto", webhook="http://approver", interval="1s")
+        await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
+        cluster.advance(3600)
+        await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
+        paused = rollout(cluster, service_id)
+
+        await cluster.settle(lambda: cluster.now_ns() > paused.since_ns + 5 * 10**9)
+
+        assert rollout(cluster, service_id).since_ns == paused.since_ns
+        async with traffic(cluster):
+            await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
+
+
 async def test_the_minimum_can_be_removed_while_a_step_waits() -> None:
     async with service_cluster() as cluster:
         service_id = await begun(cluster)

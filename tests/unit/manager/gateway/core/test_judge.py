@@ -7,10 +7,11 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from api.types.gateway import Side
+from api.types.gateway import RequestCount, Side, SideCount
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.machine import Verdict
 from manager.gateway.core.judge import RequestJudge
+from manager.gateway.core.split import period_of
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
 
 SLOW = Version(median_ms=400)
@@ -235,6 +236,18 @@ def test_repeated_late_and_restarted_reports_count_each_request_once() -> None:
 
     total = canary.judge.tally.total
     assert total.canary.requests + total.stable.requests == 300
+
+
+def test_an_error_count_that_rises_and_falls_is_not_added_up() -> None:
+    canary = Canary(50)
+    for number in range(1, 20):
+        count = RequestCount(10 * number, number % 2)
+        entry = SideCount(
+            service_id="web", period=period_of(canary.rollout), side=Side.CANARY, count=count
+        )
+        canary.judge.add("0", "first", [entry], 0)
+
+    assert canary.judge.tally.total.canary == RequestCount(190, 1)
 
 
 @pytest.mark.parametrize("fields", [{"watched_ns": 7}, {"canary": 4}, {"canary": 22}])
