@@ -74,7 +74,7 @@ def test_at_most_1_percent_of_1000_good_rollouts_fail() -> None:
         per_report = random.choice([3, 30, 300, 3000])
         for share in random.choice([(0, 100), (5, 100), (1, 10, 50), (10, 50, 100), (5,)]):
             canary.change(share=share)
-            canary.run(random.choice([3, 8, 20]), version, version, per_report, report_s=1)
+            canary.run(random.choice([2, 4, 16]), version, version, per_report, report_s=1)
         failures.append(canary.judge.failure())
 
     assert sum(map(bool, failures)) <= 10
