@@ -106,6 +106,12 @@ FEATURES: Final = (
     Feature(name="tolerated failures of checks", schema=3, label="skep.rollout.max-failed-checks"),
     Feature(name="rollouts that resume themselves", schema=3, label="skep.rollout.resume"),
     NOTIFICATIONS,
+    Feature(
+        name="rollouts of global services",
+        schema=3,
+        label="skep.rollout.strategy",
+        is_used=policy.is_staged_global,
+    ),
 )
 
 

@@ -14,7 +14,7 @@ from manager.core.objects.service import Service
 from manager.core.rollout.changes import apply_verdict, describe, sides
 from manager.core.rollout.checks import uses_stable, with_tasks
 from manager.core.rollout.connections import ConnectionReports
-from manager.core.rollout.machine import Verdict, is_watched, needs_smoke_test
+from manager.core.rollout.machine import Verdict, is_watched, may_fail, needs_smoke_test
 from manager.core.rollout.outcomes import (
     WEBHOOK,
     Outcome,
@@ -77,7 +77,10 @@ class AnalysisLoop:
         watched = [
             each.id
             for each in view.rollouts
-            if each.analysis is not None and each.analysis.is_required and is_watched(each)
+            if each.analysis is not None
+            and each.analysis.is_required
+            # A global service's share grows while a step starts, which can take long.
+            and (may_fail(each) if each.is_global else is_watched(each))
         ]
         self._due_s = {each: self._due_s.get(each, 0.0) for each in watched}
 

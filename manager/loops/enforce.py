@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 import structlog
 
 from manager.core.objects.node import Node
+from manager.core.objects.service import Service
 from manager.core.orchestrator.carry_out import carry_out
 from manager.core.orchestrator.enforcer import enforce
+from manager.core.rollout.changes import active_rollout
 from manager.core.store.apply import Event
 from manager.core.store.command import Action
 from manager.core.store.query import View
@@ -58,6 +61,12 @@ class EnforceLoop:
         return NEVER
 
 
+def _service_of(tx: Transaction, service_id: str) -> Service | None:
+    """Return a service; None in a global rollout, where each task has its own constraints."""
+    rollout = active_rollout(tx, service_id)
+    return None if rollout is not None and rollout.is_global else tx.services.get(service_id)
+
+
 def _change(node_id: str) -> Callable[[Transaction], int]:
     def change(tx: Transaction) -> int:
         node: Node | None = tx.nodes.get(node_id)
@@ -65,7 +74,7 @@ def _change(node_id: str) -> Callable[[Transaction], int]:
             return 0
         actions = []
         with isolate("node", node_id):
-            actions = enforce(node, tx.tasks.by(node=node_id), tx.services.get)
+            actions = enforce(node, tx.tasks.by(node=node_id), partial(_service_of, tx))
         for action in actions:
             carry_out(tx, action)
         return len(actions)

@@ -29,7 +29,7 @@ from manager.core.store.watch import Match
 from manager.loops.agenda import Agenda
 from manager.loops.feed import follow
 from manager.loops.isolation import RETRY_S, isolate
-from manager.loops.service_views import is_rebalanced, rebalancing, service_view
+from manager.loops.service_views import aborted_ns, is_rebalanced, rebalancing, service_view
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -273,7 +273,7 @@ def _is_updating(view: View, service: Service | None) -> bool:
     status = service.update_status
     if status is not None and status.State not in _SETTLED and not status.CompletedAt:
         return True
-    return is_rebalanced(view, service)
+    return bool(aborted_ns(view, service)) or is_rebalanced(view, service)
 
 
 def _chunks(actions: list[Action]) -> Iterator[list[Action]]:

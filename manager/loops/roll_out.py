@@ -13,13 +13,16 @@ from manager.core.dispatcher.network_members import is_target
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
+from manager.core.orchestrator.draft import slot_of
+from manager.core.orchestrator.enforcer import UNFIT
 from manager.core.orchestrator.replicated import replicas_of
 from manager.core.rollout.changes import describe, sides, write
 from manager.core.rollout.failures import failed_tasks
 from manager.core.rollout.machine import Facts, advance, needed
+from manager.core.rollout.nodes import rollout_nodes
 from manager.core.store.apply import Event
 from manager.core.store.query import View
-from manager.core.store.tables import ROLLOUTS, SERVICES, TASKS
+from manager.core.store.tables import NODES, ROLLOUTS, SERVICES, TASKS
 from manager.core.store.watch import Match
 from manager.gateway.core.reports import GatewayReports
 from manager.loops.feed import NEVER, follow
@@ -46,7 +49,7 @@ class RolloutLoop:
 
     async def run(self) -> None:
         """Lead rollouts until cancelled."""
-        matches = Match(ROLLOUTS), Match(SERVICES), Match(TASKS)
+        matches = Match(ROLLOUTS), Match(SERVICES), Match(TASKS), Match(NODES)
         await follow(self, self._store, self._clock, *matches)
 
     def look(self, view: View) -> None:
@@ -95,12 +98,17 @@ def facts(view: View, rollout: Rollout) -> Facts:
     service = view.services.need(rollout.id)
     new, _ = sides(view, service)
     failed = failed_tasks(new, rollout.watched_ns)
-    replicas = replicas_of(service.spec)
+    replicas, ready = replicas_of(service.spec), sum(map(is_target, new))
+    if rollout.is_global:
+        node_ids = {node.id for node in rollout_nodes(service, view.nodes)}
+        replicas = len(node_ids)
+        ready = len(node_ids & {task.node_id for task in new if is_target(task)})
+        failed = [task for task in failed if task.status.Err != UNFIT]  # its node has changed
     ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
-    are_too_many = len({each.slot for each in failed}) > ratio * needed(rollout, replicas)
+    are_too_many = len({slot_of(task) for task in failed}) > ratio * needed(rollout, replicas)
     return Facts(
         replicas=replicas,
-        ready=sum(map(is_target, new)),
+        ready=ready,
         failure=_why(min(failed, key=lambda each: each.ended_ns)) if are_too_many else "",
     )
 

@@ -7,10 +7,11 @@ from collections.abc import Mapping
 from manager.core.dependencies import waits_for
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
+from manager.core.objects.rollout import RolloutState
 from manager.core.objects.service import Service
 from manager.core.orchestrator.rebalance import AUTO, LABEL
 from manager.core.orchestrator.view import ServiceView
-from manager.core.rollout.changes import active_rollout, stable_service
+from manager.core.rollout.changes import active_rollout, is_latest_update, stable_service
 from manager.core.store.query import View
 
 DEFAULT_HISTORY = 5
@@ -36,7 +37,16 @@ def service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -> Serv
         waits_for="" if service.is_removed else waits_for(view, service),
         rollout=rollout,
         stable=None if rollout is None else stable_service(view, service, rollout),
+        aborted_ns=aborted_ns(view, service),
     )
+
+
+def aborted_ns(view: View, service: Service) -> int:
+    """Return when a global service's last update ended as an aborted rollout; else 0."""
+    rollout = view.rollouts.get(service.id)
+    if rollout is None or not rollout.is_global or rollout.state is not RolloutState.ABORTED:
+        return 0
+    return rollout.since_ns if is_latest_update(service, rollout) else 0
 
 
 def is_rebalanced(view: View, service: Service) -> bool:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from math import ceil
+
 from api.types.tasks import TaskSpec, TaskState
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
+from manager.core.rollout.reasons import GATE
 from manager.core.store.query import View
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import CONTENTS, content_ids, content_values
@@ -78,7 +81,7 @@ def _check_shares(view: View, service: Service, tasks: list[Task]) -> None:
         return
     new, stable = service.spec.TaskTemplate, stable_template(view, service)
     on_new_side = {_is_on_new_side(task.spec, new, stable) for task in tasks}
-    if rollout.share == 0:
+    if rollout.share == 0 and not rollout.is_single_node:
         assert True not in on_new_side, f"the new side of {service.spec.Name} has traffic at 0 %"
     if rollout.share == 100:  # the old side stands in only while the new one has no task
         assert len(on_new_side) < 2, f"the old side of {service.spec.Name} has traffic at 100 %"
@@ -91,9 +94,14 @@ def _is_on_new_side(template: TaskSpec, new: TaskSpec, stable: TaskSpec) -> bool
     return template == new or release(template) == release(new) != release(stable)
 
 
+def has_no_replicas(service: Service) -> bool:
+    mode = service.spec.Mode.Replicated
+    return mode is not None and not mode.Replicas
+
+
 def waits_for_user(service: Service, rollout: Rollout) -> bool:
     """Return whether a rollout is paused, or has no replicas on which to try its next step."""
-    is_empty = rollout.state is RolloutState.STARTING and not service.spec.Mode.Replicated.Replicas
+    is_empty = rollout.state is RolloutState.STARTING and has_no_replicas(service)
     return is_empty or rollout.state is RolloutState.PAUSED
 
 
@@ -117,9 +125,17 @@ def check_converged(cluster: Cluster, service: Service) -> None:
         assert {key: int(data) for key, data in files.items()} == content_values(view, task.spec)
     mode = service.spec.Mode
     wanted = len(NODES) if mode.Replicated is None else mode.Replicated.Replicas
-    places = [task.slot or task.node_id for task in tasks if task.spec == (stable or new)]
+    # In a global service's rollout, each node has one task, of either side.
+    full_set = [task for task in tasks if mode.Global or task.spec == (stable or new)]
+    places = [task.slot or task.node_id for task in full_set]
     assert (len(places), len(set(places))) == (wanted, wanted), f"{name} has tasks in {places}"
     assert len(tasks) <= 2 * wanted
+    if mode.Global and has_two_images(view, service) and rollout.reason.startswith(GATE):
+        share = rollout.steps[rollout.step].share
+        expected = min(max(ceil(share * wanted / 100), 1), wanted - 1)
+        assert sum(task.spec == new for task in tasks) == expected, f"{name} is not at {share} %"
+    if service.id in view.rollouts:
+        assert view.rollouts.need(service.id).notifications == []
 
 
 def _check_job_completed(view: View, service: Service) -> None:

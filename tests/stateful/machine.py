@@ -116,7 +116,10 @@ class ClusterMachine(RuleBasedStateMachine):
 
     # Services
 
-    @initialize(first=st.sampled_from(["canary", "blue-green", "auto-rollback"]), second=kinds)
+    @initialize(
+        first=st.sampled_from(["canary", "blue-green", "auto-rollback", "global-canary"]),
+        second=kinds,
+    )
     def deploy(self, first: str, second: str) -> None:
         """Start in the middle of an update, where most features meet."""
         self.create_missing_references()
@@ -155,7 +158,7 @@ class ClusterMachine(RuleBasedStateMachine):
     @rule(pick=picks, kind=st.sampled_from(["plain", "canary", "blue-green"]), pause_s=pauses)
     def change_strategy(self, pick: int, kind: str, pause_s: float) -> None:
         service = self.pick(pick)
-        if service.spec.Mode.Replicated is not None:
+        if service.job is None:
             self.update(service, replace(service.spec, Labels=KINDS[kind].Labels))
         self.cluster.wait(pause_s)
 
@@ -309,7 +312,7 @@ class ClusterMachine(RuleBasedStateMachine):
                 if status is not None and "paused" in status.State and not status.CompletedAt:
                     self.update(service, service.spec)
             elif invariants.waits_for_user(service, rollout) and finishes_rollouts:
-                verb = Verb.PROMOTE if service.spec.Mode.Replicated.Replicas else Verb.ABORT
+                verb = Verb.ABORT if invariants.has_no_replicas(service) else Verb.PROMOTE
                 self.cluster.call(steer_rollout(self.cluster.env, service.id, verb))
 
     # Properties

@@ -23,7 +23,8 @@ REFERENCES = (*CONTENTS, *NETWORKS)
 
 def _rollout(**labels: str) -> ServiceSpec:
     named = {f"skep.rollout.{key.replace('_', '-')}": value for key, value in labels.items()}
-    return replace(spec(replicas(2)), Labels={"skep.rollout.bake": "10s", **named})
+    common = {"skep.rollout.bake": "10s", "skep.rollout.notify": "http://receiver"}
+    return replace(spec(replicas(2)), Labels=common | named)
 
 
 KINDS = {
@@ -36,6 +37,12 @@ KINDS = {
     ),
     "job": spec(job(1, 2)),
     "global": spec(GLOBAL),
+    "global-canary": replace(_rollout(strategy="canary", steps="25:pause,50:5s,100"), Mode=GLOBAL),
+    "global-blue-green": replace(
+        _rollout(strategy="blue-green", steps="0:pause,100", on_fail="pause"),
+        Mode=GLOBAL,
+        UpdateConfig=UpdateConfig(Parallelism=1, Order="start-first"),
+    ),
     "global-job": spec(GLOBAL_JOB),
 }
 

@@ -70,11 +70,15 @@ class TaskFilters:
         """Leave out one running task of a full set while its service is in a rollout.
 
         The docker command reports success once every slot has a running, up-to-date task, whatever
-        the update's state. A full set of new tasks can still be aborted.
+        the update's state. A full set of new tasks can still be aborted. For a global service it
+        takes any tasks that it sees for the full set, so it sees none.
         """
         counts: Counter[str] = Counter()
         for task in tasks:
-            if _is_running(task) and active_rollout(self._view, task.service_id) is not None:
+            rollout = active_rollout(self._view, task.service_id)
+            if rollout is not None and rollout.is_global:
+                continue
+            if rollout is not None and _is_running(task):
                 counts[task.service_id] += 1
                 replicas = replicas_of(self._view.services.need(task.service_id).spec)
                 if counts[task.service_id] >= replicas:

@@ -115,12 +115,15 @@ class Rollout(StoredObject, frozen=True, kw_only=True):
     `since_ns` is the start of the state; failures count from `watched_ns` on. `reason` says why the
     rollout waits or ended. `checked_ns` is when the analysis passed at the end of a step.
     `failed_checks` counts this step's tolerated failures by check. `notifications` are still to be
-    sent, and `notify_error` names the last one that was lost.
+    sent, and `notify_error` names the last one that was lost. With `is_global`, new tasks replace
+    old ones node by node; `is_single_node` says that only one node suited them at the start.
     """
 
     stable: int = 0
     canary: int = 0
     is_blue_green: bool = False
+    is_global: bool = False
+    is_single_node: bool = False
     steps: list[Step] = field(default_factory=list)
     canaries: int = 0
     bake_ns: int = 0

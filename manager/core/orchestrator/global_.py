@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from api.types.tasks import TaskState
 from manager.core.objects.node import Node
+from manager.core.objects.service import Service
 from manager.core.orchestrator.draft import Draft
 from manager.core.orchestrator.replicated import remove_slot
 from manager.core.orchestrator.restart import is_finished, may_wait
@@ -15,17 +16,17 @@ def clear(draft: Draft) -> None:
     """Stop tasks on nodes that are down, drained, gone or unsuitable.
 
     A task on a node that is down is kept if possible: it may continue to run there, and the service
-    has no other place for it.
+    has no other place for it. In a rollout, each side has its own constraints.
     """
     for node_id, tasks in draft.slots().items():
         node = draft.nodes.get(str(node_id))
         if node is None:
             remove_slot(draft, tasks)
-        elif not keeps_tasks(node) or not belongs(draft, node):
-            is_left = is_away(node) and belongs(draft, node)
-            for task in filter(draft.is_runnable, tasks):
-                if not is_left or not may_wait(task, draft.now_ns):
-                    draft.set_desired(task, TaskState.SHUTDOWN)
+            continue
+        for task in filter(draft.is_runnable, tasks):
+            may_stay = keeps_tasks(node) or (is_away(node) and may_wait(task, draft.now_ns))
+            if not may_stay or not belongs(draft.source_of(task), node):
+                draft.set_desired(task, TaskState.SHUTDOWN)
 
 
 def cover(draft: Draft) -> None:
@@ -35,11 +36,11 @@ def cover(draft: Draft) -> None:
         tasks = slots.get(node.id, [])
         if any(map(draft.is_runnable, tasks)) or (tasks and is_finished(tasks[-1], draft.now_ns)):
             continue
-        if takes_tasks(node) and belongs(draft, node):
+        if takes_tasks(node) and belongs(draft.service, node):
             draft.create(draft.first_state(tasks), node_id=node.id)
 
 
-def belongs(draft: Draft, node: Node) -> bool:
-    """Return whether a node meets the service's constraints."""
-    placement = draft.service.spec.TaskTemplate.Placement
+def belongs(service: Service, node: Node) -> bool:
+    """Return whether a node meets a service's constraints."""
+    placement = service.spec.TaskTemplate.Placement
     return placement is None or is_met(parse_constraints(placement.Constraints), node)

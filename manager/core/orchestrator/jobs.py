@@ -49,7 +49,7 @@ def run_global(draft: Draft) -> None:
         tasks = [task for task in slots.get(node.id, []) if task.job_iteration == iteration]
         if any(draft.is_runnable(task) or is_finished(task, draft.now_ns) for task in tasks):
             continue
-        if takes_tasks(node) and belongs(draft, node):
+        if takes_tasks(node) and belongs(draft.service, node):
             draft.create(draft.first_state(tasks), node_id=node.id)
 
 

@@ -86,7 +86,9 @@ def _begin(draft: Draft, tasks: list[Task]) -> None:
     A difference of one task counts as even: a move would only reverse it.
     """
     counts = {
-        node.id: 0 for node in draft.nodes.values() if takes_tasks(node) and belongs(draft, node)
+        node.id: 0
+        for node in draft.nodes.values()
+        if takes_tasks(node) and belongs(draft.service, node)
     }
     held: dict[str, list[Task]] = {}
     for task in tasks:

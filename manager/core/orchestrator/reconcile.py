@@ -11,6 +11,7 @@ from manager.core.orchestrator.rebalance import rebalance
 from manager.core.orchestrator.replicated import remove_slot, scale
 from manager.core.orchestrator.restart import restart_tasks, start_waiting
 from manager.core.orchestrator.roll_out import roll_out
+from manager.core.orchestrator.roll_out_global import restore_global, roll_out_global
 from manager.core.orchestrator.rotation import rotate_sides, rotate_waiting_tasks
 from manager.core.orchestrator.updater import update
 from manager.core.orchestrator.view import NewId, ServiceView
@@ -34,18 +35,27 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> Plan:
         clear(draft)
     restart_tasks(draft)
     stop_doubles(draft)
-    _fill(draft)
-    if view.stable is not None:
+    if is_global and view.rollout is not None and view.stable is not None:
+        roll_out_global(draft, view.rollout, view.stable)
+    elif view.aborted_ns:
+        restore_global(draft, view.aborted_ns)
+    else:
+        _fill(draft)
+        _replace_outdated(draft)
+    start_waiting(draft)
+    return draft.plan()
+
+
+def _replace_outdated(draft: Draft) -> None:
+    if draft.view.stable is not None:
         roll_out(draft)
         rotate_sides(draft)
-    elif view.service.job is None:
+    elif draft.service.job is None:
         update(draft)
-        if not is_global:
+        if draft.service.spec.Mode.Global is None:
             rebalance(draft)
     else:
         rotate_waiting_tasks(draft)
-    start_waiting(draft)
-    return draft.plan()
 
 
 def _fill(draft: Draft) -> None:

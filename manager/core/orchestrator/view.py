@@ -23,6 +23,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     history_limit: ended tasks kept per slot; a negative number keeps all. is_rebalanced: running
     tasks may move for even shares. waits_for: the dependency that must be met before any task
     starts. During a rollout, `rollout` is set, and `stable` is the service with its old spec.
+    aborted_ns: when a global service's rollout was aborted, if that was its last update.
     """
 
     service: Service
@@ -34,6 +35,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     waits_for: str = ""
     rollout: Rollout | None = None
     stable: Service | None = None
+    aborted_ns: int = 0
 
 
 def is_up(node: Node | None) -> bool:

@@ -30,6 +30,11 @@ def admit_rollout(tx: Transaction, service: Service, previous: Rollout | None) -
     stable = stable_service(tx, service, rollout).spec
     _check_shared_endpoint(tx, stable, service.spec)
     warnings = []
+    if rollout.is_single_node:
+        warnings.append(
+            "the service has no second node to keep the old version on: the new version gets all "
+            "traffic from the first step on"
+        )
     if not replicas_of(service.spec):
         warnings.append(
             "the service has no replicas: its rollout waits until you scale it up, "

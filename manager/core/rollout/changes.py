@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from api.types.nodes import NodeAvailability
 from api.types.services import ServiceSpec, UpdateState, UpdateStatus
 from api.types.tasks import TaskState
 from manager.core.content_references import describe_older_versions
@@ -13,10 +14,11 @@ from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Analysis, Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.dirty import is_on_new_side
+from manager.core.orchestrator.dirty import is_dirty, is_on_new_side
 from manager.core.revisions import keep_revision, revisions_of
 from manager.core.rollout.history import with_result
 from manager.core.rollout.machine import Verdict, judge
+from manager.core.rollout.nodes import is_minor_side, rollout_nodes
 from manager.core.rollout.policy import Policy, Strategy, policy_of
 from manager.core.rollout.reasons import is_halted
 from manager.core.store.additions import KINDS
@@ -138,11 +140,14 @@ def _makes_same(one: ServiceSpec, other: ServiceSpec) -> bool:
 
 def _begin(tx: Transaction, service: Service, stable: int, canary: int) -> None:
     policy = policy_of(service.spec)
+    is_global = service.spec.Mode.Global is not None
     rollout = Rollout(
         id=service.id,
         stable=stable,
         canary=canary,
         is_blue_green=policy.strategy is Strategy.BLUE_GREEN,
+        is_global=is_global,
+        is_single_node=is_global and len(rollout_nodes(service, tx.nodes)) <= 1,
         steps=[*policy.steps],
         canaries=policy.canaries,
         bake_ns=policy.bake_ns,
@@ -220,9 +225,22 @@ def _stop_side(tx: Transaction, service: Service, rollout: Rollout, state: Rollo
     """Stop the tasks that remain from a rollout, whatever the service's spec is by then."""
     canary = as_revision(service, _revision(tx, service, rollout.canary))
     new, old = sides(tx, canary)
-    for task in old if state is S.COMPLETED else new:
+    tasks = old if state is S.COMPLETED else new
+    if rollout.is_global:
+        # The orchestrator replaces the other tasks in turn, so that no node is left without one.
+        is_at_once = state is S.ABORTED and is_minor_side(new, old)
+        stable = stable_service(tx, service, rollout)
+        tasks = [task for task in new if _is_replaceable(tx, stable, task)] if is_at_once else []
+    for task in tasks:
         if task.desired_state < TaskState.SHUTDOWN:
             tx.tasks.update(replace(task, desired_state=TaskState.SHUTDOWN))
+
+
+def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
+    """Return whether a global service's task needs a successor, and its node would accept one."""
+    node = tx.nodes.get(task.node_id)
+    is_paused = node is not None and node.spec.Availability == NodeAvailability.PAUSE
+    return not is_paused and is_dirty(stable, task, node)
 
 
 def sides(view: View | Transaction, service: Service) -> tuple[list[Task], list[Task]]:

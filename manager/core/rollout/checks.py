@@ -156,7 +156,9 @@ def _name_pattern(tasks: Collection[Task]) -> str:
         return "|".join(sorted(task.name.replace(".", "[.]") for task in tasks)) or _NO_TASK
     # Servers limit the length of a query: VictoriaMetrics to 16 KB.
     ids = "|".join(sorted(task.id[:_SHORT_ID_LENGTH] for task in tasks))
-    return f"{next(iter(tasks)).service_name}[.][0-9]+[.](?:{ids})[0-9a-z]*"
+    task = next(iter(tasks))
+    slot = "[0-9]+" if task.slot else "[0-9a-z]+"  # a global service's tasks have their node's id
+    return f"{task.service_name}[.]{slot}[.](?:{ids})[0-9a-z]*"
 
 
 def holds(check: Check, left: float, right: float) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from manager.core.object_events import ObjectEvent
-from manager.core.objects.rollout import Rollout
+from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.reasons import is_halted
 from manager.core.store.apply import Event
 from manager.core.store.query import View
@@ -35,4 +35,6 @@ def has_moved(before: Rollout, after: Rollout) -> bool:
 
 
 def _place(rollout: Rollout) -> tuple[object, ...]:
-    return rollout.canary, rollout.state, rollout.step, rollout.share, is_halted(rollout)
+    # While a step starts, a global service's share grows with each node.
+    share = None if rollout.state is RolloutState.STARTING else rollout.share
+    return rollout.canary, rollout.state, rollout.step, share, is_halted(rollout)

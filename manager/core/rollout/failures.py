@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from api.types.tasks import NODE_RESTARTED, TaskState
 from manager.core.objects.task import Task
+from manager.core.orchestrator.draft import SlotKey, slot_of
 
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
@@ -17,11 +18,11 @@ def failed_tasks(tasks: Collection[Task], since_ns: int) -> list[Task]:
         for task in tasks
         if task.status.State in _FAILED and task.ended_ns >= since_ns and not died_with_node(task)
     ]
-    slots: dict[int, list[Task]] = {task.slot: [] for task in failed}
+    slots: dict[SlotKey, list[Task]] = {slot_of(task): [] for task in failed}
     for task in tasks:
-        if task.slot in slots:
-            slots[task.slot].append(task)
-    return [task for task in failed if not _was_replaced(task, slots[task.slot])]
+        if slot_of(task) in slots:
+            slots[slot_of(task)].append(task)
+    return [task for task in failed if not _was_replaced(task, slots[slot_of(task)])]
 
 
 def died_with_node(task: Task) -> bool:

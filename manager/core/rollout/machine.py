@@ -45,6 +45,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
 class Facts(Struct, frozen=True, kw_only=True):
     """The state of a service's tasks: the wanted number, and how many new ones can take traffic.
 
+    For a global service, both numbers count nodes.
     failure: the first failed new task and the reason; "" for none.
     requests: the gateways' verdict on a step whose time is over; early before that time.
     """
@@ -81,9 +82,12 @@ def needed(rollout: Rollout, replicas: int) -> int:
     share = _WHOLE if rollout.state is S.BAKING else rollout.steps[rollout.step].share
     if share >= _WHOLE or rollout.canaries == FULL:
         return replicas
-    if rollout.canaries != MATCH:
-        return min(rollout.canaries, replicas)
-    return max(ceil(share * replicas / _WHOLE), 1) if replicas else 0
+    count = (
+        max(ceil(share * replicas / _WHOLE), 1) if rollout.canaries == MATCH else rollout.canaries
+    )
+    # A global service's new tasks replace old ones, and the rest of the traffic needs an old one.
+    keeps_old = rollout.is_global and replicas > (1 if rollout.is_single_node else 0)
+    return min(count, replicas - 1 if keeps_old else replicas)
 
 
 def advance(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
@@ -96,7 +100,7 @@ def advance(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
         return _resume_for_requests(rollout, facts.requests, now_ns)
     if rollout.state is S.BAKING:
         return _bake(rollout, facts, now_ns)
-    if not facts.replicas or rollout.reason == reasons.NO_REPLICAS:
+    if not needed(rollout, facts.replicas) or reasons.has_no_place(rollout):
         return _await_replicas(rollout, facts, now_ns)
     return (_start if rollout.state is S.STARTING else _hold)(rollout, facts, now_ns)
 
@@ -116,11 +120,12 @@ def _resumes(rollout: Rollout) -> bool:
 
 def _await_replicas(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
     """Wait while there are no tasks: steps without them would pass a version that never ran."""
-    if facts.replicas:
+    if needed(rollout, facts.replicas):
         return _enter(rollout, S.STARTING, now_ns), now_ns  # the deadline counts from now
-    if rollout.reason == reasons.NO_REPLICAS:
+    if reasons.has_no_place(rollout):
         return rollout, 0
-    return _enter(rollout, S.STARTING, now_ns, reason=reasons.NO_REPLICAS), 0
+    reason = reasons.NO_NODES if rollout.is_global else reasons.NO_REPLICAS
+    return _enter(rollout, S.STARTING, now_ns, reason=reason), 0
 
 
 def is_watched(rollout: Rollout) -> bool:
@@ -155,11 +160,17 @@ def _start(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
         return advance(holding, facts, now_ns)
     due_ns = rollout.since_ns + rollout.deadline_ns
     if now_ns < due_ns:
-        return rollout, due_ns
+        return _follow_nodes(rollout, facts), due_ns
     reason = (
         f"only {facts.ready} of {needed(rollout, facts.replicas)} new tasks became ready in time"
     )
     return _fail(rollout, reason, now_ns), 0
+
+
+def _follow_nodes(rollout: Rollout, facts: Facts) -> Rollout:
+    """Raise a global service's share with its new nodes, or the last old one would get it all."""
+    share = min(_WHOLE * facts.ready // facts.replicas, rollout.steps[rollout.step].share)
+    return replace(rollout, share=share) if rollout.is_global and share > rollout.share else rollout
 
 
 def judge(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
@@ -170,11 +181,11 @@ def judge(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     """
     if verdict.failure and may_fail(rollout):
         return _fail(rollout, verdict.failure, now_ns)
-    if not is_watched(rollout):
-        return rollout
-    if verdict.tolerated:
+    if verdict.tolerated and may_fail(rollout):
         counts = {name: rollout.failed_checks.get(name, 0) + 1 for name in verdict.tolerated}
         rollout = replace(rollout, failed_checks=rollout.failed_checks | counts)
+    if not is_watched(rollout):
+        return rollout
     if rollout.state is S.PAUSED:
         return _judge_paused(rollout, verdict, now_ns)
     if now_ns < _end_ns(rollout) or verdict.is_early:
@@ -294,7 +305,7 @@ def say(rollout: Rollout, verb: Verb, now_ns: int) -> Rollout:
             return replace(_next(rollout, step, now_ns), watched_ns=now_ns)
         case Verb.COMPLETE if state is S.BAKING or (state is S.PAUSED and rollout.share == _WHOLE):
             return _enter(rollout, S.COMPLETED, now_ns)
-        case Verb.COMPLETE if rollout.reason == reasons.NO_REPLICAS:
+        case Verb.COMPLETE if reasons.has_no_place(rollout):
             return _enter(rollout, S.COMPLETED, now_ns)
         case _:
             raise NoSuchMove(verb, state)

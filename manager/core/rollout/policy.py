@@ -116,6 +116,12 @@ def has_new_spelling(spec: ServiceSpec) -> bool:
     return True
 
 
+def is_staged_global(spec: ServiceSpec) -> bool:
+    """Return whether a global service asks for rollouts, which release 0.2.0 refuses."""
+    strategy = unquote(spec.Labels.get(f"{PREFIX}strategy", Strategy.ROLLING))
+    return spec.Mode.Global is not None and strategy.lower() != Strategy.ROLLING
+
+
 def policy_of(spec: ServiceSpec) -> Policy:
     """Return a service's rollout policy.
 
@@ -138,8 +144,10 @@ def policy_of(spec: ServiceSpec) -> Policy:
             )
         return Policy()
     mode = spec.Mode
-    if mode.Global or mode.ReplicatedJob or mode.GlobalJob:
-        raise _refused("strategy", f"{strategy} needs a replicated service")
+    if mode.ReplicatedJob or mode.GlobalJob:
+        raise _refused("strategy", f"{strategy} needs a replicated or global service, not a job")
+    if mode.Global and read.setdefault("replicas", MATCH) == FULL:
+        raise _refused("replicas", "a global service has no room for a full second set of tasks")
     names = {"replicas": "canaries", "bake": "bake_ns", "deadline": "deadline_ns"}
     names["on-fail"] = "pauses_on_failure"
     if PORT_LABEL in spec.Labels and read.get(_CONNECTIONS) is not None:

@@ -11,6 +11,7 @@ BY_HAND: Final = "paused by hand"
 NO_REPLICAS: Final = "the service has no replicas"
 REQUESTS: Final = "waits until this step has had"
 TOO_FEW_REQUESTS: Final = "the deadline passed before this step had"
+NO_NODES: Final = "waits for nodes: too few are available for this step"
 SMOKE_TEST: Final = "waits for the smoke test"
 
 _MAX_LENGTH: Final = 500
@@ -19,6 +20,16 @@ _MAX_LENGTH: Final = 500
 def is_planned_pause(rollout: Rollout) -> bool:
     """Return whether a rollout is paused at a gate or by a user."""
     return rollout.state is RolloutState.PAUSED and rollout.reason.startswith((GATE, BY_HAND))
+
+
+def is_paused_by_hand(rollout: Rollout) -> bool:
+    """Return whether a user has paused a rollout."""
+    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(BY_HAND)
+
+
+def has_no_place(rollout: Rollout) -> bool:
+    """Return whether a rollout waits for replicas, or for nodes, on which to try its step."""
+    return rollout.reason in (NO_REPLICAS, NO_NODES)
 
 
 def is_halted(rollout: Rollout) -> bool:

@@ -13,6 +13,7 @@ from manager.core.rollout.shares import side_weights
 from manager.core.store.query import View
 
 _SEPARATOR: Final = "+"
+_WHOLE: Final = 100
 _NEW, _OLD = "new", "old"
 
 
@@ -23,8 +24,14 @@ def weights_of(view: View, service: Service, targets: Collection[Task]) -> Mappi
         return {task.id: 1 for task in targets}
     new = {task.id for task in sides(view, service)[0]}
     canaries = sum(task.id in new for task in targets)
-    new_weight, old_weight = side_weights(rollout.share, canaries, len(targets) - canaries)
+    stables = len(targets) - canaries
+    new_weight, old_weight = side_weights(share_in_effect(rollout, stables), canaries, stables)
     return {task.id: new_weight if task.id in new else old_weight for task in targets}
+
+
+def share_in_effect(rollout: Rollout, stables: int) -> int:
+    """Return the new side's share: 100 once it has replaced a global service's only task."""
+    return _WHOLE if rollout.is_single_node and not stables else rollout.share
 
 
 def side_ids(service_id: str) -> tuple[str, str]:

@@ -18,7 +18,14 @@ from manager.core.store.tables import Table
 
 FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Analysis: {"prometheus_secret": 3, "webhook_secret": 3, "max_failed_checks": 3, "resumes": 3},
-    Rollout: {"failed_checks": 3, "notifications": 3, "notify_error": 3, "history": 3},
+    Rollout: {
+        "is_global": 3,
+        "is_single_node": 3,
+        "failed_checks": 3,
+        "notifications": 3,
+        "notify_error": 3,
+        "history": 3,
+    },
     JobRun: {"is_waiting": 2, "considered_ns": 2},
     Node: {"gateway_networks": 3},
 }

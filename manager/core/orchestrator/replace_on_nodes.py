@@ -1,0 +1,152 @@
+"""Give each node a task of a given spec, a few nodes at a time, for rollouts of global services.
+
+As in the updater, all progress is derived from the tasks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec import Struct
+
+from api.types.cluster_networks import PublishMode
+from api.types.tasks import TaskState
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.defaults import SECOND_NS, Update
+from manager.core.orchestrator.dirty import is_dirty
+from manager.core.orchestrator.draft import Draft
+from manager.core.orchestrator.new_task import NO_ENDPOINT
+from manager.core.orchestrator.restart import is_finished
+
+_PLACEMENT_POLL_NS: Final = SECOND_NS
+
+
+class _NodeTasks(Struct, frozen=True):
+    """A node's tasks that should run: those with the spec of `source`, and the others.
+
+    finished: the task with that spec whose policy wants no successor, if it is the newest.
+    """
+
+    node_id: str
+    source: Service
+    current: list[Task]
+    outdated: list[Task]
+    finished: Task | None
+
+
+def replace_on_nodes(
+    draft: Draft, sources: Mapping[str, Service], policy: Update, since_ns: int
+) -> None:
+    """Bring each node to the spec of its source, in order; nodes without a running task first.
+
+    since_ns: the start of the attempt. The fate of older tasks delays nothing.
+    """
+    nodes = [_read_node(draft, node_id, source, since_ns) for node_id, source in sources.items()]
+    busy = sum(_is_busy(draft, node, policy, since_ns) for node in nodes)
+    # A version that does not start must not spread, but it does not delay the other side.
+    failing = [node.source for node in nodes if _is_failing(draft, node, policy, since_ns)]
+    waiting = []
+    for node in nodes:
+        if node.current:
+            _finish_swap(draft, node)
+        elif node.finished is None and node.outdated:
+            waiting.append(node)
+        elif node.finished is None:
+            first_state = draft.first_state(draft.slots().get(node.node_id, []))
+            draft.create(first_state, node_id=node.node_id, source=node.source)
+            busy += 1
+    for node in sorted(waiting, key=_is_serving):
+        blocked = sum(source is node.source for source in failing)
+        if not policy.parallelism or busy + blocked < policy.parallelism:
+            _replace(draft, node, policy)
+            busy += 1
+
+
+def _read_node(draft: Draft, node_id: str, source: Service, since_ns: int) -> _NodeTasks:
+    def is_current(task: Task) -> bool:
+        return draft.source_of(task) is source and not is_dirty(source, task, draft.nodes[node_id])
+
+    tasks = draft.slots().get(node_id, [])
+    runnable = [task for task in tasks if draft.is_runnable(task)]
+    current = [task for task in runnable if is_current(task)]
+    outdated = [task for task in runnable if not is_current(task)]
+    finished = None
+    if tasks and not current and is_current(tasks[-1]) and is_finished(tasks[-1], draft.now_ns):
+        is_new_side = draft.view.stable is not None and source is draft.service
+        if not is_new_side or tasks[-1].ended_ns >= since_ns:  # `resume` tries a new task again
+            finished = tasks[-1]
+    return _NodeTasks(node_id, source, current, outdated, finished)
+
+
+def _is_serving(node: _NodeTasks) -> bool:
+    return any(task.status.State is TaskState.RUNNING for task in node.outdated)
+
+
+def _is_busy(draft: Draft, node: _NodeTasks, policy: Update, since_ns: int) -> bool:
+    """Return whether a node's replacement is still starting, or rests for the policy's delay."""
+    for task in node.current:
+        is_rolled_out = draft.view.stable is not None and node.source is draft.service
+        if task.attempt or (task.meta.created_ns < since_ns and not is_rolled_out):
+            continue
+        if task.status.State < TaskState.RUNNING:
+            return not _has_no_place(draft, node, task)
+        return _is_younger(draft, task, policy.delay_ns)
+    return False
+
+
+def _is_failing(draft: Draft, node: _NodeTasks, policy: Update, since_ns: int) -> bool:
+    """Return whether a node's recent task has no place, or has failed and not yet recovered."""
+    if node.finished is not None:
+        has_failed = node.finished.status.State is not TaskState.COMPLETE
+        return has_failed and node.finished.meta.created_ns >= since_ns
+    for task in node.current:
+        if task.attempt and task.meta.created_ns >= since_ns:
+            is_running = task.status.State is TaskState.RUNNING
+            return not is_running or _is_younger(draft, task, policy.monitor_ns)
+        if task.meta.created_ns >= since_ns and _has_no_place(draft, node, task):
+            return True
+    return False
+
+
+def _is_younger(draft: Draft, task: Task, age_ns: int) -> bool:
+    """Return whether a task has run for less than a time; if so, check again at its end."""
+    if task.running_ns + age_ns <= draft.now_ns:
+        return False
+    draft.wake(task.running_ns + age_ns)
+    return True
+
+
+def _is_refused(task: Task) -> bool:
+    return task.status.State is TaskState.PENDING and bool(task.status.Err)
+
+
+def _has_no_place(draft: Draft, node: _NodeTasks, task: Task) -> bool:
+    """Return whether the scheduler refuses a task although no other task is in its way."""
+    is_alone = not node.outdated and not any(map(draft.may_run, draft.slots()[node.node_id]))
+    return is_alone and _is_refused(task)
+
+
+def _finish_swap(draft: Draft, node: _NodeTasks) -> None:
+    """Stop the outdated task once its successor runs, or has no room beside it."""
+    if any(task.status.State is TaskState.RUNNING or _is_refused(task) for task in node.current):
+        for task in node.outdated:
+            draft.set_desired(task, TaskState.SHUTDOWN)
+    elif node.outdated and any(task.status.State <= TaskState.PENDING for task in node.current):
+        draft.wake(draft.now_ns + _PLACEMENT_POLL_NS)  # a refusal is no change of state
+
+
+def _replace(draft: Draft, node: _NodeTasks, policy: Update) -> None:
+    if policy.is_start_first and not _has_host_port(node.source):
+        draft.create(draft.last_state, node_id=node.node_id, source=node.source)
+        draft.wake(draft.now_ns + _PLACEMENT_POLL_NS)
+        return
+    for task in node.outdated:
+        draft.set_desired(task, TaskState.SHUTDOWN)
+    draft.create(TaskState.READY, node_id=node.node_id, source=node.source)
+
+
+def _has_host_port(service: Service) -> bool:
+    ports = (service.spec.EndpointSpec or NO_ENDPOINT).Ports
+    return any(port.PublishMode == PublishMode.HOST and port.PublishedPort for port in ports)

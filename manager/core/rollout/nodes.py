@@ -1,0 +1,60 @@
+"""The nodes that take part in the rollout of a global service."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from msgspec.structs import replace
+
+from api.types.nodes import NodeAvailability, NodeState
+from api.types.tasks import TaskState
+from manager.core.objects.node import Node
+from manager.core.objects.service import Service
+from manager.core.objects.task import Task
+from manager.core.orchestrator.new_task import new_task
+from manager.core.orchestrator.view import ServiceView, is_up
+from manager.core.scheduler.node_info import NodeInfo
+from manager.core.scheduler.pipeline import Pipeline
+from manager.core.scheduler.requirements import requirements_of
+
+
+def rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:
+    """Return the active nodes that suit a service's tasks, by host name.
+
+    A node counts until it is down, so that reconnecting to a new leader changes no step's size.
+    """
+    pipeline = Pipeline(requirements_of(sample_task(service)))
+    suitable = [
+        node
+        for node in nodes
+        if is_up(node)
+        and node.spec.Availability == NodeAvailability.ACTIVE
+        and pipeline.lasting([NodeInfo(_as_ready(node), 0)])
+    ]
+    return sorted(suitable, key=lambda node: (node.description.Hostname, node.id))
+
+
+def sample_task(service: Service) -> Task:
+    """Return a task as the service would create it, for questions about nodes."""
+    return new_task(ServiceView(service=service), "", 0, desired=TaskState.RUNNING)
+
+
+def is_minor_side(new: Collection[Task], old: Collection[Task]) -> bool:
+    """Return whether the new version runs on about half of the nodes or fewer.
+
+    The old tasks can then take all traffic while the new ones are replaced at once.
+    """
+    new_count, old_count = (len(_running_nodes(tasks)) for tasks in (new, old))
+    return old_count > 0 and new_count <= old_count + 1
+
+
+def _running_nodes(tasks: Iterable[Task]) -> set[str]:
+    return {
+        task.node_id
+        for task in tasks
+        if task.status.State is TaskState.RUNNING and task.desired_state is TaskState.RUNNING
+    }
+
+
+def _as_ready(node: Node) -> Node:
+    return replace(node, status=replace(node.status, State=NodeState.READY))
