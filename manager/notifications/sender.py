@@ -8,7 +8,6 @@ from typing import Final
 import structlog
 
 from api.errors import SkepError, Unavailable
-from manager.core.label_values import unquote
 from manager.core.objects.rollout import Notification
 from manager.core.secret_labels import read_credentials
 from manager.notifications.core import labels
@@ -76,10 +75,9 @@ class NotificationSender:
         if service is None or settings is None:
             return
         labels.check_notify_labels(settings)  # an older release stored them unchecked
+        address, secret, form = (labels.label_value(settings, name) for name in labels.LABELS)
         parse = partial(labels.parse_receiver_secret, labels=settings)
-        credentials = read_credentials(
-            view, settings, unquote(settings.get(labels.SECRET, "")), parse
-        )
-        address = credentials.address or unquote(settings[labels.ADDRESS])
-        form = choose_format(unquote(settings.get(labels.FORMAT, "")), address)
-        await self._http.notify(address, render(form, service, notification), credentials)
+        credentials = read_credentials(view, settings, secret, parse)
+        address = credentials.address or address
+        body = render(choose_format(form, address), service, notification)
+        await self._http.notify(address, body, credentials)

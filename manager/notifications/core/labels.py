@@ -1,4 +1,7 @@
-"""The labels that say where notifications go: those of the service, or else the swarm's."""
+"""The labels that say where notifications go: those of the service, or else the swarm's.
+
+An empty label counts as absent: `skep cluster label` cannot remove one.
+"""
 
 from __future__ import annotations
 
@@ -29,33 +32,34 @@ class Format(StrEnum):
     SLACK = "slack"
 
 
+def label_value(labels: Mapping[str, str], name: str) -> str:
+    """Return a label's value; "" if it is absent."""
+    return unquote(labels.get(name, ""))
+
+
 def receiver_labels(view: View | Transaction, service: Service) -> Mapping[str, str] | None:
     """Return the labels that name a service's receiver; None if it has none.
 
     The two sets are never mixed: the swarm's credentials must not go to a service's address.
     """
     for labels in (service.spec.Labels, *(cluster.spec.Labels for cluster in view.clusters)):
-        if ADDRESS in labels or SECRET in labels:
+        if label_value(labels, ADDRESS) or label_value(labels, SECRET):
             return None if _is_off(labels) else labels
     return None
 
 
 def check_notify_labels(labels: Mapping[str, str]) -> None:
     """Refuse invalid labels of a service or the swarm. Errors: InvalidSpec, naming the label."""
-    address = labels.get(ADDRESS)
-    is_valid = address is None or (len(address) <= _MAX_LENGTH and is_address(unquote(address)))
-    if not is_valid and not _is_off(labels):
+    address, secret, form = (label_value(labels, name) for name in LABELS)
+    if address and not _is_off(labels) and (len(address) > _MAX_LENGTH or not is_address(address)):
         # The text may contain a password.
         raise InvalidSpec(f"label {ADDRESS}: write an address such as https://host/path, or off")
-    if SECRET in labels and ("," in labels[SECRET] or not unquote(labels[SECRET])):
+    if "," in secret:
         raise InvalidSpec(f"label {SECRET}: name one secret")
-    if FORMAT in labels:
-        if unquote(labels[FORMAT]).lower() not in [*Format]:
-            raise InvalidSpec(
-                f"label {FORMAT}: expected json or slack, not {labels[FORMAT][:50]!r}"
-            )
-        if address is None and SECRET not in labels:
-            raise InvalidSpec(f"label {FORMAT}: it needs {ADDRESS} or {SECRET}")
+    if form and form.lower() not in [*Format]:
+        raise InvalidSpec(f"label {FORMAT}: expected json or slack, not {form[:50]!r}")
+    if form and not address and not secret:
+        raise InvalidSpec(f"label {FORMAT}: it needs {ADDRESS} or {SECRET}")
 
 
 def parse_receiver_secret(data: bytes, labels: Mapping[str, str]) -> HttpCredentials:
@@ -64,12 +68,12 @@ def parse_receiver_secret(data: bytes, labels: Mapping[str, str]) -> HttpCredent
     Errors:  ValueError.
     """
     credentials = parse_credentials(data, may_have_address=True)
-    if credentials.address and ADDRESS in labels and not _is_off(labels):
+    if credentials.address and label_value(labels, ADDRESS) and not _is_off(labels):
         raise ValueError(f"it has an address, and so has the label {ADDRESS}: keep only one")
-    if not credentials.address and ADDRESS not in labels:
+    if not credentials.address and not label_value(labels, ADDRESS):
         raise ValueError(f"it has no address: add one, or set the label {ADDRESS}")
     return credentials
 
 
 def _is_off(labels: Mapping[str, str]) -> bool:
-    return unquote(labels.get(ADDRESS, "")).lower() in _OFF
+    return label_value(labels, ADDRESS).lower() in _OFF

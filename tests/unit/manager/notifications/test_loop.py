@@ -1,0 +1,185 @@
+"""Notifications of rollouts, with all loops of the leader and a receiver that pretends."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from api.cluster_errors import InvalidSpec, UsedByServices
+from api.errors import InvalidArgument, Unavailable
+from manager.cluster.contents import remove_contents
+from manager.cluster.secrets import SECRET
+from manager.cluster.services.rollout import retry_rollout, show_rollout
+from manager.cluster.swarm.update import Rotations, update_swarm
+from manager.core.objects.rollout import RolloutState
+from manager.core.rollout.machine import Verb
+from manager.notifications.core.queue import MAX_QUEUED
+from manager.notifications.sender import MAX_ATTEMPTS
+from tests.fakes.service_cluster import ServiceCluster, service_cluster
+from tests.unit.manager.core.test_secret_labels import add_secret
+from tests.unit.manager.loops.test_roll_out import begun, images, rolled, rollout
+from tests.unit.manager.loops.test_roll_out_faults import say, until
+
+R = RolloutState
+RECEIVER = "http://receiver"
+SLACK = "https://hooks.slack.com/services/T/B/X"
+GATED = {"strategy": "canary", "steps": "25:pause,100", "bake": "1s"}
+
+
+def received(cluster: ServiceCluster, *fields: str) -> list[tuple]:
+    return [tuple(body[key] for key in fields) for _, body in cluster.measurements.notifications]
+
+
+async def drain(cluster: ServiceCluster, service_id: str) -> None:
+    def is_empty() -> bool:
+        cluster.advance(1)  # retries wait for up to a minute
+        return not rollout(cluster, service_id).notifications
+
+    await cluster.settle(is_empty)
+
+
+async def label_swarm(cluster: ServiceCluster, **labels: str) -> None:
+    [swarm] = cluster.store.view().clusters
+    spec = replace(swarm.spec, Labels={f"skep.rollout.{k}": value for k, value in labels.items()})
+    await update_swarm(cluster.cluster.env, swarm.meta.version_index, spec, Rotations())
+
+
+async def test_each_state_and_step_is_sent_in_order() -> None:
+    async with service_cluster() as cluster:
+        service_id = await begun(cluster, **GATED, notify=RECEIVER)
+        await until(cluster, service_id, R.PAUSED)
+        await say(cluster, service_id, Verb.PROMOTE)
+        await until(cluster, service_id, R.COMPLETED)
+        await drain(cluster, service_id)
+
+        assert received(cluster, "State", "Step", "Share", "Reason") == [
+            ("starting", 1, 0, ""),
+            ("paused", 1, 25, "waits to be promoted"),
+            ("starting", 2, 25, ""),
+            ("baking", 2, 100, ""),
+            ("completed", 2, 100, ""),
+        ]
+        fields = "Name", "StableImage", "StableRevision", "Image", "Revision"
+        assert set(received(cluster, *fields)) == {("web", "old", 1, "new", 2)}
+        assert len(set(received(cluster, "ID"))) == 5
+
+
+async def test_new_leader_repeats_nothing_and_sends_the_end_of_a_replaced_rollout() -> None:
+    async with service_cluster() as cluster:
+        service_id = await begun(cluster, **GATED, notify=RECEIVER)
+        await until(cluster, service_id, R.PAUSED)
+        await drain(cluster, service_id)
+
+        await cluster.depose()
+        await cluster.change(service_id, rolled("newer", **GATED, notify=RECEIVER))
+        await say(cluster, service_id, Verb.ABORT)
+        cluster.lead()
+        await drain(cluster, service_id)
+
+        assert received(cluster, "Image", "State") == [
+            ("new", "starting"),
+            ("new", "paused"),
+            ("new", "aborted"),
+            ("newer", "starting"),
+            ("newer", "aborted"),
+        ]
+
+
+@pytest.mark.parametrize(
+    ("errors", "is_lost"),
+    [
+        ([Unavailable("down")] * (MAX_ATTEMPTS - 1), False),
+        ([Unavailable("down")] * MAX_ATTEMPTS, True),
+        ([InvalidArgument("down")], True),
+    ],
+)
+async def test_retries_are_bounded_and_a_loss_is_shown(errors: list, is_lost: bool) -> None:
+    async with service_cluster() as cluster:
+        cluster.measurements.notify_errors = [*errors]
+        service_id = await begun(cluster, **GATED, notify=RECEIVER)
+        await until(cluster, service_id, R.PAUSED)
+        await drain(cluster, service_id)
+
+        assert received(cluster, "State") == [("starting",), ("paused",)][is_lost:]
+        assert show_rollout(cluster.cluster.env, service_id).NotificationError == (
+            "rollout_starting of revision 2 was not delivered: down" if is_lost else ""
+        )
+
+
+async def test_hanging_receiver_delays_nothing_and_its_queue_keeps_the_ends() -> None:
+    async with service_cluster() as cluster:
+        cluster.measurements.hanging.add("http://hanging")
+        service_id = await begun(cluster, **GATED, notify="http://hanging")
+        for _ in range(MAX_QUEUED // 2 + 2):
+            await say(cluster, service_id, Verb.ABORT)
+            await retry_rollout(cluster.cluster.env, service_id, "")
+
+        other = replace(rolled("old", **GATED, notify=RECEIVER), Name="other")
+        other_id = await cluster.create(other)
+        await cluster.settle(lambda: images(cluster, other_id) == {"old": 4})
+        await cluster.change(other_id, replace(other, TaskTemplate=rolled("new").TaskTemplate))
+        await cluster.settle(lambda: ("other", "paused") in received(cluster, "Name", "State"))
+        await until(cluster, service_id, R.PAUSED)
+
+        queue = rollout(cluster, service_id).notifications
+        assert (len(queue), sum(queued.state is R.ABORTED for queued in queue)) == (MAX_QUEUED, 12)
+        assert "was dropped" in rollout(cluster, service_id).notify_error
+
+
+async def test_swarm_sends_to_slack_by_a_secret_and_users_text_stays_text() -> None:
+    async with service_cluster() as cluster:
+        await add_secret(cluster.cluster, "slack", f"{SLACK}\n".encode())
+        await label_swarm(cluster, **{"notify.secret": "slack"})
+        service_id = await cluster.create(rolled("old", **GATED))
+        await cluster.change(service_id, rolled("<!channel>&", **GATED))
+        await cluster.settle(lambda: bool(cluster.measurements.notifications))
+
+        text = "web: rollout of &lt;!channel&gt;&amp; (revision 2) is starting at step 1/2"
+        assert cluster.measurements.notifications[0] == (
+            SLACK,
+            {"text": f"{text}, with 0 % of traffic", "mrkdwn": False},
+        )
+        with pytest.raises(UsedByServices, match="the swarm"):
+            await remove_contents(cluster.cluster.env, SECRET, "slack")
+        await label_swarm(cluster, **{"notify.secret": ""})
+        await remove_contents(cluster.cluster.env, SECRET, "slack")
+
+
+@pytest.mark.parametrize(("address", "expected"), [("off", {}), (RECEIVER, {RECEIVER: ()})])
+async def test_service_with_its_own_label_uses_none_of_the_swarms(
+    address: str, expected: dict
+) -> None:
+    async with service_cluster() as cluster:
+        await add_secret(cluster.cluster, "token", b"s3cret")
+        await label_swarm(cluster, notify="http://central", **{"notify.secret": "token"})
+
+        service_id = await begun(cluster, **GATED, notify=address)
+        await until(cluster, service_id, R.PAUSED)
+        await drain(cluster, service_id)
+
+        sent = cluster.measurements.credentials
+        assert {receiver: sent[receiver].headers for receiver in sent} == expected
+
+
+@pytest.mark.parametrize(
+    ("labels", "expected"),
+    [
+        ({"notify": "ftp://ann:s3cret@host"}, "notify: write an address"),
+        ({"notify": RECEIVER, "notify.format": "xml"}, "expected json or slack"),
+        ({"notify.format": "slack"}, "it needs skep.rollout.notify"),
+        ({"notify.secret": "missing"}, "secret not found: missing"),
+        ({"notify.secret": "token"}, "it has no address"),
+        ({"notify": RECEIVER, "notify.secret": "slack"}, "keep only one"),
+    ],
+)
+async def test_invalid_labels_are_refused_on_services_and_the_swarm(
+    labels: dict[str, str], expected: str
+) -> None:
+    async with service_cluster() as cluster:
+        await add_secret(cluster.cluster, "token", b"s3cret")
+        await add_secret(cluster.cluster, "slack", SLACK.encode())
+
+        for change in (cluster.create(rolled("a", **labels)), label_swarm(cluster, **labels)):
+            with pytest.raises(InvalidSpec, match=expected) as refusal:
+                await change
+            assert "s3cret" not in refusal.value.message
