@@ -8,6 +8,7 @@ from typing import Final
 import structlog
 
 from api.errors import SkepError, Unavailable
+from api.types.rollouts import RolloutResult
 from manager.core.objects.rollout import Notification
 from manager.core.secret_labels import read_credentials
 from manager.notifications.core import labels
@@ -22,6 +23,8 @@ log = structlog.get_logger(__name__)
 
 MAX_ATTEMPTS: Final = 8
 _BACKOFF: Final = Backoff(first_s=1.0, longest_s=60.0)
+_NUMBERS_POLLS: Final = 10
+_NUMBERS_POLL_S: Final = 0.1
 
 
 class NotificationSender:
@@ -36,6 +39,7 @@ class NotificationSender:
     async def run(self) -> None:
         """Return once the queue is empty. Errors: Unavailable, after the loss of leadership."""
         while queue := self._queue():
+            await self._await_numbers(queue[0])
             error = await self._deliver(queue[0])
             await self._store.update(
                 partial(
@@ -46,6 +50,22 @@ class NotificationSender:
     def _queue(self) -> list[Notification]:
         rollout = self._store.view().rollouts.get(self._service_id)
         return [] if rollout is None else rollout.notifications
+
+    def _result(self, notification: Notification) -> RolloutResult | None:
+        """Return the result of the rollout that a notification ends, once it has numbers."""
+        rollout = self._store.view().rollouts.get(self._service_id)
+        results = rollout.history if rollout is not None and notification.state.is_final else []
+        return next(
+            (r for r in results if r.NewRevision == notification.canary and (r.Sides or r.Checks)),
+            None,
+        )
+
+    async def _await_numbers(self, notification: Notification) -> None:
+        """Wait briefly: the leader stores the numbers, if it has any, after a rollout's end."""
+        for _ in range(_NUMBERS_POLLS):
+            if not notification.state.is_final or self._result(notification) is not None:
+                return
+            await self._clock.sleep(_NUMBERS_POLL_S)
 
     async def _deliver(self, notification: Notification) -> str:
         """Send a notification, with retries; return why it was given up, "" after success."""
@@ -79,5 +99,7 @@ class NotificationSender:
         parse = partial(labels.parse_receiver_secret, labels=settings)
         credentials = read_credentials(view, settings, secret, parse)
         address = credentials.address or address
-        body = render(choose_format(form, address), service, notification)
+        body = render(
+            choose_format(form, address), service, notification, self._result(notification)
+        )
         await self._http.notify(address, body, credentials)

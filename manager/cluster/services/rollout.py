@@ -146,6 +146,7 @@ def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
         NewTasks=sum(map(_runs, new)),
         IsHalted=is_halted(rollout),
         IsOutdated=not is_latest_update(service, rollout),
+        NotificationError=rollout.notify_error,
         Sides=numbers.sides,
         Checks=numbers.checks,
     )

@@ -5,6 +5,9 @@ from __future__ import annotations
 from typing import Final
 from urllib.parse import urlsplit
 
+from msgspec import to_builtins
+
+from api.types.rollouts import RolloutResult, RolloutSide
 from manager.core.objects.rollout import Notification, RolloutState
 from manager.core.objects.service import Service
 from manager.core.rollout.reasons import to_line
@@ -27,10 +30,16 @@ def choose_format(label: str, address: str) -> Format:
     return Format.SLACK if host in _SLACK_HOSTS else Format.JSON
 
 
-def render(form: Format, service: Service, notification: Notification) -> dict[str, object]:
-    """Return the JSON body of a notification."""
+def render(
+    form: Format, service: Service, notification: Notification, result: RolloutResult | None
+) -> dict[str, object]:
+    """Return the JSON body of a notification; `result` has the numbers at a rollout's end."""
+    sides, checks = ([], []) if result is None else (result.Sides, result.Checks)
     text = _describe(service.spec.Name, notification)
     if form is Format.SLACK:
+        text = "\n".join(
+            [text, *(_describe_side(side) for side in sides if side.Requests or side.Connections)]
+        )
         # Without escapes, a task's error could mention a whole channel or fake a link.
         return {"text": text.translate(_SLACK_ESCAPES), "mrkdwn": False}
     return {
@@ -50,7 +59,15 @@ def render(form: Format, service: Service, notification: Notification) -> dict[s
         "Share": _WHOLE if notification.state is RolloutState.COMPLETED else notification.share,
         "Reason": notification.reason,
         "Message": text,
+        "Sides": to_builtins(sides),
+        "Checks": to_builtins(checks),
     }
+
+
+def _describe_side(side: RolloutSide) -> str:
+    count = f"{side.Requests} requests" if side.Requests else f"{side.Connections} connections"
+    latency = "" if side.P99Ms is None else f", p99 {round(side.P99Ms, 1):g} ms"
+    return f"{side.Side}: {count}, {side.Errors} failed{latency}"
 
 
 def _describe(name: str, notification: Notification) -> str:

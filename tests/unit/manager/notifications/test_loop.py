@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec import to_builtins
 from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec, UsedByServices
@@ -17,6 +18,7 @@ from manager.notifications.core.queue import MAX_QUEUED
 from manager.notifications.sender import MAX_ATTEMPTS
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.test_secret_labels import add_secret
+from tests.unit.manager.gateway.test_record_results import at_gate
 from tests.unit.manager.loops.test_roll_out import begun, images, rolled, rollout
 from tests.unit.manager.loops.test_roll_out_faults import say, until
 
@@ -62,6 +64,22 @@ async def test_each_state_and_step_is_sent_in_order() -> None:
         fields = "Name", "StableImage", "StableRevision", "Image", "Revision"
         assert set(received(cluster, *fields)) == {("web", "old", 1, "new", 2)}
         assert len(set(received(cluster, "ID"))) == 5
+
+
+@pytest.mark.parametrize("form", ["json", "slack"])
+async def test_end_of_a_rollout_has_its_final_numbers(form: str) -> None:
+    async with service_cluster() as cluster:
+        service_id = await at_gate(cluster, notify=RECEIVER, **{"notify.format": form})
+
+        await say(cluster, service_id, Verb.ABORT)
+        await cluster.settle(lambda: not rollout(cluster, service_id).notifications)
+
+        _, body = cluster.measurements.notifications[-1]
+        stable, canary = show_rollout(cluster.cluster.env, service_id).Sides
+        if form == "json":
+            assert body["Sides"] == to_builtins([stable, canary])
+        else:
+            assert f"\ncanary: {canary.Requests} requests, 0 failed, p99 " in body["text"]
 
 
 async def test_new_leader_repeats_nothing_and_sends_the_end_of_a_replaced_rollout() -> None:

@@ -1,0 +1,116 @@
+"""Credentials, private authorities and notifications against real HTTP and HTTPS servers."""
+
+from __future__ import annotations
+
+import json
+import ssl
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+
+from api.errors import InvalidArgument, SkepError, Unavailable
+from manager.adapters.http_measurements import HttpMeasurements
+from manager.core.credentials import NO_CREDENTIALS, parse_credentials
+from tests.contract.test_measurements import server, vector
+
+TOKEN = parse_credentials(b"s3cret\nX-Scope-OrgID: shop\n")
+
+
+def self_signed(directory: Path, name: str) -> tuple[ssl.SSLContext, bytes]:
+    """Return a server's context for 127.0.0.1, and its certificate, as users make them."""
+    key, certificate = directory / f"{name}.key", directory / f"{name}.pem"
+    subprocess.run(
+        [
+            "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
+            "-nodes", "-subj", f"/CN={name}", "-addext", "subjectAltName=IP:127.0.0.1",
+            "-keyout", key, "-out", certificate,
+        ],
+        check=True, capture_output=True,
+    )  # fmt: skip
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    return context, certificate.read_bytes()
+
+
+@asynccontextmanager
+async def guarded_server(
+    context: ssl.SSLContext | None = None, redirect: str = ""
+) -> AsyncIterator[str]:
+    """Lend a server that demands the token, and then answers 1 or redirects."""
+
+    async def answer(request: web.BaseRequest) -> web.Response:
+        if request.headers.getall("Authorization", []) != ["Bearer s3cret"]:
+            return web.Response(status=401)
+        if redirect:
+            return web.Response(status=307, headers={"Location": redirect})
+        return web.json_response(vector("1"))
+
+    runner = web.ServerRunner(web.Server(answer))
+    await runner.setup()
+    try:
+        await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=context).start()
+        yield f"{'https' if context else 'http'}://127.0.0.1:{runner.addresses[0][1]}"
+    finally:
+        await runner.cleanup()
+
+
+async def test_https_server_needs_its_own_authority_and_the_token(tmp_path: Path) -> None:
+    context, authority = self_signed(tmp_path, "prometheus")
+    _, other_authority = self_signed(tmp_path, "other")
+    http = HttpMeasurements()
+
+    async with guarded_server(context) as address:
+        credentials = parse_credentials(authority + b"s3cret")
+        assert await http.value(address, "a", credentials) == 1
+        assert await http.call_webhook(address, {}, credentials) == ""
+        await http.notify(address, {}, credentials)
+
+        with pytest.raises(Unavailable, match="refuses access with status 401"):
+            await http.value(address, "a", parse_credentials(authority))
+        for untrusting in (TOKEN, parse_credentials(other_authority + b"s3cret")):
+            with pytest.raises(Unavailable, match="certificate verify failed"):
+                await http.value(address, "a", untrusting)
+
+
+async def test_secret_replaces_the_password_in_an_address() -> None:
+    async with guarded_server() as address:
+        with_password = address.replace("//", "//ann:old@")
+
+        assert await HttpMeasurements().value(with_password, "a", TOKEN) == 1
+
+
+async def test_credentials_do_not_follow_a_redirect() -> None:
+    http = HttpMeasurements()
+    async with server(200, vector("1")) as (other, heard), guarded_server(None, other) as address:
+        assert await http.call_webhook(address, {}, TOKEN) == "status 307"
+        for call in (http.value(address, "a", TOKEN), http.notify(address, {}, TOKEN)):
+            with pytest.raises(SkepError, match="status 307"):
+                await call
+
+    assert heard == []
+
+
+async def test_token_that_a_server_quotes_stays_out_of_the_message() -> None:
+    async with server(400, {"error": "invalid token s3cret"}) as (address, heard):
+        with pytest.raises(InvalidArgument, match=r"invalid token \*\*\*$"):
+            await HttpMeasurements().value(address, "a", TOKEN)
+
+    assert b"\r\nX-Scope-OrgID: shop\r\n" in heard[0]
+
+
+@pytest.mark.parametrize(
+    ("status", "expected"), [(429, Unavailable), (500, Unavailable), (404, InvalidArgument)]
+)
+async def test_refused_notification_says_whether_to_retry_and_hides_the_path(
+    status: int, expected: type[SkepError]
+) -> None:
+    async with server(status, "") as (address, heard):
+        with pytest.raises(expected, match=f"status {status}") as refusal:
+            await HttpMeasurements().notify(f"{address}/s3cret", {"text": "é"}, NO_CREDENTIALS)
+
+    assert "s3cret" not in refusal.value.message
+    assert json.loads(heard[0].partition(b"\r\n\r\n")[2]) == {"text": "é"}
