@@ -13,7 +13,8 @@ def format_summary(status: RolloutStatus) -> str:
     """Return a rollout's status as one line."""
     if status.IsOutdated:
         return f"the last update started no rollout; before it: {status.Message}"
-    return f"{status.Message}; running: {status.StableTasks} old, {status.NewTasks} new"
+    lost = f"; notification {status.NotificationError}" if status.NotificationError else ""
+    return f"{status.Message}; running: {status.StableTasks} old, {status.NewTasks} new{lost}"
 
 
 def format_numbers(sides: Sequence[RolloutSide], checks: Sequence[RolloutCheck]) -> Iterator[str]:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import re
 from base64 import b64encode
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
+from collections.abc import Iterator
 from typing import Final
 
 from cryptography import x509
@@ -96,10 +97,7 @@ def _split(text: str) -> tuple[list[tuple[int, str]], list[str]]:
     lines: list[tuple[int, str]] = []
     certificates: list[str] = []
     block: list[str] = []
-    for number, raw_line in enumerate(re.split(r"\r\n?|\n", text), start=1):
-        line = raw_line.strip()
-        if not line or line.startswith("#"):
-            continue
+    for number, line in _lines(text):
         if block or line == _BEGIN:
             block.append(line)
             if line == _END:
@@ -112,6 +110,14 @@ def _split(text: str) -> tuple[list[tuple[int, str]], list[str]]:
     if block:
         raise ValueError("its last certificate is incomplete")
     return lines, certificates
+
+
+def _lines(text: str) -> Iterator[tuple[int, str]]:
+    for number, line in enumerate(re.split(r"\r\n?|\n", text), start=1):
+        if not line.lstrip().startswith("#"):
+            # `cat` joins files that lack their last line break, and keeps each byte order mark.
+            parts = (part.strip().strip("\ufeff") for part in re.split(f"({_BEGIN}|{_END})", line))
+            yield from ((number, part) for part in parts if part)
 
 
 def _certificate(last_number: int, lines: list[str]) -> str:

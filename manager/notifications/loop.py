@@ -43,7 +43,10 @@ class NotificationLoop:
             self._start_sender(rollout.id)
 
     def take(self, event: Event) -> None:
-        """Start a sender if a rollout's queue has none."""
+        """Start a sender if a rollout's queue has none, and log a lost notification."""
+        error = event.object.notify_error
+        if error and event.old is not None and error != event.old.notify_error:
+            log.warning("rollout.notification_lost", service_id=event.object.id, reason=error)
         self._start_sender(event.object.id)
 
     async def act(self) -> float:

@@ -84,7 +84,6 @@ class NotificationSender:
                 break
             else:
                 return ""
-        event_log.warning("rollout.notification_failed", reason=reason)
         return reason
 
     async def _send(self, notification: Notification) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,9 +11,12 @@ import pytest
 
 from tests.cluster.host import Host
 from tests.cluster.hosts import Cluster
+from tests.cluster.receiver import receiving
 from tests.cluster.services import remove_services, serve, until_running
 from tests.cluster.steady_client import asking
 from tests.cluster.test_overlay import addresses, answered, host_space, network, sandbox
+from tests.manual import shell
+from tests.manual.pages import example
 from tests.root.node import wait_until
 
 PORT = 8090
@@ -128,3 +132,43 @@ def test_a_node_that_misses_a_switch_goes_on_with_the_old_tasks_and_follows_late
 
     assert account.lost == []
     assert {"old": 20} == meanwhile
+
+
+def test_global_service_is_rolled_out_node_by_node_with_checks_and_notifications(
+    swarm: Cluster,
+) -> None:
+    manager, home = swarm[0], shell.home(swarm[0])
+    first_version = f"--stop-grace-period 0s -e WORD=old {shlex.join(ANSWER)}"
+    changes = {"web:1": first_version, "--image web:2": "--env-add WORD=new", "50:5m": "50:pause"}
+
+    def until_answers(*expected: str) -> None:
+        def answers() -> tuple[str, ...]:
+            return tuple(answered(host_space(swarm[2]), h.address, 8082).strip() for h in swarm)
+
+        wait_until(lambda: answers() == expected, f"the nodes to answer {expected}", 60)
+
+    with receiving(manager, home) as receiver:
+        (home / "token.txt").write_text("s3cret\n")
+        authority = (home / "ca.pem").read_text()
+        (home / "webhook-address.txt").write_text(f"{receiver.address}/chat\n{authority}")
+        shell.run(manager, example("rollouts.md", "notify"))
+        try:
+            shell.run(manager, example("rollouts.md", "global", changes))
+            until_answers("new", "old", "old")
+
+            names = {"https://ci.example.com": receiver.address, "=2 web": "=2 proxy"}
+            shell.run(manager, example("rollouts.md", "credentials", names))
+            wait_until(lambda: receiver.requests("/approve"), "the webhook's first call")
+            manager.skep("rollout", "promote", "proxy")
+            manager.skep("rollout", "status", "--until-paused", "proxy")
+            until_answers("new", "new", "old")
+            manager.skep("rollout", "abort", "proxy")
+            until_answers("old", "old", "old")
+            wait_until(lambda: len(receiver.requests("/chat")) == 5, "the last notification")
+        finally:
+            manager.skep("cluster", "label", "skep.rollout.notify.secret=")
+
+    assert {call.authorization for call in receiver.requests("/approve")} == {"Bearer s3cret"}
+    assert [(call.body["State"], call.body["Share"]) for call in receiver.requests("/chat")] == [
+        ("starting", 0), ("paused", 10), ("starting", 10), ("paused", 50), ("aborted", 0),
+    ]  # fmt: skip

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import ssl
-import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -15,25 +14,10 @@ from aiohttp import web
 from api.errors import InvalidArgument, SkepError, Unavailable
 from manager.adapters.http_measurements import HttpMeasurements
 from manager.core.credentials import NO_CREDENTIALS, parse_credentials
+from tests.cluster.receiver import server_context, write_certificate
 from tests.contract.test_measurements import server, vector
 
 TOKEN = parse_credentials(b"s3cret\nX-Scope-OrgID: shop\n")
-
-
-def self_signed(directory: Path, name: str) -> tuple[ssl.SSLContext, bytes]:
-    """Return a server's context for 127.0.0.1, and its certificate, as users make them."""
-    key, certificate = directory / f"{name}.key", directory / f"{name}.pem"
-    subprocess.run(
-        [
-            "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
-            "-nodes", "-subj", f"/CN={name}", "-addext", "subjectAltName=IP:127.0.0.1",
-            "-keyout", key, "-out", certificate,
-        ],
-        check=True, capture_output=True,
-    )  # fmt: skip
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(certificate, key)
-    return context, certificate.read_bytes()
 
 
 @asynccontextmanager
@@ -59,11 +43,12 @@ async def guarded_server(
 
 
 async def test_https_server_needs_its_own_authority_and_the_token(tmp_path: Path) -> None:
-    context, authority = self_signed(tmp_path, "prometheus")
-    _, other_authority = self_signed(tmp_path, "other")
+    for name in ("own", "other"):
+        write_certificate(tmp_path, name)
+    authority, other_authority = ((tmp_path / f"{n}.pem").read_bytes() for n in ("own", "other"))
     http = HttpMeasurements()
 
-    async with guarded_server(context) as address:
+    async with guarded_server(server_context(tmp_path, "own")) as address:
         credentials = parse_credentials(authority + b"s3cret")
         assert await http.value(address, "a", credentials) == 1
         assert await http.call_webhook(address, {}, credentials) == ""

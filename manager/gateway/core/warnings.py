@@ -35,9 +35,8 @@ def share_warnings(
 ) -> Iterator[str]:
     """Yield the reasons why a new rollout's traffic will not follow its steps, each with a cure."""
     spec = service.spec
-    if spec.Mode.Replicated is None:
-        return
-    yield from _host_port_warnings(tx, spec, stable)
+    if not rollout.is_global:  # there, the share is also that of the nodes
+        yield from _host_port_warnings(tx, spec, stable)
     traefik = traefik_labels(spec.Labels)
     if traefik is not None and traefik.uses_http_provider:
         yield from _provider_warnings(spec, traefik)

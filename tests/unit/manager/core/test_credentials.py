@@ -34,7 +34,7 @@ def test_headers_are_read_in_each_spelling(data: bytes, expected: tuple) -> None
 
 
 def test_certificates_may_stand_beside_headers_and_notes() -> None:
-    data = b"subject=CN = root\n" + PEM.replace(b"\n", b"\r\n") + b"s3cret\n" + PEM
+    data = b"subject=CN = root\n" + PEM.replace(b"\n", b"\r\n") + b"s3cret" + PEM
 
     credentials = parse_credentials(data)
 

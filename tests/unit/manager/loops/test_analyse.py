@@ -16,7 +16,13 @@ from tests.unit.manager.loops.test_roll_out import begun, rolled, rollout
 from tests.unit.manager.loops.test_roll_out_faults import say, until
 
 R = RolloutState
-TIMED = {"strategy": "canary", "steps": "25:1s,100", "bake": "0", "interval": "1s"}
+TIMED = {
+    "strategy": "canary",
+    "steps": "25:1s,100",
+    "bake": "0",
+    "interval": "1s",
+    "max-failed-connections": "off",
+}
 GATED = {**TIMED, "steps": "25:pause"}
 HOOK = {"webhook": "http://hook"}
 QUERY = {"prometheus": "http://prometheus", "check.errors": "errors < 5"}
@@ -52,7 +58,6 @@ async def test_each_server_gets_the_newest_version_of_its_own_secret() -> None:
         assert rollout(cluster, service_id).since_ns == since_ns
 
 
-@pytest.mark.usefixtures("leaders")
 @pytest.mark.parametrize(("refusals", "expected"), [(2, R.COMPLETED), (3, R.ABORTED)])
 async def test_check_may_fail_as_often_as_the_label_says(refusals: int, expected: R) -> None:
     async with service_cluster() as cluster:

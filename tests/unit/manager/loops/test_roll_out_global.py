@@ -11,6 +11,8 @@ from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.nodes import NodeState
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import Placement, RestartPolicy, TaskState
+from manager.cluster.content_versions import rotate_contents
+from manager.cluster.secrets import SECRET
 from manager.cluster.services.rollout import retry_rollout, show_rollout
 from manager.cluster.services.update import update_service
 from manager.cluster.tasks.filters import TaskFilters
@@ -20,7 +22,9 @@ from manager.core.rollout.machine import Verb
 from manager.core.rollout.traffic import weights_of
 from tests.fakes.service_cluster import PretendAgent, ServiceCluster, service_cluster
 from tests.fakes.small_cluster import worker_node
+from tests.stateful.specs import toggle_reference
 from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB
+from tests.unit.manager.core.test_secret_labels import add_secret
 from tests.unit.manager.loops.test_roll_out import rolled, rollout
 from tests.unit.manager.loops.test_roll_out_faults import fail_new, say, until
 
@@ -326,6 +330,33 @@ async def test_each_side_follows_its_own_constraints(
 
         await say(cluster, service_id, verb)
         await reach(cluster, service_id, at_end)
+
+
+@pytest.mark.parametrize(("state", "expected"), [(S.RUNNING, 4), (S.STARTING, 0)])
+async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected: int) -> None:
+    async with service_cluster(workers=4) as cluster:
+        await add_secret(cluster.cluster, "password", b"1")
+        old, new = (
+            toggle_reference(cluster.store.view(), global_spec(image, GATED), "password")
+            for image in ("old", "new")
+        )
+        service_id = await cluster.create(old)
+        await reach(cluster, service_id, "old old old old")
+        await cluster.change(service_id, new)
+        await until(cluster, service_id, R.PAUSED)
+        before = {task.id for task in cluster.running(service_id)}
+        for agent in cluster.agents.values():
+            agent.becomes = lambda task: S.RUNNING if task.ID in before else state
+
+        await rotate_contents(cluster.cluster.env, SECRET, "password", b"2", "")
+        await reach(cluster, service_id, f"{'new' if expected else '-'} old old old")
+        await cluster.settle(
+            lambda: len({task.id for task in cluster.running(service_id)} - before) == expected
+        )
+        await rest(cluster)
+
+        assert layout(cluster, service_id) == f"{'new' if expected else '-'} old old old"
+        assert rollout(cluster, service_id).reason == reasons.GATE
 
 
 async def test_docker_command_sees_no_finished_set_during_the_rollout() -> None:
