@@ -1,6 +1,6 @@
 # The verbs to know. Each does its own set-up; see packaging/ for how.
 .DEFAULT_GOAL := help
-.PHONY: help up down upgrade test test-environment test-long test-soak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
+.PHONY: help up down upgrade test test-environment test-long test-soak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-networks bench-rollouts bench-gateway bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -109,6 +109,11 @@ bench-durability: environment ## measure what syncing to disk costs, beside a re
 bench-rollouts: environment ## measure canaries and blue-green switches; ARGS=--help
 	@packaging/system_packages.sh bench
 	$(BIN)/python -m bench.rollouts $(ARGS)
+
+bench-gateway: test-environment ## measure the HTTP gateway: rollouts on three nodes, then speed beside HAProxy and Traefik
+	@packaging/system_packages.sh bench
+	$(BIN)/python -m bench.gateway
+	$(BIN)/python -m bench.gateway_proxy
 
 bench-builds: environment ## compare built images with BuildKit's, file by file; ARGS=--help
 	@packaging/system_packages.sh bench

@@ -38,7 +38,7 @@ class GatewayAllocator:
         self._clock = clock
         self._linger_until_s: dict[str, float] = {}
         self._allocation = allocation
-        self._networks = GatewayNetworks(view.services, allocation.ingress_id)
+        self._networks = GatewayNetworks(view, allocation.ingress_id)
         self._due = {node.id for node in view.nodes}
         self._waiting: set[str] = set()
 
@@ -52,14 +52,14 @@ class GatewayAllocator:
                     self._due.add(task.node_id)
             case Service() as service:
                 before = self._networks.of_service(service.id)
-                if self._networks.note_service(service, is_gone=is_gone):
+                if self._networks.note_service(view, service, is_gone=is_gone):
                     self._due.update(node.id for node in view.nodes)
                 if not is_gone:
                     unneeded = before - self._networks.of_service(service.id)
                     self._linger_until_s |= dict.fromkeys(unneeded, self._clock.now_s() + _LINGER_S)
             case Network() as network:
                 if network.spec.Ingress:
-                    self._networks = GatewayNetworks(view.services, self._allocation.ingress_id)
+                    self._networks = GatewayNetworks(view, self._allocation.ingress_id)
                 if network.spec.Ingress or is_gone:
                     self._due.update(node.id for node in view.nodes)
             case Node() as node if event.old is None:

@@ -60,11 +60,12 @@ def _is_there(task: Task) -> bool:
 
 
 def _status(view: View, network: StoredNetwork) -> NetworkStatus:
-    """Count the addresses of tasks, services and nodes in each subnet."""
+    """Count the addresses of tasks, services, nodes and gateways in each subnet."""
     tasks = (
         task for task in view.tasks.by(network=network.id) if task.status.State <= TaskState.RUNNING
     )
-    places = (place for owner in chain[Task | Node](tasks, view.nodes) for place in owner.networks)
+    places = [place for owner in chain[Task | Node](tasks, view.nodes) for place in owner.networks]
+    places += (place for node in view.nodes for place in node.gateway_networks)
     used = [
         address for place in places if place.network_id == network.id for address in place.addresses
     ]

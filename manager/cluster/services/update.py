@@ -36,6 +36,7 @@ from manager.core.store.tables import SERVICES
 from manager.core.store.transaction import Transaction
 from manager.core.timetable import LABEL as SCHEDULE
 from manager.core.validate.services import check_service_spec
+from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.warnings import gateway_warnings, outage_warnings
 from process.times import to_api_time
@@ -85,6 +86,7 @@ async def update_service(
         monitor = env.rollout_monitor()
         return [
             *certificate_warnings,
+            *admit_route_change(tx, service.spec, stored),
             *admit_rollout(tx, stored, previous),
             *outage_warnings(service.spec, wanted),
             *gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),

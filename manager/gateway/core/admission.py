@@ -8,14 +8,17 @@ from api.errors import Conflict
 from api.types.gateway import HTTP_PORT, HTTPS_PORT
 from api.types.services import ServiceSpec
 from manager.core.allocator.node_local import NODE_LOCAL
-from manager.core.allocator.vips import attachments_of
+from manager.core.allocator.vips import attachments_of, is_on_ingress
 from manager.core.ingress_labels import health_ports
 from manager.core.needed_specs import needed_specs
 from manager.core.objects.service import Service
+from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.transaction import Transaction
 from manager.gateway.core import split
 from manager.gateway.core.certificate_label import parse_certificate_label
 from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels, refused
+
+_BY_ROLLING_UPDATE = "make this change with the label skep.rollout.strategy=rolling"
 
 
 class HostTaken(Conflict):
@@ -55,6 +58,41 @@ def check_audience_labels(spec: ServiceSpec) -> None:
     for label in split.LABELS:
         if label in spec.Labels and PORT not in spec.Labels:
             raise refused(label, f"it needs {PORT}, so that the gateway sees the requests")
+
+
+def admit_route_change(tx: Transaction, before: ServiceSpec, after: Service) -> list[str]:
+    """Refuse an update whose route would miss a rollout's old tasks; return warnings.
+
+    Errors:  InvalidSpec.
+    """
+    old, new = http_settings(before.Labels), http_settings(after.spec.Labels)
+    if new is None:
+        return []
+    rollout = active_rollout(tx, after.id)
+    if rollout is not None and new.hosts:
+        _check_host_network(before, stable_service(tx, after, rollout).spec, after.spec)
+    if old is None or old.port == new.port or before.TaskTemplate == after.spec.TaskTemplate:
+        return []
+    if rollout is not None:
+        raise refused(
+            PORT,
+            f"a canary or blue-green rollout cannot change it from {old.port} to {new.port}, "
+            f"because the old tasks still need it: {_BY_ROLLING_UPDATE}",
+        )
+    return [
+        f"label {PORT}: requests go to port {new.port} at once; "
+        "they can fail at old tasks that do not listen there, until these are replaced"
+    ]
+
+
+def _check_host_network(before: ServiceSpec, stable: ServiceSpec, canary: ServiceSpec) -> None:
+    """Refuse host names of a rollout whose sides have no network in common."""
+    if not attachments_of(stable) and (attachments_of(canary) or not is_on_ingress(before)):
+        raise refused(
+            HOST,
+            "the old tasks of a canary or blue-green rollout would not be on the network over "
+            f"which gateways reach the service: {_BY_ROLLING_UPDATE}",
+        )
 
 
 def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:

@@ -70,7 +70,7 @@ def last_change_ns(view: View, host: str) -> int | None:
 def has_gateways(view: View, host: str) -> bool:
     """Return whether the gateway of each live node is on the networks of a host name's routes."""
     ingress_id = next((each.id for each in view.networks if each.spec.Ingress), "")
-    needed = {host_network(service, ingress_id) for service in view.services.by(host=host)}
+    needed = {host_network(view, service, ingress_id) for service in view.services.by(host=host)}
     return all(
         needed <= {each.network_id for each in node.gateway_networks}
         for node in view.nodes

@@ -18,6 +18,8 @@ from manager.core.allocator.vips import networks_of
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
+from manager.core.rollout.changes import active_rollout, stable_service
+from manager.core.store.query import View
 from manager.gateway.core.labels import http_settings
 
 
@@ -31,13 +33,15 @@ def publishes_port(spec: ServiceSpec, target_port: int) -> bool:
     )
 
 
-def host_network(service: Service, ingress_id: str) -> str:
+def host_network(view: View, service: Service, ingress_id: str) -> str:
     """Return the network over which requests for a service's host names reach its tasks.
 
     It is one of the service's own, if possible one that the tasks from before an update have too.
     """
     own = networks_of(service.spec, "")
-    earlier = own if service.previous_spec is None else networks_of(service.previous_spec, "")
+    rollout = active_rollout(view, service.id)
+    old = service.previous_spec if rollout is None else stable_service(view, service, rollout).spec
+    earlier = own if old is None else networks_of(old, "")
     return min(own, key=lambda each: (each not in earlier, each), default=ingress_id)
 
 
@@ -49,18 +53,18 @@ class _Needs(Struct, frozen=True):
 class GatewayNetworks:
     """The networks that the services need gateways on."""
 
-    def __init__(self, services: Iterable[Service], ingress_id: str) -> None:
+    def __init__(self, view: View, ingress_id: str) -> None:
         self._ingress_id = ingress_id
         self._needs: dict[str, _Needs] = {}
         self._everywhere: Counter[str] = Counter()
         self._near_clients: Counter[str] = Counter()
-        for service in services:
-            self.note_service(service)
+        for service in view.services:
+            self.note_service(view, service)
 
-    def note_service(self, service: Service, *, is_gone: bool = False) -> bool:
+    def note_service(self, view: View, service: Service, *, is_gone: bool = False) -> bool:
         """Record a changed service; return whether its needs have changed."""
         before = self._needs.pop(service.id, _Needs())
-        after = _Needs() if is_gone else self._needs_of(service)
+        after = _Needs() if is_gone else self._needs_of(view, service)
         if after != _Needs():
             self._needs[service.id] = after
         if after == before:
@@ -89,12 +93,12 @@ class GatewayNetworks:
             wanted.update(each for each in present if each in self._near_clients)
         return sorted(wanted)
 
-    def _needs_of(self, service: Service) -> _Needs:
+    def _needs_of(self, view: View, service: Service) -> _Needs:
         # A removed service needs its gateways until its last task has finished its requests.
         settings = http_settings(service.spec.Labels)
         if settings is None:
             return _Needs()
-        everywhere = {host_network(service, self._ingress_id)} if settings.hosts else set()
+        everywhere = {host_network(view, service, self._ingress_id)} if settings.hosts else set()
         if publishes_port(service.spec, settings.port):
             everywhere.add(self._ingress_id)
         virtual = {each.NetworkID for each in service.endpoint.VirtualIPs} - {self._ingress_id}

@@ -27,7 +27,7 @@ def route_of(
         return None
     is_ingress = network.spec.Ingress
     ingress_id = network.id if is_ingress else ""
-    has_hosts = bool(settings.hosts) and host_network(service, ingress_id) == network.id
+    has_hosts = bool(settings.hosts) and host_network(view, service, ingress_id) == network.id
     if is_ingress and not has_hosts and not publishes_port(service.spec, settings.port):
         return None
     route = HttpRoute(

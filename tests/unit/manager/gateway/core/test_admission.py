@@ -5,11 +5,13 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig, PortConfig
+from manager.cluster.networks.create import add_network, ingress_network
 from manager.cluster.services.remove import remove_service
-from manager.cluster.services.update import roll_back_service
+from manager.cluster.services.update import roll_back_service, update_service
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
+from tests.unit.manager.loops.test_overlays import bed, on_net
 
 
 def web(name, host="", published=0, **labels):
@@ -73,3 +75,40 @@ async def test_http_port_on_the_host_network_is_refused():
     async with service_cluster() as cluster:
         with pytest.raises(InvalidSpec, match="overlay networks only"):
             await cluster.create(replace(on_host, Labels={"skep.http.port": "80"}))
+
+
+def version(image, port, strategy):
+    labels = {"skep.http.port": port, "skep.rollout.strategy": strategy}
+    return replace(spec(replicas(1), image), Labels=labels)
+
+
+async def test_canary_cannot_change_the_http_port_but_the_label_alone_can_be_corrected():
+    async with service_cluster() as cluster:
+        service_id = await cluster.create(version("one", "80", "canary"))
+
+        with pytest.raises(InvalidSpec, match="cannot change it from 80 to 81"):
+            await cluster.change(service_id, version("two", "81", "canary"))
+
+        await cluster.change(service_id, version("one", "81", "canary"))
+
+
+async def test_rolling_update_that_changes_the_http_port_warns():
+    async with service_cluster() as cluster:
+        service_id = await cluster.create(version("one", "80", "rolling"))
+        seen = cluster.service(service_id).meta.version_index
+
+        answer = await update_service(
+            cluster.cluster.env, service_id, seen, version("two", "81", "rolling")
+        )
+
+        assert "requests go to port 81 at once" in answer.Warnings[0]
+
+
+async def test_canary_cannot_move_a_host_name_to_a_network_that_the_old_tasks_lack():
+    labels = {"skep.http.port": "80", "skep.http.host": "a.test", "skep.rollout.strategy": "canary"}
+    async with bed() as it:
+        await it.cluster.store.update(lambda tx: add_network(tx, ingress_network()))
+        service_id = await it.cluster.create(replace(spec(replicas(1)), Labels=labels))
+
+        with pytest.raises(InvalidSpec, match="would not be on the network"):
+            await it.cluster.change(service_id, replace(on_net(1), Labels=labels))
