@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Final
 
 import structlog
-from msgspec.structs import replace
 
 from api.errors import Internal
 from api.types.gateway import GatewayReport
@@ -68,6 +67,7 @@ class HaProxy:
         self._worker: Worker | None = None
         """None while the worker's state is in doubt."""
         self._loaded_slots = 0
+        self._probed: dict[int, dict[str, bool]] = {}
         self._problems: dict[str, str] = {}
         self._failure = ""
 
@@ -209,12 +209,13 @@ class HaProxy:
         self._unwritten.add(slot.number)
 
     async def _set_protocol(self, number: int, task: str, speaks_http1: bool) -> None:
+        """Store a probe's result, together with the others that wait for the lock."""
+        self._probed.setdefault(number, {})[task] = speaks_http1
         async with self._lock:
-            slot, scope = self._pool[number], Scope()
-            if slot.route is not None and task in slot.route.tasks:
-                self._put(
-                    replace(slot, speaks_http1=slot.speaks_http1 | {task: speaks_http1}), scope
-                )
+            probed, self._probed, scope = self._probed, {}, Scope()
+            for probed_number, results in probed.items():
+                self._put(self._pool[probed_number].with_probes(results), scope)
+            if probed:
                 with _as_internal("configure"), self._doubting_on_failure():
                     await to_the_end(self._load(scope))
 

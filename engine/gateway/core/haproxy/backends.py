@@ -1,7 +1,7 @@
 """The backends of a slot, and the servers that a route puts into them.
 
 Each side has a backend for gRPC and one for all other requests, since a server speaks only one
-protocol.
+protocol. Without a split, gRPC has a fifth backend, which is spared the cost of reading trailers.
 """
 
 from __future__ import annotations
@@ -13,18 +13,26 @@ from api.types.gateway import Side, TaskProtocol
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.core.route import Route
 
-# Failed connections of requests take a server out of rotation, and checks bring it back; a healthy
-# task sees almost no checks. Idle connections are closed before the usual servers close them (2 s
-# and more), so that no request is sent into a connection that is closing.
+_KINDS: Final = ("stable", "stable.grpc", "canary", "canary.grpc", "grpc")
 _SERVER_OPTIONS: Final = (
+    # Failed connections of requests take a server out of rotation, and checks bring it back; a
+    # healthy task sees almost no checks.
     "check inter 24h fastinter 250ms downinter 250ms rise 1 fall 3 "
-    "observe layer4 error-limit 1 on-error fail-check pool-purge-delay 500ms"
+    "observe layer4 error-limit 1 on-error fail-check "
+    # HAProxy 2.6 reuses no connections to an added server unless told. It closes idle ones before
+    # the usual servers do (2 s and more), so that no request enters a connection that is closing.
+    "pool-max-conn -1 pool-purge-delay 500ms"
 )
 
 
-def backend_name(number: int, side: Side, *, is_grpc: bool = False) -> str:
-    """Return the name of one of a slot's backends."""
-    return f"{number}.{side}.grpc" if is_grpc else f"{number}.{side}"
+def backends_of(number: int) -> list[str]:
+    """Return the names of a slot's backends."""
+    return [f"{number}.{kind}" for kind in _KINDS]
+
+
+def reads_trailers(backend: str) -> bool:
+    """Return whether a backend takes the gRPC calls that are counted."""
+    return backend.endswith(("stable.grpc", "canary.grpc"))
 
 
 def slot_number(backend: str) -> int:
@@ -45,8 +53,10 @@ def tasks_of(route: Route, side: Side) -> list[str]:
 
 def backends_for(slot: Slot, side: Side) -> tuple[str, str]:
     """Return the backends that take a side's plain requests and its gRPC calls."""
-    has_grpc = slot.route is not None and slot.route.http.protocol is not TaskProtocol.HTTP1
-    return backend_name(slot.number, side), backend_name(slot.number, side, is_grpc=has_grpc)
+    plain = f"{slot.number}.{side}"
+    if slot.route is None or slot.route.http.protocol is TaskProtocol.HTTP1:
+        return plain, plain
+    return plain, f"{plain}.grpc" if slot.route.http.split else f"{slot.number}.grpc"
 
 
 def servers_of(slot: Slot) -> dict[str, dict[str, str]]:
@@ -54,11 +64,7 @@ def servers_of(slot: Slot) -> dict[str, dict[str, str]]:
 
     The name of a server contains all that can vary, so a server never changes.
     """
-    servers: dict[str, dict[str, str]] = {
-        backend_name(slot.number, side, is_grpc=is_grpc): {}
-        for side in Side
-        for is_grpc in (False, True)
-    }
+    servers: dict[str, dict[str, str]] = {backend: {} for backend in backends_of(slot.number)}
     if (route := slot.route) is None:
         return servers
     # Until its probe has answered, a task is taken to be like the others.

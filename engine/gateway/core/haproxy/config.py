@@ -11,7 +11,8 @@ import msgspec
 from msgspec import Struct
 
 from api.types.gateway import HTTP_PORT, HTTPS_PORT, LATENCY_BOUNDS_MS
-from engine.gateway.core.haproxy.backends import servers_of
+from engine.gateway.core.haproxy import trailers
+from engine.gateway.core.haproxy.backends import reads_trailers, servers_of
 from engine.gateway.core.haproxy.certificates import CERTIFICATE_LIST, file_of, id_of
 from engine.gateway.core.haproxy.entries import DRAWS, PREFIXES, ROUTES, entries_of
 from engine.gateway.core.haproxy.rules import LATENCIES, host_rules, route_port_rules
@@ -56,7 +57,12 @@ class Machine(Struct, frozen=True, kw_only=True):
 
 def static_files(machine: Machine, pool_size: int) -> tuple[dict[str, str], str]:
     """Return the files that no route changes, by name, and the description of a worker on them."""
-    files = {SCRIPT: _SCRIPT, LATENCIES: _latencies(), CONFIG: _config(machine, pool_size)}
+    files = {
+        SCRIPT: _SCRIPT,
+        LATENCIES: _latencies(),
+        trailers.FILE: trailers.SOURCE,
+        CONFIG: _config(machine, pool_size),
+    }
     description = hashlib.sha256(repr(files).encode()).hexdigest()[:16]
     files[CONFIG] = f"global\ndescription {description}\n{files[CONFIG]}"
     return files, description
@@ -71,6 +77,7 @@ def slot_file(slot: Slot) -> str:
             lines.append(" ".join((f"#{CERTIFICATE_LIST}", file_of(name), *certificate.names)))
     for backend, servers in servers_of(slot).items():
         lines.append(f"backend {backend}")
+        lines += [trailers.FILTER] if reads_trailers(backend) else []
         lines += [f"server {name} {settings}" for name, settings in servers.items()]
     return "\n".join(lines) + "\n"
 
@@ -126,6 +133,7 @@ tune.http.maxhdr 500
 tune.pattern.cache-size 0
 tune.ssl.cachesize 2000
 ssl-default-bind-options ssl-min-ver TLSv1.2
+lua-load {trailers.FILE}
 set-var proc.first_place rand({DRAWS - 1})
 
 ring discarded
@@ -161,7 +169,7 @@ stick-table type integer size 100k expire 24h store gpc0
 backend requests
 stick-table type string len 200 size 100k store conn_cnt,conn_cur,gpc0,gpc1
 backend answers
-stick-table type string len 200 size 1m store conn_cnt
+stick-table type string len 200 size 1m store conn_cnt,gpc0
 
 backend successor
 use-server %[so_name]%[fc_http_major] if TRUE

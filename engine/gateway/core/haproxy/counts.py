@@ -3,7 +3,7 @@
 table     key                                 data
 requests  SERVICE/PERIOD/SIDE                 conn_cnt: begun; conn_cur: in progress; gpc0: logged;
                                               gpc1: answered with 5xx by HAProxy itself
-answers   SERVICE/PERIOD/SIDE/BUCKET[/failed] conn_cnt: answered by a task
+answers   SERVICE/PERIOD/SIDE/BUCKET[/failed] conn_cnt: answered by a task; gpc0: failed in trailers
 
 If a task drops a request that came on a kept connection, HAProxy closes that connection, and runs
 no rule and writes no log line. So these requests are the ones that have ended without being logged.
@@ -33,7 +33,7 @@ def parse_counts(requests: str, answers: str, services: Container[str]) -> tuple
     for key, data in _rows(answers, services):
         number, has_failed = data["conn_cnt"], key[-1] == "failed"
         latencies = (0,) * int(key[3]) + (number,)
-        counts[key[:3]] += RequestCount(number, number if has_failed else 0, latencies)
+        counts[key[:3]] += RequestCount(number, number if has_failed else data["gpc0"], latencies)
     return tuple(
         SideCount(
             service_id=service_id,

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
-from engine.gateway.core.haproxy.backends import servers_of, slot_number, task_of
+from engine.gateway.core.haproxy.backends import backends_of, servers_of, slot_number, task_of
 from engine.gateway.core.haproxy.entries import PREFIXES, ROUTES, EntryKey, entries_of
 from engine.gateway.core.haproxy.slots import Slot
 
@@ -56,7 +56,7 @@ class WantedState:
 
     def has_task(self, backend: str, server: str) -> bool:
         """Return whether a server's task is in any backend of the same slot."""
-        backends = servers_of(Slot(number=slot_number(backend)))
+        backends = backends_of(slot_number(backend))
         names = (name for other in backends for name in self.servers.get(other, ()))
         return task_of(server) in map(task_of, names)
 

@@ -52,7 +52,8 @@ async def until(condition: Callable[[], Any]) -> None:
 class Bed:
     """The proxy, a client that keeps one connection, and tasks that answer with their names.
 
-    Paths of tasks: /status/N, /headers, /cookie, /hold (until `release`), /drop, /events, /socket.
+    Paths of tasks: /status/N, /headers, /peer, /cookie, /upload, /hold (until `release`), /drop,
+    /events, /socket.
     """
 
     def __init__(self, directory: Path, namespace: Path) -> None:
@@ -148,6 +149,8 @@ class Bed:
             case ["headers"]:
                 headers = request.headers
                 return web.json_response({name.lower(): headers.getall(name) for name in headers})
+            case ["peer"]:
+                return web.Response(text=str(request.transport.get_extra_info("peername")))
             case ["cookie"]:
                 return web.Response(text=task, headers={"Set-Cookie": "session=1"})
             case ["upload"]:

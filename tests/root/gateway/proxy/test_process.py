@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import os
 import signal
 from pathlib import Path
@@ -18,8 +19,8 @@ from engine.gateway.core.haproxy.slots import FIRST_POOL_SIZE
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from process.clock import SystemClock
-from tests.root.gateway.proxy.bed import Bed, raw_request, steady_load, until
-from tests.root.gateway.proxy.tls import new_certificate, served_certificate
+from tests.root.gateway.proxy.bed import GATEWAY, Bed, raw_request, steady_load, until
+from tests.root.gateway.proxy.tls import new_certificate, served_certificate, without_verification
 
 HALF = Split(period="p", share=50, canaries=("new",))
 
@@ -140,6 +141,32 @@ async def test_growing_pool_fails_no_request_and_keeps_websockets(bed: Bed) -> N
         assert await bed.get(key="idle") == "c"
         assert (await bed.proxy.draining(), len(await bed.api.workers())) == ({"b"}, 2)
     await bed.until_drained()
+
+
+async def test_https_connection_from_before_a_reload_follows_later_changes(bed: Bed) -> None:
+    async def get(path: str) -> str:
+        async with bed.client.get(
+            f"https://{GATEWAY}{path}",
+            headers={"Host": "shop.test"},
+            ssl=tls,
+            server_hostname="shop.test",
+        ) as answer:
+            return await answer.text()
+
+    tls = without_verification()
+    settings = {
+        "hosts": (HostRule(name="shop.test"),),
+        "certificates": (new_certificate("shop.test"),),
+    }
+    await bed.serve("a", **settings)
+    await asyncio.gather(get("/"), get("/"))
+
+    await bed.proxy.apply({f"s{n}": bed.route() for n in range(FIRST_POOL_SIZE)})
+    await bed.serve("b", **settings)
+
+    name, headers = await asyncio.gather(get("/"), get("/headers"))
+    assert name == "b"
+    assert json.loads(headers)["forwarded"] == ['for=127.0.0.1;proto=https;host="shop.test"']
 
 
 async def test_hundred_changes_need_no_reload(bed: Bed) -> None:

@@ -67,6 +67,12 @@ async def test_port_accepts_only_at_the_addresses_of_its_route(bed: Bed) -> None
         assert (await answer.json())["forwarded"][0].startswith('for="[::1]";')
 
 
+async def test_connections_to_tasks_are_reused(bed: Bed) -> None:
+    await bed.serve("a")
+
+    assert len(await bed.answers(40, "/peer")) < 20
+
+
 async def test_bad_route_is_named_and_leaves_the_others_working(bed: Bed) -> None:
     hosts = (HostRule(name="x 1\nshutdown frontend routes; help"),)
     bad = bed.route("a", service="bad", hosts=hosts)

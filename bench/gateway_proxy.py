@@ -1,0 +1,282 @@
+"""`python -m bench.gateway_proxy`: the gateway's proxy beside a plain HAProxy and Traefik.
+
+All run in one network namespace, on loopback, in front of the same two tasks. Needs root and wrk.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import json
+import os
+import re
+import shutil
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import uvloop
+
+from api.types.gateway import LATENCY_BOUNDS_MS, HostRule, HttpRoute, Split
+from bench.store import Report
+from engine.adapters.runtime import pidfd
+from engine.gateway.core.route import Route
+from engine.gateway.haproxy.process import find_program, inspect_machine
+from engine.gateway.haproxy.proxy import HaProxy
+from engine.gateway.haproxy.runtime_api import RuntimeApi
+from process.clock import SystemClock
+from tests.clients.machine import PROGRAMS
+from tests.root.gateway.proxy.bed import own_network
+from tests.root.node import wait_until
+
+CASES = ("throughput", "memory", "changes")
+_TRAEFIK = PROGRAMS / "conda/env/bin/traefik"
+_TASKS = {"old": "127.0.1.1", "new": "127.0.1.2"}
+_TASK_PORT = 8000
+_PLAIN_PORTS = {"steady": 8001, "rollout": 8002}
+_TRAEFIK_PORT = 8003
+_SHARE = 5
+
+_DEFAULTS = """
+defaults
+mode http
+timeout client 1m
+timeout server 1m
+timeout connect 2s
+http-reuse safe
+"""
+_TASKS_CONFIG = f"""
+global
+nbthread 1
+maxconn 1000
+{_DEFAULTS}
+frontend tasks
+bind :{_TASK_PORT}
+http-request return status 200 content-type text/plain string hello
+"""
+_BY_HOST = """
+http-request return status 404 unless { req.hdr(host),field(1,:) -i steady.test rollout.test }
+http-request del-header x-forwarded- -m beg
+http-request del-header x-real-ip
+http-request set-header forwarded 'for=%[src];proto=http;host="%[req.fhdr(host),json]"'
+http-request add-header x-forwarded-for %[src]
+http-request add-header x-forwarded-proto http
+http-request add-header x-forwarded-host %[req.fhdr(host)]
+"""
+
+
+@dataclass(frozen=True)
+class Contender:
+    """A proxy, and the port and host name at which it serves one case."""
+
+    pid: int
+    port: int
+    host: str
+
+
+def _route(name: str, share: int | None = None) -> Route:
+    split = None if share is None else Split(period=f"p{share}", share=share, canaries=("new",))
+    http = HttpRoute(port=_TASK_PORT, hosts=(HostRule(name=f"{name}.test"),), split=split)
+    return Route(service_id=name, http=http, tasks=_TASKS, addresses=("127.0.0.1",))
+
+
+def _plain_config(directory: Path) -> str:
+    """Return the same jobs as an operator would configure them, with counts in the rollout."""
+    buckets = directory / "buckets.map"
+    buckets.write_text("".join(f":{bound * 1000} {bound}\n" for bound in LATENCY_BOUNDS_MS))
+    old, new = (f"server {name} {address}:{_TASK_PORT}" for name, address in _TASKS.items())
+    return f"""
+global
+nbthread {inspect_machine().threads}
+maxconn 1000
+{_DEFAULTS}
+frontend steady
+bind :{_PLAIN_PORTS["steady"]}
+{_BY_HOST}
+default_backend both
+frontend rollout
+bind :{_PLAIN_PORTS["rollout"]}
+{_BY_HOST}
+stick-table type string len 64 size 10k store conn_cnt
+http-request set-var(txn.start) date(0,us)
+http-response set-var(txn.bucket) date(0,us),sub(txn.start),map_int({buckets},0)
+http-response set-var(txn.status) status
+http-response track-sc0 be_name,concat(/,txn.bucket),concat(/,txn.status)
+use_backend new if {{ rand(100) lt {_SHARE} }}
+default_backend old
+backend both
+{old}
+{new}
+backend old
+{old}
+backend new
+{new}
+"""
+
+
+def _traefik_config() -> str:
+    old, new = ({"url": f"http://{address}:{_TASK_PORT}"} for address in _TASKS.values())
+    weights = [{"name": "old", "weight": 100 - _SHARE}, {"name": "new", "weight": _SHARE}]
+    services = {
+        "steady": {"loadBalancer": {"servers": [old, new]}},
+        "old": {"loadBalancer": {"servers": [old]}},
+        "new": {"loadBalancer": {"servers": [new]}},
+        "rollout": {"weighted": {"services": weights}},
+    }
+    routers = {name: {"rule": f"Host(`{name}.test`)", "service": name} for name in _PLAIN_PORTS}
+    return json.dumps({"http": {"routers": routers, "services": services}})
+
+
+@contextmanager
+def _running(port: int, *command: str | Path) -> Iterator[int]:
+    """Run a server, and yield its pid once it answers on the port."""
+
+    def answers() -> bool:
+        with suppress(OSError), socket.create_connection(("127.0.0.1", port)) as connection:
+            connection.sendall(b"GET / HTTP/1.0\r\nHost: steady.test\r\n\r\n")
+            return b" 200 " in connection.recv(100)
+        return False
+
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
+        try:
+            wait_until(answers, f"an answer of {command[0]}")
+            yield server.pid
+        finally:
+            server.kill()
+
+
+def _haproxy(stack: ExitStack, path: Path, config: str, port: int) -> int:
+    path.write_text(config)
+    return stack.enter_context(_running(port, find_program(), "-db", "-f", path))
+
+
+def _traefik(stack: ExitStack, directory: Path) -> int:
+    (directory / "traefik.yml").write_text(_traefik_config())
+    server = _running(
+        _TRAEFIK_PORT,
+        shutil.which("traefik") or _TRAEFIK,
+        "--global.checkNewVersion=false",
+        "--global.sendAnonymousUsage=false",
+        f"--entrypoints.web.address=:{_TRAEFIK_PORT}",
+        f"--providers.file.filename={directory / 'traefik.yml'}",
+    )
+    return stack.enter_context(server)
+
+
+def _cpu_s(pid: int) -> float:
+    threads = Path(f"/proc/{pid}/task").glob("*/schedstat")
+    return sum(int(path.read_text().split()[0]) for path in threads) / 1e9
+
+
+def _load(contender: Contender, seconds: int) -> tuple[float, float]:
+    """Return the requests a second, and the proxy's microseconds of CPU time for each."""
+    before_s = _cpu_s(contender.pid)
+    url, host = f"http://127.0.0.1:{contender.port}/", f"Host: {contender.host}"
+    output = subprocess.check_output(["wrk", "-t1", "-c32", f"-d{seconds}", "-H", host, url])
+    if b"Non-2xx" in output or b"Socket errors" in output:
+        raise RuntimeError(output.decode())
+    requests = int(re.findall(rb"(\d+) requests in", output)[0])
+    return requests / seconds, 1e6 * (_cpu_s(contender.pid) - before_s) / requests
+
+
+def throughput(report: Report, case: str, contenders: dict[str, Contender], rounds: int) -> None:
+    """Load the proxies in turn, and compare the medians."""
+    runs = [{name: _load(proxy, 2) for name, proxy in contenders.items()} for _ in range(rounds)]
+    rates = {name: statistics.median(run[name][0] for run in runs) for name in contenders}
+    for name, rate in rates.items():
+        report.tell(f"{case}: {name}", rate, "requests/s")
+        cpu_us = statistics.median(run[name][1] for run in runs)
+        report.tell(f"{case}: {name}, CPU time", cpu_us, "µs/request")
+    for name in ("route port", "host name"):
+        for other, target in (("HAProxy", 90), ("Traefik", 200)):
+            percent = 100 * rates[name] / rates[other]
+            report.add(f"{case}: {name} against {other}", percent, "%", target, least=True)
+
+
+def _memory_mb(pid: int, kind: str) -> float:
+    text = Path(f"/proc/{pid}/smaps_rollup").read_text()
+    return int(re.findall(rf"{kind}: +(\d+)", text)[0]) / 1024
+
+
+async def memory(report: Report, proxy: HaProxy, api: RuntimeApi) -> None:
+    """Measure worker, master and shell loop with 100 routes of two tasks."""
+    await proxy.apply({f"s{n}": _route(f"s{n}") for n in range(100)}, is_complete=True)
+    (worker,) = await api.workers()
+    master = pidfd.parent(worker)
+    total_mb = sum(_memory_mb(pid, "Pss") for pid in (worker, master, pidfd.parent(master)))
+    report.tell("100 routes: worker, resident", _memory_mb(worker, "Rss"), "MB")
+    report.add("100 routes: all processes, proportional", total_mb, "MB", 30, least=False)
+
+
+async def changes(report: Report, proxy: HaProxy) -> None:
+    """Compare the time of a change of share among 10 and among 1,000 routes."""
+    medians_ms = []
+    for count in (10, 1000):
+        began = time.perf_counter()
+        await proxy.apply({f"s{n}": _route(f"s{n}") for n in range(count)}, is_complete=True)
+        report.tell(f"{count:,} routes at once", 1000 * (time.perf_counter() - began), "ms")
+        await asyncio.sleep(count / 200)  # the probes of the new tasks
+        times_ms = []
+        for share in range(100):
+            began = time.perf_counter()
+            await proxy.apply({"s0": _route("s0", share)})
+            times_ms.append(1000 * (time.perf_counter() - began))
+        medians_ms.append(statistics.median(times_ms))
+        report.tell(f"a change among {count:,} routes", medians_ms[-1], "ms")
+    report.add(
+        "a change: 1,000 routes against 10", medians_ms[1] / medians_ms[0], "times", 2, least=False
+    )
+
+
+async def _measure(report: Report, directory: Path, cases: list[str], rounds: int) -> None:
+    proxy, api = HaProxy(directory / "proxy", SystemClock()), RuntimeApi(directory / "proxy")
+    with ExitStack() as stack:
+        _haproxy(stack, directory / "tasks.cfg", _TASKS_CONFIG, _TASK_PORT)
+        try:
+            await proxy.start(str(directory / "namespace"))
+            if "memory" in cases:
+                await memory(report, proxy, api)
+            if "throughput" in cases:
+                await proxy.apply(
+                    {"steady": _route("steady"), "rollout": _route("rollout", _SHARE)}
+                )
+                (worker,) = await api.workers()
+                config = _plain_config(directory)
+                plain = _haproxy(stack, directory / "plain.cfg", config, _PLAIN_PORTS["steady"])
+                traefik = _traefik(stack, directory)
+                for case, port in _PLAIN_PORTS.items():
+                    contenders = {
+                        "route port": Contender(worker, proxy.port_of(case), f"{case}.test"),
+                        "host name": Contender(worker, 80, f"{case}.test"),
+                        "HAProxy": Contender(plain, port, f"{case}.test"),
+                        "Traefik": Contender(traefik, _TRAEFIK_PORT, f"{case}.test"),
+                    }
+                    await asyncio.to_thread(throughput, report, case, contenders, rounds)
+            if "changes" in cases:
+                await changes(report, proxy)
+        finally:
+            await proxy.stop()
+
+
+def main() -> int:
+    """Run the cases; return 1 if a target is missed."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--case", action="append", choices=CASES, help="default: all")
+    parser.add_argument("--rounds", type=int, default=5, help="of two seconds for each proxy")
+    arguments, report = parser.parse_args(), Report()
+    if os.geteuid() != 0:
+        parser.error("needs root")
+    with tempfile.TemporaryDirectory() as name, own_network(Path(name, "namespace")):
+        uvloop.run(_measure(report, Path(name), arguments.case or list(CASES), arguments.rounds))
+    return int(report.missed > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
