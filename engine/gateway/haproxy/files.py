@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 from collections.abc import Collection, Iterable, Mapping
@@ -12,7 +13,7 @@ import msgspec
 import structlog
 
 from engine.adapters.mounts import mount
-from engine.adapters.volume_mount import is_mounted, unmount_all
+from engine.adapters.volume_mount import unmount_all
 from engine.gateway.core.haproxy.certificates import file_of
 from engine.gateway.core.haproxy.config import LOG, parse_slot_file, slot_file
 from engine.gateway.core.haproxy.slots import Slot
@@ -20,13 +21,14 @@ from engine.gateway.core.haproxy.slots import Slot
 log = structlog.get_logger(__name__)
 
 _NOSUID_NODEV_NOEXEC: Final = 0x2 | 0x4 | 0x8
+_MAX_LOG_BYTES: Final = 2**20
 _OPTIONS: Final = "mode=0700,size=512m"
 
 
 def prepare(directory: Path) -> None:
     """Mount the directory, unless an earlier daemon has."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    if not is_mounted(directory):
+    if not directory.is_mount():
         try:
             mount("tmpfs", directory, "tmpfs", _NOSUID_NODEV_NOEXEC, f"{_OPTIONS},noswap")
         except OSError as error:
@@ -53,7 +55,10 @@ def write(directory: Path, files: Mapping[str, str]) -> None:
 
 
 def write_slots(directory: Path, slots: Iterable[Slot]) -> None:
-    """Replace the files of these slots."""
+    """Replace the files of these slots, and empty the log if it is long: each change adds to it."""
+    with contextlib.suppress(FileNotFoundError):
+        if (directory / LOG).stat().st_size > _MAX_LOG_BYTES:
+            os.truncate(directory / LOG, 0)
     write(directory, {f"slots/{slot.number}.cfg": slot_file(slot) for slot in slots})
 
 

@@ -172,6 +172,7 @@ class HaProxy:
                 if slot is not None and slot != self._pool[slot.number]:
                     self._put(slot, scope)
                     slots.append(slot)
+                    await asyncio.sleep(0)  # a complete change may have thousands of routes
             if slots:
                 await self._load(scope)
             if not splits.issubset(self._wanted.split_services):
@@ -241,10 +242,7 @@ class HaProxy:
         """Start or reload HAProxy as needed, read the state of its worker, and correct it."""
         self._worker = None
         static, description = static_files(self._machine, len(self._pool))
-        for slot in self._pool:
-            if slot.route is None:
-                self._wanted.replace(slot, slot, Scope())
-        self._unwritten.update(range(len(self._pool)))
+        self._unwritten.update(range(self._loaded_slots, len(self._pool)))
         await self._write_slots()
         await finish_in_thread(files.write, self._directory, static)
         await self._wait_for_worker()

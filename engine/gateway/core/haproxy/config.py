@@ -14,7 +14,7 @@ from api.types.gateway import HTTP_PORT, HTTPS_PORT, LATENCY_BOUNDS_MS
 from engine.gateway.core.haproxy import trailers
 from engine.gateway.core.haproxy.backends import reads_trailers, servers_of
 from engine.gateway.core.haproxy.certificates import CERTIFICATE_LIST, file_of, id_of
-from engine.gateway.core.haproxy.entries import DRAWS, PREFIXES, ROUTES, entries_of
+from engine.gateway.core.haproxy.entries import DRAWS, MAPS, entries_of
 from engine.gateway.core.haproxy.rules import LATENCIES, host_rules, route_port_rules
 from engine.gateway.core.haproxy.slots import FIRST_PORT, Slot
 
@@ -32,7 +32,7 @@ _SCRIPT: Final = f"""\
 # Usage: sh {SCRIPT} [HAPROXY]. Assembles the configuration; with a program, keeps that running.
 assemble() {{
     cat slots/*.cfg | grep -v '^{_STATE}' >slots.cfg
-    for name in {ROUTES} {PREFIXES} {CERTIFICATE_LIST}; do
+    for name in {" ".join(MAPS)} {CERTIFICATE_LIST}; do
         sed -n "s/^#$name //p" slots.cfg | LC_ALL=C sort -u >"$name"
     done
 }}
@@ -43,7 +43,7 @@ while [ -e "$0" ]; do
     : >{LOG}
     "$1" -W -db -S unix@{MASTER_SOCKET} -f {CONFIG} -f slots.cfg 2>>{LOG}
     cp {LOG} {LOG}.old
-    sleep 0.1
+    if grep -qi 'new worker' {LOG}; then sleep 0.1; else sleep 0.5; fi
 done &
 """
 
@@ -97,11 +97,11 @@ def _latencies() -> str:
 
 def _binds(machine: Machine, name: str, ports: object, options: str = "") -> str:
     lines = [
-        f"bind ipv4@0.0.0.0:{ports} name {name} {options}",
-        f"bind abns@skep-{name} name {name} accept-proxy",
+        f"bind ipv4@0.0.0.0:{ports} {options}",
+        f"bind abns@skep-{name} accept-proxy",
     ]
     if machine.has_ipv6:
-        lines.append(f"bind ipv6@:::{ports} name {name} v6only {options}")
+        lines.append(f"bind ipv6@:::{ports} v6only {options}")
     return "\n".join(lines)
 
 
@@ -146,6 +146,7 @@ balance roundrobin
 http-reuse safe
 retries 3
 option redispatch 1
+# Otherwise requests to a hanging task would pile up after their clients have left.
 option abortonclose
 option dontlognull
 option http-ignore-probes
@@ -172,16 +173,18 @@ backend answers
 stick-table type string len 200 size 1m store conn_cnt,gpc0
 
 backend successor
-use-server %[so_name]%[fc_http_major] if TRUE
+use-server %[fe_name]%[fc_http_major] if TRUE
 {_successors()}
 
 frontend routes
 {_binds(machine, "routes", f"{FIRST_PORT}-{FIRST_PORT + pool_size - 1}")}
 {route_port_rules()}
-frontend hosts
+frontend http
 {_binds(machine, "http", HTTP_PORT)}
+{host_rules("http")}
+frontend https
 {_binds(machine, "https", HTTPS_PORT, tls)}
-{host_rules()}
+{host_rules("https")}
 """
     # HAProxy has no continuation lines.
     return re.sub(r"\\\n +", "", text)

@@ -1,9 +1,9 @@
 """The counts of a rollout's requests, read from HAProxy's tables.
 
-table     key                                 data
-requests  SERVICE/PERIOD/SIDE                 conn_cnt: begun; conn_cur: in progress; gpc0: logged;
-                                              gpc1: answered with 5xx by HAProxy itself
-answers   SERVICE/PERIOD/SIDE/BUCKET[/failed] conn_cnt: answered by a task; gpc0: failed in trailers
+table     key                         data
+requests  SERVICE/PERIOD/SIDE         conn_cnt: begun; conn_cur: in progress; gpc0: logged;
+                                      gpc1: answered with 5xx by HAProxy itself
+answers   BUCKET/SERVICE/PERIOD/SIDE  conn_cnt: answered by a task; gpc0: with an error
 
 If a task drops a request that came on a kept connection, HAProxy closes that connection, and runs
 no rule and writes no log line. So these requests are the ones that have ended without being logged.
@@ -31,9 +31,8 @@ def parse_counts(requests: str, answers: str, services: Container[str]) -> tuple
         unanswered = dropped + data["gpc1"]
         counts[key] += RequestCount(unanswered, unanswered)
     for key, data in _rows(answers, services):
-        number, has_failed = data["conn_cnt"], key[-1] == "failed"
-        latencies = (0,) * int(key[3]) + (number,)
-        counts[key[:3]] += RequestCount(number, number if has_failed else data["gpc0"], latencies)
+        latencies = (0,) * int(key[0]) + (data["conn_cnt"],)
+        counts[key[1:]] += RequestCount(data["conn_cnt"], data["gpc0"], latencies)
     return tuple(
         SideCount(
             service_id=service_id,
@@ -53,7 +52,7 @@ def clear_commands(requests: str, answers: str, services: Container[str]) -> lis
         f"clear table {table} key {key}"
         for table, answer in zip(TABLES, (requests, answers), strict=True)
         for key, _ in _ROW.findall(answer)
-        if key.partition("/")[0] not in services
+        if key.split("/")[-3] not in services
     ]
 
 
@@ -61,5 +60,5 @@ def _rows(
     answer: str, services: Container[str]
 ) -> Iterator[tuple[tuple[str, ...], dict[str, int]]]:
     for key, data in _ROW.findall(answer):
-        if (parts := tuple(key.split("/")))[0] in services:
+        if (parts := tuple(key.split("/")))[-3] in services:
             yield parts, {name: int(value) for name, value in re.findall(r"(\w+)=(\d+)", data)}

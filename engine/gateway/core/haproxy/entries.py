@@ -1,12 +1,15 @@
 """The map entries by which HAProxy's fixed rules serve a route.
 
-map        key                     value
-routes     ADDRESS:PORT            the serial of the route that accepts connections there
-routes     SERIAL                  the route's plan: the fields of `PlanField`
-routes     acme/NAME               the thumbprint for the name's challenges
-routes     https/NAME              1: the name has a certificate
-prefixes   NAME/PATH/              the route's serial, then the flags of the host rule
-prefixes   /SERIAL/DIGITS/HEX      1: addresses that begin so are trusted proxies
+map      key                 value
+routes   ADDRESS:PORT        the serial of the route that accepts connections there
+routes   SERIAL              the plan for requests to the route's port
+routes   acme/NAME           the thumbprint for the name's challenges
+routes   https/NAME          1: the name has a certificate
+hosts    NAME/PATH/          the plan for requests that begin so
+proxies  SERIAL/DIGITS/HEX   1: addresses that begin so are trusted proxies
+
+A plan has all that the rules need for a request, so that one lookup is enough and a change takes
+effect in one step. It consists of the fields of `PlanField` and then its `Mode`, separated by `|`.
 """
 
 from __future__ import annotations
@@ -17,14 +20,17 @@ from enum import IntEnum, StrEnum
 from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple
 
-from api.types.gateway import RequestField, Side, Split
+from api.types.gateway import HostRule, RequestField, Side, Split
 from engine.gateway.core.haproxy.backends import backends_for, tasks_of
 from engine.gateway.core.haproxy.certificates import id_of
 from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.validation import MAX_MATCHES
 from engine.gateway.core.route import Route
 
 ROUTES: Final = "routes.map"
-PREFIXES: Final = "prefixes.map"
+HOSTS: Final = "hosts.map"
+PROXIES: Final = "proxies.map"
+MAPS: Final = (ROUTES, HOSTS, PROXIES)
 DRAWS: Final = 2**32
 """A request draws a number below this, and goes to the new side if that is below the limit."""
 
@@ -37,87 +43,108 @@ class EntryKey(NamedTuple):
 
 
 class PlanField(IntEnum):
-    """The positions of a plan's fields, which `|` separates. Only a split has more than two."""
+    """The positions of a plan's fields. A steady plan has only the first three.
 
-    FLAGS = 1
-    STABLE = 2
-    CANARY = 3
-    LIMIT = 4
-    PERIOD = 5
-    SALT = 6
-    STICKY = 7
-    MATCHES = 8
+    STABLE, CANARY and CHOSEN are destinations: the backend for plain requests, the backend for
+    gRPC, and the key under which the request is counted, each followed by `~`.
+    """
+
+    STABLE = 1
+    TRUST = 2
+    """`nobody`, `everybody`, or the serial under which the trusted proxies are listed."""
+    HAS_PREFIX = 3
+    CANARY = 4
+    LIMIT = 5
+    SEQUENCE = 6
+    """The counter from which requests draw their numbers."""
+    CHOSEN = 7
+    SALT = 8
+    STICKY = 9
+    SETS_COOKIE = 10
+    MATCHES = 11
     """From here on, each match has two fields: its name and its value."""
 
 
-class Flag(StrEnum):
-    """The letters in the flags of a plan or a host rule."""
+class Mode(StrEnum):
+    """The rules that a plan needs: none, only the share, or also headers and cookies."""
 
-    INSIDE = "i"
-    TRUSTS_PROXIES = "t"
-    SPLIT = "s"
-    HAS_CANARIES = "c"
-    READS_FIELDS = "f"
-    SETS_COOKIE = "o"
-    PREVIEW = "p"
-    HAS_PREFIX = "x"
+    STEADY = "steady"
+    SHARE = "share"
+    FIELDS = "fields"
 
 
 def entries_of(slot: Slot) -> dict[EntryKey, str]:
-    """Return a slot's entries; the plan comes first, since the others refer to it."""
+    """Return a slot's entries, each after those that it refers to."""
     if (route := slot.route) is None:
         return {}
     serial, http = str(slot.serial), route.http
-    entries = {EntryKey(ROUTES, serial): _plan(slot, route)}
-    for subnet in http.trusted_proxies:
-        for prefix in _address_prefixes(subnet):
-            entries[EntryKey(PREFIXES, f"/{serial}/{prefix}")] = "1"
+    entries = {
+        EntryKey(PROXIES, f"{serial}/{prefix}"): "1"
+        for subnet in http.trusted_proxies
+        for prefix in _address_prefixes(subnet)
+    }
+    entries[EntryKey(ROUTES, serial)] = _plan(slot, route, None)
     for address in route.addresses:
         entries[EntryKey(ROUTES, f"{ip_address(address)}:{slot.port}")] = serial
     for rule in http.hosts:
-        path = rule.path.rstrip("/")
-        flags = _flags({Flag.PREVIEW: rule.is_preview, Flag.HAS_PREFIX: bool(path)})
-        entries[EntryKey(PREFIXES, f"{rule.name}{path}/")] = f"{serial}|{flags}"
+        entries[EntryKey(HOSTS, f"{rule.name}{rule.path.rstrip('/')}/")] = _plan(slot, route, rule)
         if http.acme_thumbprint:
             entries[EntryKey(ROUTES, f"acme/{rule.name}")] = http.acme_thumbprint
-    for certificate in http.certificates:
-        if id_of(certificate) in slot.certificates:
-            entries |= {EntryKey(ROUTES, f"https/{name}"): "1" for name in certificate.names}
-    return entries
+    return entries | {EntryKey(ROUTES, f"https/{name}"): "1" for name in _secure_names(slot, route)}
 
 
-def _plan(slot: Slot, route: Route) -> str:
-    flags = {Flag.INSIDE: route.is_inside, Flag.TRUSTS_PROXIES: bool(route.http.trusted_proxies)}
-    fields = ["/".join(backends_for(slot, Side.STABLE))]
-    if (split := route.http.split) is not None:
-        has_canaries = bool(tasks_of(route, Side.CANARY))
-        matches = split.matches if has_canaries else ()
-        flags |= {
-            Flag.SPLIT: True,
-            Flag.HAS_CANARIES: has_canaries,
-            Flag.READS_FIELDS: bool(matches or split.sticky),
-            Flag.SETS_COOKIE: split.sets_sticky_cookie and split.sticky is not None,
-        }
-        fields += [
-            "/".join(backends_for(slot, Side.CANARY)),
-            str(_limit(route, split) if has_canaries else 0),
-            f"{route.service_id}/{split.period}",
-            str(int.from_bytes(hashlib.sha256(split.salt.encode()).digest()[:4])),
-            _field_name(split.sticky) if split.sticky else "",
-        ]
-        for match in matches:
-            fields += [_field_name(match), _field_value(match)]
-    return "|".join([_flags(flags), *fields])
+def _secure_names(slot: Slot, route: Route) -> list[str]:
+    """Return the names of a route's certificates, and its host names that their wildcards cover."""
+    accepted = (given for given in route.http.certificates if id_of(given) in slot.certificates)
+    names = [name for certificate in accepted for name in certificate.names]
+    hosts = (rule.name for rule in route.http.hosts)
+    return names + [name for name in hosts if f"*.{name.partition('.')[2]}" in names]
+
+
+def _plan(slot: Slot, route: Route, rule: HostRule | None) -> str:
+    """Return the plan for a host rule, or without one for the route's port."""
+    trust = str(slot.serial) if route.http.trusted_proxies else "nobody"
+    if route.is_inside and rule is None:
+        trust = "everybody"
+    common = [trust, int(rule is not None and bool(rule.path))]
+    if (split := route.http.split) is None:
+        return _join([_destination(slot, Side.STABLE, ""), *common, Mode.STEADY])
+    key = f"{route.service_id}/{split.period}"
+    stable = _destination(slot, Side.STABLE, f"{key}/stable")
+    canary = _destination(slot, Side.CANARY, f"{key}/canary")
+    chosen = _destination(slot, Side.CANARY, f"{key}/chosen")
+    has_canaries = bool(tasks_of(route, Side.CANARY))
+    if rule is not None and rule.is_preview and has_canaries:
+        # Sequence 0 is no route's, so previews leave no gaps in the route's sequence.
+        return _join([stable, *common, chosen, DRAWS, 0, Mode.SHARE])
+    fields = [stable, *common, canary, _limit(route, split) if has_canaries else 0, slot.serial]
+    matches = split.matches if has_canaries else ()
+    if not matches and split.sticky is None:
+        return _join([*fields, Mode.SHARE])
+    fields += [
+        chosen,
+        int.from_bytes(hashlib.sha256(split.salt.encode()).digest()[:4]),
+        _field_name(split.sticky) if split.sticky else "-",
+        int(split.sets_sticky_cookie and split.sticky is not None),
+    ]
+    for match in matches:
+        fields += [_field_name(match), _field_value(match)]
+    fields += ["-", "-"] * (MAX_MATCHES - len(matches))
+    return _join([*fields, Mode.FIELDS])
+
+
+def _join(fields: list[object]) -> str:
+    return "|".join(map(str, fields))
+
+
+def _destination(slot: Slot, side: Side, key: str) -> str:
+    return "".join(f"{part}~" for part in (*backends_for(slot, side), key))
 
 
 def _limit(route: Route, split: Split) -> int:
     if split.share and not tasks_of(route, Side.STABLE):
         return DRAWS
     return DRAWS * split.share // 100
-
-
-def _flags(flags: dict[Flag, bool]) -> str:
-    return "".join(flag for flag, is_set in flags.items() if is_set) or "-"
 
 
 def _field_name(field: RequestField) -> str:

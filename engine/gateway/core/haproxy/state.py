@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from engine.gateway.core.haproxy.backends import backends_of, servers_of, slot_number, task_of
-from engine.gateway.core.haproxy.entries import PREFIXES, ROUTES, EntryKey, entries_of
+from engine.gateway.core.haproxy.entries import MAPS, EntryKey, entries_of
 from engine.gateway.core.haproxy.slots import Slot
 
-SHOW_STATE: Final = (f"show map {ROUTES}", f"show map {PREFIXES}", "show servers state")
+SHOW_STATE: Final = (*(f"show map {name}" for name in MAPS), "show servers state")
 # `del server` waits until no thread is running rules, even if there is no such server.
 BARRIER: Final = "del server requests/none"
 _MAINTENANCE: Final = 0x01
@@ -62,7 +62,9 @@ class WantedState:
 
     def whole_scope(self, loaded: LoadedState) -> Scope:
         """Return the scope of everything that is wanted or loaded."""
-        return Scope(dict.fromkeys([*self._entries, *loaded.entries]), set(self.servers))
+        return Scope(
+            dict.fromkeys([*self._entries, *loaded.entries]), {*self.servers, *loaded.enabled}
+        )
 
 
 @dataclass
@@ -86,7 +88,7 @@ class LoadedState:
         first: list[str] = []
         last: list[str] = []
         for backend in sorted(scope.backends):
-            servers = wanted.servers[backend]
+            servers = wanted.servers.get(backend, {})
             first += self._enable(backend, servers)
             (first if servers else last).extend(self._disable(backend, servers, now_s))
         entries = self._set_entries(wanted, scope.entries)
@@ -125,12 +127,12 @@ class LoadedState:
 def parse_state(answers: list[str], now_s: float) -> LoadedState:
     """Return a worker's state from its answers to `SHOW_STATE`."""
     state = LoadedState()
-    for name, answer in zip((ROUTES, PREFIXES), answers, strict=False):
+    for name, answer in zip(MAPS, answers, strict=False):
         for _, key, value in _rows(answer, 3):
             # A key with two values gets one that is never wanted, so that both are set anew.
             is_first = EntryKey(name, key) not in state.entries
             state.entries[EntryKey(name, key)] = value if is_first else ""
-    for _, backend, _, server, _, _, admin_state in _rows(answers[2], 7):
+    for _, backend, _, server, _, _, admin_state in _rows(answers[-1], 7):
         if not backend[0].isdigit():
             continue
         if int(admin_state) & _MAINTENANCE:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import json
 import os
+import re
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
@@ -49,6 +51,15 @@ async def until(condition: Callable[[], Any]) -> None:
             await asyncio.sleep(0.01)
 
 
+class SkippingClock(SystemClock):
+    """The machine's clock, which a test can put forward."""
+
+    skipped_s = 0.0
+
+    def now_s(self) -> float:
+        return super().now_s() + self.skipped_s
+
+
 class Bed:
     """The proxy, a client that keeps one connection, and tasks that answer with their names.
 
@@ -59,7 +70,8 @@ class Bed:
     def __init__(self, directory: Path, namespace: Path) -> None:
         self.directory = directory
         self.namespace = namespace
-        self.proxy = HaProxy(directory, SystemClock())
+        self.clock = SkippingClock()
+        self.proxy = HaProxy(directory, self.clock)
         self.api = RuntimeApi(directory)
         self.client = new_client()
         self.held = 0
@@ -121,18 +133,18 @@ class Bed:
 
         await until(is_drained)
 
-    async def until_idle(self) -> None:
-        """Wait until no counted request is in progress."""
+    async def until_idle(self, streams: int = 0) -> None:
+        """Wait until no counted request is in progress, except for so many open streams."""
 
         async def is_idle() -> bool:
             (table,) = await self.api.run(["show table requests"])
-            return table.count("conn_cur=") == table.count("conn_cur=0")
+            return sum(map(int, re.findall(r"conn_cur=(\d+)", table))) == streams
 
         await until(is_idle)
 
     async def restart_daemon(self) -> None:
         await self.proxy.detach()
-        self.proxy = HaProxy(self.directory, SystemClock())
+        self.proxy = HaProxy(self.directory, self.clock)
         await self.proxy.start(str(self.namespace))
 
     async def close(self) -> None:
@@ -143,19 +155,19 @@ class Bed:
             await runner.cleanup()
 
     async def _answer(self, task: str, request: web.BaseRequest) -> web.StreamResponse:
+        answer = web.Response(text=task)
         match request.path.split("/")[1:]:
             case ["status", status]:
-                return web.Response(status=int(status))
+                answer.set_status(int(status))
             case ["headers"]:
                 headers = request.headers
-                return web.json_response({name.lower(): headers.getall(name) for name in headers})
+                answer.text = json.dumps({name.lower(): headers.getall(name) for name in headers})
             case ["peer"]:
-                return web.Response(text=str(request.transport.get_extra_info("peername")))
+                answer.text = str(request.transport.get_extra_info("peername"))
             case ["cookie"]:
-                return web.Response(text=task, headers={"Set-Cookie": "session=1"})
+                answer.set_cookie("session", "1")
             case ["upload"]:
-                sizes = [len(chunk) async for chunk in request.content.iter_any()]
-                return web.Response(text=str(sum(sizes)))
+                answer.text = str(sum([len(chunk) async for chunk in request.content.iter_any()]))
             case ["hold"]:
                 self.held += 1
                 await self.release.wait()
@@ -163,7 +175,7 @@ class Bed:
                 request.transport.close()
             case ["events" | "socket"]:
                 return await self._stream(task, request)
-        return web.Response(text=task)
+        return answer
 
     async def _stream(self, task: str, request: web.BaseRequest) -> web.StreamResponse:
         if request.path == "/socket":

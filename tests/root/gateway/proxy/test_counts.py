@@ -47,8 +47,9 @@ async def test_dropped_requests_are_errors_on_new_and_kept_connections(bed: Bed)
     with pytest.raises(ClientError):
         await bed.get("/drop")
 
-    await bed.until_idle()
-    assert await totals(bed) == {("p100", Side.CANARY): (3, 2, 1)}
+    async with bed.client.get(bed.url("/events")):
+        await bed.until_idle(streams=1)
+        assert await totals(bed) == {("p100", Side.CANARY): (4, 2, 2)}
 
 
 async def test_refused_connection_is_an_error_of_its_side(bed: Bed) -> None:

@@ -128,6 +128,8 @@ async def test_task_that_speaks_only_http2_is_served_beside_others(bed: Bed) -> 
 
         assert await bed.get(key="declared") == "http2"
         await until(is_served)
+        await bed.serve("a")
+        await bed.until_drained()
         await bed.proxy.stop()
 
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 
 import pytest
 from aiohttp import ClientError
 from msgspec.structs import replace
 
 from api.types.gateway import HostRule, Split
-from tests.root.gateway.proxy.bed import Bed, raw_request, until
+from tests.root.gateway.proxy.bed import Bed, raw_request, steady_load, until
 
 FORGED = {
     "Forwarded": "for=9.9.9.9",
@@ -64,7 +65,7 @@ async def test_port_accepts_only_at_the_addresses_of_its_route(bed: Bed) -> None
     with pytest.raises(ClientError):
         await bed.get()
     async with bed.client.get(f"http://[::1]:{bed.proxy.port_of('web')}/headers") as answer:
-        assert (await answer.json())["forwarded"][0].startswith('for="[::1]";')
+        assert json.loads(await answer.text())["forwarded"][0].startswith('for="[::1]";')
 
 
 async def test_connections_to_tasks_are_reused(bed: Bed) -> None:
@@ -100,6 +101,32 @@ async def test_task_drains_until_its_last_request_ends(bed: Bed) -> None:
     bed.release.set()
     assert await held == "new"
     await bed.until_drained()
+
+
+async def test_servers_of_tasks_that_have_left_are_deleted_once_unused(bed: Bed) -> None:
+    async def servers() -> set[str]:
+        bed.clock.skipped_s += 60
+        await bed.serve("c", acme_thumbprint=str(int(bed.clock.skipped_s)))
+        (answer,) = await bed.api.run(["show servers state 0.stable"])
+        return set(re.findall(r" (\w+):127", answer))
+
+    async def until_only(*tasks: str) -> None:
+        while await servers() != set(tasks):
+            assert await bed.get() == "c"
+
+    await bed.serve("a")
+    held = asyncio.create_task(bed.get("/hold"))
+    await until(lambda: bed.held)
+    async with steady_load(bed) as answers:
+        await bed.serve("b")
+        await until(lambda: answers["b"])
+        await bed.serve("c")
+        await until_only("a", "c")
+        bed.release.set()
+        assert await held == "a"
+        await until_only("c")
+
+    assert answers.keys() == {"a", "b", "c"}
 
 
 async def test_removed_route_finishes_its_requests_and_closes_kept_connections(bed: Bed) -> None:
