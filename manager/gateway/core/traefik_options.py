@@ -74,6 +74,7 @@ ROUTER_OPTIONS: Final[_Table] = {
     "tls": ("tls", _section),
     # The user's own router obtains the certificate, which then serves every router.
     "tls.certresolver": ("tls", lambda _: {}),
+    "tls.domains": ("tls", lambda _: {}),
     "tls.options": (
         "tls.options",
         lambda value: value if value == "default" else _reference(value),
@@ -86,7 +87,7 @@ def translate(options: Options, table: _Table) -> tuple[Document, list[str]]:
     document: Document = {}
     skipped = []
     for option in sorted(options):  # a section comes before its parts
-        path, parse = table.get(option, ("", lambda _: None))
+        path, parse = table.get(option.partition("[")[0], ("", lambda _: None))
         value = parse(options[option])
         if value is None:
             skipped.append(option)

@@ -70,8 +70,8 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
     split = _split(view, service, targets.keys())
     canary = [targets.pop(task_id) for task_id in (split.canaries if split else ())]
     for name, options, url in _backends(service.spec.Name, traefik, settings):
-        old = _load_balancer(options, url, targets.values(), network_id)
-        new = _load_balancer(options, url, canary, network_id)
+        old = _load_balancer(name, options, url, targets.values(), network_id)
+        new = _load_balancer(name, options, url, canary, network_id)
         if split is None or not canary:
             http["services"][name] = old
             continue
@@ -113,7 +113,9 @@ def _backends(
             yield full_name, options, f"{scheme}://{{}}:{port}"
 
 
-def _load_balancer(options: Options, url: str, tasks: Iterable[Task], network_id: str) -> Document:
+def _load_balancer(
+    name: str, options: Options, url: str, tasks: Iterable[Task], network_id: str
+) -> Document:
     addresses = sorted(
         network.addresses[0].partition("/")[0]
         for task in tasks
@@ -121,6 +123,9 @@ def _load_balancer(options: Options, url: str, tasks: Iterable[Task], network_id
         if network.network_id == network_id and network.addresses
     )
     balancer = {"passHostHeader": True, **translate(options, SERVICE_OPTIONS)[0]}
+    if "sticky" in balancer:
+        # Traefik would name the cookie for its service, which changes when a rollout begins.
+        balancer["sticky"]["cookie"].setdefault("name", f"skep-task-{name}")
     if addresses:
         hosts = (f"[{address}]" if ":" in address else address for address in addresses)
         balancer["servers"] = [{"url": url.format(host)} for host in hosts]
@@ -153,7 +158,7 @@ def _canary_routers(name: str, traefik: TraefikLabels, matches: Iterable[Request
             routers[f"{name}.{router_name}"] = router | {
                 "rule": f"({rule.strip()}) && ({condition})",
                 # Traefik's default is the rule's length, which would put the twin above others.
-                "priority": (router.get("priority") or len(rule.encode())) + 1,
+                "priority": (router.get("priority") or len(rule.encode())) + 1 or 1,
                 "service": f"{name}.canary",
             }
     return routers

@@ -87,7 +87,7 @@ async def test_service_has_its_tasks_and_the_valid_options():
             "servers": [{"url": f"https://{address}:8443"}],
             "passHostHeader": True,
             "serversTransport": "insecure@swarm",
-            "sticky": {"cookie": {"secure": True}},
+            "sticky": {"cookie": {"name": "skep-task-web", "secure": True}},
         }
 
 
@@ -114,6 +114,7 @@ async def test_sides_with_traffic_are_weighted_by_the_share(steps, expected):
 
 async def test_twin_router_keeps_the_guards_and_the_rank_of_the_original():
     options = {"entrypoints": "a, b", "middlewares": "login,limit@file", "tls.options": "mutual"}
+    options |= {"tls": "true", "tls.certresolver": "acme", "tls.domains[0].main": "a"}
     labels = {**PORT, **ROUTED, "skep.rollout.header": 'X-Beta=a"b'}
     async with bed() as it:
         await pause_rollout(it, "0:pause", labels | {ROUTER + k: v for k, v in options.items()})
