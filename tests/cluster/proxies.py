@@ -150,7 +150,8 @@ class RoutedService:
             # A request that Traefik sends to a stopped task now would fail.
             with closing(self.plain.connect()) as connection:
                 tallies += [connection.count(12, "/", headers) for headers in clients]
-        assert [tally.failures for tally in tallies] == [[]] * len(tallies)
+        failures = [failure for tally in tallies for failure in tally.failures]
+        assert failures == [], (self.name, failures)
         self.manager.docker("service", "rm", self.name)
 
     def update(self, *flags: str) -> None:
@@ -201,7 +202,8 @@ def switch_blue_green(service: RoutedService) -> None:
         manager.docker("service", "update", "-d", *label_flags(marker, "--label-add"), name)
         Site(manager, TRAEFIK_PORT, "polled").until(lambda got: got[0].status == 200, "a poll")
         with closing(service.plain.connect()) as connection:
-            assert connection.count(40, headers={"Host": name}).versions == {"1": 40}
+            versions = connection.count(40, headers={"Host": name}).versions
+        assert versions == {"1": 40}, versions
 
         manager.skep("rollout", "promote", name)
         service.plain.until_versions("2")

@@ -132,6 +132,22 @@ def test_http_provider_gives_share_matches_and_sticky_sides(manager: Host, canar
     canary.until_versions("1", **{"X-Canary": value, "Cookie": cookies["2"]})
 
 
+def test_kept_connection_leaves_the_old_side_in_bake(manager: Host) -> None:
+    blue_green = "--label=skep.rollout.strategy=blue-green"
+    serve(manager, "kept", "--publish=8003:80", blue_green, "web:1")
+    site = Site(manager, 8003, "kept")
+    site.until_versions("1")
+    with closing(site.connect(timeout_s=120)) as connection:
+        assert connection.get().version == "1"
+
+        manager.docker("service", "update", "-d", "--image=web:2", "kept")
+
+        with pytest.raises(ConnectionResetError):
+            connection.sock.recv(1)
+    assert manager.get("/services/kept/rollout")["State"] == "baking"
+    site.until_versions("2")
+
+
 def test_metrics_address_serves_nothing_of_the_docker_api(manager: Host) -> None:
     with closing(Site(manager, 9323, "").connect()) as connection:
         paths = ("/traefik", "/services", "/cluster/backup", "/traefik/../secrets")
