@@ -43,7 +43,7 @@ def rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gauge]:
             continue
         for name, labels, value in _samples(rollout, numbers_of(view, rollout, monitor)):
             if value is not None:
-                values[name].append(((service.spec.Name, *labels), float(value)))
+                values[name].append(((service.spec.Name, *labels), round(float(value), 6)))
     return [
         Gauge(f"skep_rollout_{name}", text, values[name], ("service", *labels))
         for name, (text, labels) in _GAUGES.items()
