@@ -62,9 +62,12 @@ class ErrorComparison:
         )
         self._canary += RequestCount(canary.requests, canary.errors)
         self._stable += RequestCount(stable.requests, stable.errors)
+        self._earlier = _NONE
 
     def add_alone(self, canary: RequestCount, earlier: RequestCount) -> None:
-        """Add a batch at 100 %; `earlier` holds all requests that the stable side had."""
+        """Add a batch without stable requests; `earlier` holds all that this side has had."""
+        if not canary.requests:
+            return
         self._alone.add(canary.errors, canary.requests, _tolerated_error_ratio(earlier))
         self._canary += RequestCount(canary.requests, canary.errors)
         self._earlier = earlier

@@ -76,6 +76,10 @@ class RequestJudge:
         """Return the verdict on a step whose time is over."""
         if not self.failure() and self._counted() < self._minimum():
             return Verdict(lack=f"{self._minimum()} requests to the new tasks")
+        # With sticky users or a large share, a node may never see requests to the old tasks.
+        while self._error_batches:
+            _, unmatched = self._error_batches.popitem()
+            self._errors.add_alone(unmatched.canary, self.tally.total.stable)
         for limit in self._limits:
             limit.end_step()
         return Verdict(failure=self.failure())
@@ -121,7 +125,7 @@ class RequestJudge:
 
     def _compare_errors(self, node_id: str, batch: Batch) -> None:
         """Compare within each node, so that a node's own faults count against both sides."""
-        if self.rollout.share == _WHOLE:
+        if self._is_alone(batch):
             self._errors.add_alone(batch.canary, self.tally.total.stable)
             return
         pending = self._error_batches.setdefault(node_id, Batch())
@@ -136,13 +140,18 @@ class RequestJudge:
         pending.add(batch)
         if now_ns < self._latency_due_ns or not count_answers(pending.canary):
             return
-        if self.rollout.share == _WHOLE:
+        if self._is_alone(pending):
             self._latency.add_alone(pending.canary, self.tally.total.stable)
         elif count_answers(pending.stable):
             self._latency.add(pending.canary, pending.stable)
         else:
             return
         self._latency_batch, self._latency_due_ns = Batch(), now_ns + _LATENCY_BATCH_NS
+
+    def _is_alone(self, batch: Batch) -> bool:
+        """Return whether the new tasks get all traffic, as on a global service's only node."""
+        is_replaced = self.rollout.is_single_node and not batch.stable.requests
+        return is_replaced or self.rollout.share == _WHOLE
 
     def _checks(self) -> Iterator[ErrorComparison | LatencyComparison | Limit]:
         if ERRORS in self._criteria.compared:

@@ -143,6 +143,23 @@ def test_a_broken_version_fails_at_100_percent(earlier_s: float) -> None:
     assert canary.run(10, BROKEN, per_report=1).startswith("errors: ")
 
 
+def test_a_broken_version_is_not_promoted_for_lack_of_stable_requests() -> None:
+    canary = Canary(50, sticky="true")
+    canary.gateways[0].send(canary.rollout, Side.CANARY, 20, BROKEN)
+    canary.report()
+
+    assert canary.judge.end_step().failure.startswith("errors: 20 of 20 requests")
+
+
+def test_a_broken_version_fails_at_once_on_the_only_node_of_a_global_service() -> None:
+    canary = Canary(10)
+    canary.change(is_single_node=True)
+    canary.gateways[0].send(canary.rollout, Side.CANARY, 20, BROKEN)
+    canary.report()
+
+    assert canary.judge.failure().startswith("errors: ")
+
+
 def test_errors_that_the_old_version_had_too_pass_at_100_percent() -> None:
     canary, flaky = Canary(0), Version(0.7)
     canary.run(1, flaky, flaky)
