@@ -16,7 +16,8 @@ _MESSAGE = b"x" * 10_000
 
 
 def _stream(requests: Iterator[bytes], context: grpc.ServicerContext) -> Iterator[bytes]:
-    count, status = next(requests).decode().split(",")
+    # It reads to the end: HAProxy 2.6 may cancel a call that ends while its client still sends.
+    count, status = b"".join(requests).decode().split(",")
     for _ in range(int(count)):
         yield _MESSAGE
     context.set_trailing_metadata([("reason", "asked")])
