@@ -109,15 +109,15 @@ class Steering:
         networks = {rules.network_id for rules in (*before, *after) if rules.client}
         if not networks:
             return
-        records = clients(self._env, networks)
         orders = [
             self._order(record, text)
-            for record in records
+            for record in clients(self._env, networks)
             if record.container_id in self._clients
             and (text := CLIENT.change(_of_client(record, before), _of_client(record, after)))
         ]
         failed = await self._env.balancers.run_all(orders)
         self._clients -= failed.keys()
+        records = clients(self._env, networks)
         await self._rebuild_clients(r for r in records if r.container_id not in self._clients)
 
     async def _try(self, key: str, path: str, text: str) -> bool:

@@ -19,6 +19,7 @@ from engine.core.overlay.discovery import (
     targets_by_address,
 )
 from engine.networks.record import NetworkRecord
+from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.balance import change_services
 from engine.overlay.encryption import is_encrypted, secure
 from engine.overlay.env import OverlayEnv
@@ -57,6 +58,8 @@ async def drop_overlay(env: OverlayEnv, network_id: str) -> bool:
             return True
         if env.networks.store.sandboxes_on(network_id):
             return False
+        if env.networks.store.lock(GATEWAY_SANDBOX).locked():
+            return False  # the gateway may still be leaving it
         known = known_overlay(env, network)
         for service_id in list(known.services):
             _name_service(env, network_id, known, service_id, None)

@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from engine.adapters.network.netns import enter_network
+from engine.gateway.core.haproxy.slots import FIRST_PORT
 from tests.cluster.gateway import (
     Connection,
     Tally,
@@ -31,17 +32,19 @@ from tests.cluster.gateway import (
     virtual_address,
 )
 from tests.cluster.host import Host
-from tests.cluster.hosts import Cluster
+from tests.cluster.hosts import Cluster, start_all
 from tests.cluster.leftovers import swarms_traces
 from tests.cluster.services import running, tasks, until_running
 from tests.cluster.sound import until_sound
+from tests.manual import shell
+from tests.manual.pages import example
 from tests.root.node import wait_until
 
 pytestmark = [needs_haproxy, pytest.mark.timeout(300)]
 
+HEARTBEAT = "20s"  # restarted daemons are back before they are missed
 SHOP = {"Host": "shop.test"}
 WITH_TASKS = ("--constraint", "node.hostname!=host2")
-FIRST_ROUTE_PORT = 20000
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -160,6 +163,29 @@ def test_host_and_containers_reach_the_gateway_by_addresses_of_their_own_node(
             assert "x-forwarded-for" in get(space, address, port, headers=SHOP).echo["headers"]
 
 
+def test_requests_of_one_connection_reach_all_tasks(swarm: Cluster) -> None:
+    shell.run(swarm[0], example("gateway.md", "by-request"))
+    way = host_space(swarm[0]), swarm[2].address, 8090
+    until_routed(*way, "1")
+
+    with closing(Connection(*way)) as connection:
+        wait_until(
+            lambda: len({connection.get().echo["task"] for _ in range(4)}) == 2, "both tasks"
+        )
+
+    assert connection.opened == 1
+    swarm[0].docker("service", "rm", "api")
+
+
+def test_virtual_address_of_ipv6_leads_to_the_gateway(swarm: Cluster) -> None:
+    endpoint = swarm[0].get("/services/web")["Endpoint"]
+    (address,) = (ip["Addr"] for ip in endpoint["VirtualIPs"] if ip["Addr"].startswith("fd77:"))
+
+    answer = get(container_space(swarm[1], "client"), address.partition("/")[0], 80)
+
+    assert answer.echo["headers"]["x-forwarded-for"].startswith("fd77:")
+
+
 def test_other_ports_of_the_service_bypass_the_gateway(swarm: Cluster) -> None:
     space, address, _ = inside(swarm)
 
@@ -204,7 +230,7 @@ def test_gateway_keeps_networks_apart(swarm: Cluster) -> None:
     others = [address for address in [*addresses, task_address] if ":" not in address]
     for address in set(others) - {front}:
         host.run("nsenter", f"--net={client}", "ip", "route", "add", address, "via", front)
-    ports = [80, 443, *range(FIRST_ROUTE_PORT, FIRST_ROUTE_PORT + 4)]
+    ports = [80, 443, *range(FIRST_PORT, FIRST_PORT + 8)]
 
     def version_at(way: tuple[Path, str, int]) -> str:
         with closing(Connection(*way, timeout_s=1)) as connection:
@@ -218,9 +244,9 @@ def test_gateway_keeps_networks_apart(swarm: Cluster) -> None:
         return [(way[1], found) for way, found in zip(ways, versions, strict=True) if found]
 
     (ingress,) = (address for address in addresses if address.startswith("10.0.0."))
-    assert set(reachable(client, others)) <= {(front, "1")}
+    assert reachable(client, others) == [(front, "1")]
     assert reachable(host.root / "exec/netns/ingress-sbox", [ingress]) == []
-    assert {version for _, version in reachable(host_space(host), addresses[:1])} <= {"1"}
+    assert {version for _, version in reachable(host_space(host), addresses[:1])} == {"1"}
     host.docker("rm", "-f", "insider")
 
 
@@ -278,8 +304,7 @@ def test_killed_and_stopped_daemons_lose_no_request(swarm: Cluster) -> None:
     with no_failed_request(swarm), steady_requests(fresh, headers=closing_headers) as tally:
         swarm[1].kill()
         swarm[2].stop()
-        for host in swarm[1:]:
-            host.start()
+        start_all(swarm[1:])
         until_sound(swarm[1:])
 
     assert tally.failures == []

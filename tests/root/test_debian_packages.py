@@ -103,6 +103,22 @@ def test_newer_package_that_would_not_start_leaves_the_daemon_running(machine: B
     assert machine.run("systemctl", "show", "--value", "-p", "MainPID", "skep") == daemon
 
 
+def test_service_of_haproxy_is_disabled_only_if_it_comes_with_the_package(machine: Booted) -> None:
+    def state() -> list[str]:
+        verbs = "is-enabled", "is-active"
+        return [machine.run("systemctl", verb, "haproxy", check=False).strip() for verb in verbs]
+
+    assert state() == ["enabled", "active"]
+
+    # While apt installs both packages, the configuration of haproxy appears after this script.
+    machine.run("mv", "/etc/haproxy", "/etc/haproxy.later")
+    machine.run("sh", "/var/lib/dpkg/info/skep.preinst", "upgrade", "0.2.0")
+    machine.run("mv", "/etc/haproxy.later", "/etc/haproxy")
+    machine.run("sh", "/var/lib/dpkg/info/skep.postinst", "configure", "0.2.0")
+
+    assert state() == ["disabled", "inactive"]
+
+
 def test_dockers_socket_and_configuration_are_taken_over(machine: Booted) -> None:
     (machine.root / "etc/docker").mkdir()
     (machine.root / "etc/docker/daemon.json").write_text('{"labels": ["from=docker"]}')

@@ -67,13 +67,13 @@ chain answers {
 # This priority is behind the source guard, which drops forged packets. Packets from a tunnel
 # ("vx*") were counted by the sending node.
 _NETWORK: Final = """
-chain arriving {
+chain arriving {{
     type filter hook prerouting priority 10; policy accept;
     @th,109,2 0 accept
     meta l4proto != tcp accept
-    iifname != "vx*" IGNORED jump requests
+    iifname != "vx*" {ignored} jump requests
     jump answers
-}
+}}
 """
 # Answers are read before the host may translate their addresses, requests afterwards.
 _HOST: Final = """
@@ -107,7 +107,7 @@ class ConnectionTable:
     def __init__(self, name: str, *, is_host: bool, ignored_link: str = "") -> None:
         self.name = name
         ignored = f'iifname != "{ignored_link}"' if ignored_link else ""
-        self._chains = _HOST if is_host else _NETWORK.replace("IGNORED", ignored)
+        self._chains = _HOST if is_host else _NETWORK.format(ignored=ignored)
         self._targets: dict[str, str] = {}
         self._had: dict[str, str] = {}
         self._pending: list[dict[Key, int]] = []

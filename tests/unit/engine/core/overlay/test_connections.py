@@ -81,3 +81,9 @@ def test_counts_of_a_target_that_is_gone_are_left_out() -> None:
     made.change({OTHER: "a"})
 
     assert made.read(counters(5)) == {}
+
+
+def test_connections_from_the_ignored_link_are_not_counted() -> None:
+    text = ConnectionTable("t", is_host=False, ignored_link="veth1").rebuild({ONE: "a"})
+
+    assert 'iifname != "vx*" iifname != "veth1" jump requests' in text
