@@ -334,6 +334,7 @@ def test_nothing_is_left_after_leaving_the_swarm(swarm: Cluster) -> None:
 
     assert (swarms_traces(host), gateway_processes(host)) == ([], {})
     assert "gateway" not in host.run("nft", "list", "tables")
+    swarm[0].docker("node", "rm", "-f", host.hostname)
 
 
 def test_nothing_is_left_after_the_last_route(swarm: Cluster) -> None:

@@ -98,3 +98,14 @@ def test_any_label_is_refused_or_gives_times_that_can_be_stored(
     with suppress(InvalidSpec):
         policy = read({key: "".join(tokens) * repeats})
         assert max(policy.bake_ns, *(step.hold_ns or 0 for step in policy.steps)) < 2**62
+
+
+def test_service_behind_the_gateway_does_not_wait_for_connections() -> None:
+    labels = {f"{PREFIX}strategy": "canary", f"{PREFIX}max-failed-connections": "1%:50"}
+
+    limits = [
+        policy_of(ServiceSpec(Name="web", Labels=labels | more)).analysis.connections
+        for more in ({}, {"skep.http.port": "80"})
+    ]
+
+    assert [(limit.least, limit.is_required) for limit in limits] == [(50, True), (50, False)]
