@@ -1,0 +1,49 @@
+"""The servers of a route."""
+
+from __future__ import annotations
+
+import pytest
+
+from api.types.gateway import HttpRoute, Split, TaskProtocol
+from engine.gateway.core.haproxy.backends import reads_trailers, servers_of
+from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.route import Route
+
+
+def slot_with(slot: Slot, *tasks: str, **http: object) -> Slot:
+    addresses = dict.fromkeys(tasks, "10.0.0.1")
+    route = Route(service_id="web", http=HttpRoute(port=80, **http), tasks=addresses)
+    return slot.with_route(route, frozenset())
+
+
+def protocols(slot: Slot) -> dict[str, list[str]]:
+    servers = servers_of(slot).items()
+    return {backend: [name[-2:] for name in names] for backend, names in servers if names}
+
+
+@pytest.mark.parametrize(
+    ("protocol", "expected"),
+    [
+        (TaskProtocol.AUTO, {"7.stable": ["h1"], "7.grpc": ["h2"]}),
+        (TaskProtocol.HTTP1, {"7.stable": ["h1"]}),
+        (TaskProtocol.H2C, {"7.stable": ["h2"], "7.grpc": ["h2"]}),
+    ],
+)
+def test_protocol_decides_the_servers(protocol: TaskProtocol, expected: object) -> None:
+    assert protocols(slot_with(Slot(number=7), "a", protocol=protocol)) == expected
+
+
+def test_only_a_split_uses_backends_that_read_trailers() -> None:
+    split = Split(period="p", share=5, canaries=("b",))
+    steady, divided = (slot_with(Slot(number=7), "a", "b", split=s) for s in (None, split))
+
+    assert list(filter(reads_trailers, protocols(steady))) == []
+    assert list(filter(reads_trailers, protocols(divided))) == ["7.stable.grpc", "7.canary.grpc"]
+
+
+def test_new_task_is_taken_to_speak_like_its_predecessor_until_its_probe() -> None:
+    probed = slot_with(Slot(number=7), "a").with_probes({"a": False})
+    replaced = slot_with(slot_with(probed), "b")
+
+    assert protocols(replaced)["7.stable"] == ["h2"]
+    assert replaced.with_probes({"b": True}).speaks_http1 == {"b": True}

@@ -1,0 +1,74 @@
+"""The files of slots: whatever a route's texts are, they are refused or stay data."""
+
+from __future__ import annotations
+
+import re
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from api.types.gateway import HostRule, HttpRoute, RequestField, Split
+from engine.gateway.core.haproxy.config import parse_slot_file, slot_file
+from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.validation import check_route
+from engine.gateway.core.route import Route
+
+GOOD = {
+    "key": "key",
+    "service": "web",
+    "task": "task",
+    "address": "10.0.0.1",
+    "own address": "fe80::1",
+    "subnet": "fe80::",
+    "host": "shop.test",
+    "path": "/api",
+    "thumbprint": "print",
+    "period": "p",
+    "salt": "salt",
+    "name": "name",
+    "value": "value",
+}
+_ENTRY = re.compile(r"#\w+\.map [\w.:/*~@+=%-]+ [\w.:/~|%-]+", re.ASCII)
+_SYNTAX = re.compile(r"backend [\w.]+|filter lua\.trailers|server [\w.:-]+ [\w.:@ -]+", re.ASCII)
+
+
+def slot_of(texts: dict[str, str]) -> Slot:
+    field = RequestField(name=texts["name"], value=texts["value"])
+    split = Split(
+        period=texts["period"],
+        share=5,
+        canaries=(texts["task"],),
+        matches=(field,),
+        sticky=field,
+        salt=texts["salt"],
+    )
+    http = HttpRoute(
+        port=80,
+        split=split,
+        hosts=(HostRule(name=texts["host"], path=texts["path"]),),
+        acme_thumbprint=texts["thumbprint"],
+        trusted_proxies=(texts["subnet"],),
+    )
+    route = Route(
+        service_id=texts["service"],
+        http=http,
+        tasks={texts["task"]: texts["address"]},
+        addresses=(texts["own address"],),
+    )
+    return Slot(number=0, serial=1, key=texts["key"], route=route)
+
+
+@given(st.text("\n\r\t\0 ;#'\"\\$%|~<,/aé", min_size=1, max_size=3))
+def test_text_of_a_route_is_refused_or_stays_data(suffix: str) -> None:
+    check_route(slot_of(GOOD).route)
+    for name, text in GOOD.items():
+        slot = slot_of(GOOD | {name: text + suffix})
+        try:
+            check_route(slot.route)
+        except ValueError:
+            continue
+
+        lines = slot_file(slot).splitlines()[1:]
+
+        assert [x for x in lines if not _ENTRY.fullmatch(x) and not _SYNTAX.fullmatch(x)] == []
+        assert parse_slot_file(slot_file(slot)) == slot

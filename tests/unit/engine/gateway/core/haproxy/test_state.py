@@ -1,0 +1,98 @@
+"""The commands that lead from one state to another."""
+
+from __future__ import annotations
+
+from api.types.gateway import HostRule, HttpRoute, Split, TaskProtocol
+from engine.gateway.core.haproxy.entries import ROUTES, EntryKey
+from engine.gateway.core.haproxy.slots import Slot
+from engine.gateway.core.haproxy.state import LoadedState, Scope, WantedState, parse_state
+from engine.gateway.core.route import Route
+
+
+class Bench:
+    """Slots, and a worker that takes every command."""
+
+    def __init__(self) -> None:
+        self.wanted, self.loaded = WantedState(), LoadedState()
+        self._slots: dict[int, Slot] = {}
+
+    def put(self, number: int, *tasks: str, **http: object) -> list[str]:
+        route = Route(
+            service_id=f"s{number}",
+            http=HttpRoute(port=80, protocol=TaskProtocol.HTTP1, **http),
+            tasks=dict.fromkeys(tasks, "10.0.0.1"),
+        )
+        slot, scope = Slot(number=number, serial=number + 1, route=route), Scope()
+        self.wanted.replace(self._slots.get(number, Slot(number=number)), slot, scope)
+        self._slots[number] = slot
+        return self.loaded.advance(self.wanted, scope, 0)
+
+
+def verbs(commands: list[str]) -> list[str]:
+    return [" ".join(command.split()[:2]) for command in commands]
+
+
+def canary(share: int) -> Split:
+    return Split(period=f"p{share}", share=share, canaries=("new",))
+
+
+def test_change_of_share_is_one_command_among_a_thousand_routes() -> None:
+    bench = Bench()
+    for number in range(1000):
+        bench.put(number, "old", "new", split=canary(5))
+
+    assert verbs(bench.put(7, "old", "new", split=canary(50))) == ["set map"]
+    assert bench.put(7, "old", "new", split=canary(50)) == []
+    assert bench.loaded.advance(bench.wanted, bench.wanted.whole_scope(bench.loaded), 0) == []
+
+
+def test_promotion_leaves_no_backend_empty_while_a_plan_leads_to_it() -> None:
+    bench = Bench()
+    bench.put(0, "old", "new", split=canary(100))
+
+    commands = [line.split(":")[0] for line in bench.put(0, "new") if "health" not in line]
+
+    assert commands == [
+        "add server 0.stable/new",
+        "enable server 0.stable/new",
+        "disable server 0.stable/old",
+        "set map routes.map 1 0.stable~0.stable~~|nobody|0|steady",
+        "del server requests/none",
+        "disable server 0.canary/new",
+    ]
+
+
+def test_task_that_returns_is_enabled_but_not_added_again() -> None:
+    bench = Bench()
+    bench.put(0, "a")
+    bench.put(0, "b")
+
+    assert "add server" not in verbs(bench.put(0, "a"))
+
+
+def test_shared_entry_stays_until_its_last_route_drops_it() -> None:
+    bench, key = Bench(), EntryKey(ROUTES, "acme/shop.test")
+    for number in (0, 1):
+        bench.put(
+            number, hosts=(HostRule(name="shop.test", path=f"/{number}"),), acme_thumbprint="x"
+        )
+
+    bench.put(0)
+    assert bench.loaded.entries[key] == "x"
+    bench.put(1)
+    assert key not in bench.loaded.entries
+
+
+def test_state_is_read_from_a_workers_answers() -> None:
+    servers = (
+        "1\n# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state\n"
+        "3 successor 1 http1 - 2 0\n5 0.stable 1 a 10.0.0.1 0 0\n5 0.stable 2 b 10.0.0.2 0 1\n"
+    )
+
+    state = parse_state(["0x1 1 plan\n0x2 twice x\n0x3 twice y", "", "", servers], 9)
+
+    assert state == LoadedState(
+        entries={EntryKey(ROUTES, "1"): "plan", EntryKey(ROUTES, "twice"): ""},
+        enabled={"0.stable": {"a"}},
+        retired={("0.stable", "b"): 9},
+    )
