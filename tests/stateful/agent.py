@@ -141,7 +141,9 @@ class Agent:
             **{r.ConfigName: (AssignedConfig, r.ConfigID) for r in container.Configs},
         }
         networks = [(ClusterNetwork, attachment.Target) for attachment in task.Spec.Networks]
-        if networks != [(ClusterNetwork, attachment.NetworkID) for attachment in task.Networks]:
+        given = [(ClusterNetwork, attachment.NetworkID) for attachment in task.Networks]
+        # Host names put a service without networks on the ingress network.
+        if networks != [key for key in given if not self._assigned[key].Spec.Ingress]:
             self.errors.append(f"task {task.ID} of {task.ServiceName} is on other networks")
         if missing := [key for key in (*keys.values(), *networks) if key not in self._assigned]:
             self.errors.append(f"task {task.ID} of {task.ServiceName} starts without {missing}")

@@ -7,6 +7,7 @@ refuse it. To add a property, write an `@invariant`. A kind of service is a row 
 from __future__ import annotations
 
 import sys
+from collections import Counter
 from collections.abc import Coroutine
 from itertools import count
 from typing import Any
@@ -40,7 +41,8 @@ from manager.cluster.services.update import roll_back_service, update_service
 from manager.core.objects.service import Service
 from manager.core.revisions import revisions_of
 from manager.core.rollout.machine import Verb
-from tests.stateful import invariants
+from manager.gateway.core.admission import HostTaken
+from tests.stateful import gateway, invariants
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import (
     CONTENTS,
@@ -50,6 +52,7 @@ from tests.stateful.specs import (
     content_values,
     toggle_reference,
     with_container,
+    with_route,
 )
 from tests.unit.manager.core.orchestrator.world import replicas
 
@@ -63,6 +66,7 @@ nodes = st.sampled_from(NODES)
 picks = st.integers(0, _MOST_SERVICES - 1)
 # The time after an operation: long enough to settle, within a task's start, or none.
 pauses = st.sampled_from([8, 0.3, 0])
+hosts = st.sampled_from(["shop.test", "blog.test", "", None])
 has_services = precondition(lambda self: self.cluster.services)
 
 
@@ -80,6 +84,7 @@ class ClusterMachine(RuleBasedStateMachine):
         self.completed: dict[str, dict[int | str, set[str]]] = {}
         self.earlier_runs: set[str] = set()
         self.numbers = count(1)
+        self.requests: Counter[tuple] = Counter()
 
     def teardown(self) -> None:
         try:
@@ -119,11 +124,14 @@ class ClusterMachine(RuleBasedStateMachine):
     @initialize(
         first=st.sampled_from(["canary", "blue-green", "auto-rollback", "global-canary"]),
         second=kinds,
+        host=hosts,
     )
-    def deploy(self, first: str, second: str) -> None:
+    def deploy(self, first: str, second: str, host: str | None = None) -> None:
         """Start in the middle of an update, where most features meet."""
         self.create_missing_references()
         self.create(first, pause_s=2)
+        if host is not None:
+            self.set_route(0, host, pause_s=0)
         self.update_image(0, crashes=False, pause_s=0)
         self.create(second, pause_s=2)
 
@@ -191,7 +199,7 @@ class ClusterMachine(RuleBasedStateMachine):
         service = self.pick(pick)
         is_abort = invariants.rollout_of(self.cluster.view, service) is not None
         operation = roll_back_service(self.cluster.env, service.id, service.meta.version_index)
-        if self.attempt(operation, NoPreviousSpec, ReferencesMissing) and not is_abort:
+        if self.attempt(operation, NoPreviousSpec, ReferencesMissing, HostTaken) and not is_abort:
             self.least_values.pop(service.id, None)
             self.expect_new_run(service)
         self.cluster.wait(pause_s)
@@ -212,6 +220,43 @@ class ClusterMachine(RuleBasedStateMachine):
     def remove_service(self, pick: int, pause_s: float) -> None:
         self.cluster.call(remove_service(self.cluster.env, self.pick(pick).id))
         self.cluster.wait(pause_s)
+
+    # The gateway
+
+    @has_services
+    @rule(pick=picks, host=hosts, pause_s=pauses)
+    def set_route(self, pick: int, host: str | None, pause_s: float) -> None:
+        service = self.pick(pick)
+        if service.job is None:
+            self.update(service, with_route(service.spec, host), HostTaken, InvalidSpec)
+        self.cluster.wait(pause_s)
+
+    @has_services
+    @rule(pick=picks, fails=st.booleans())
+    def send_requests(self, pick: int, fails: bool) -> None:
+        """Send requests: a new image that fails them all loses its share, and no other does."""
+        cluster, service = self.cluster, self.pick(pick)
+        has_two = invariants.has_two_images(cluster.view, service)
+        images = {invariants.image_of(service.spec.TaskTemplate)} if fails and has_two else set()
+        failing = {
+            endpoint.id
+            for agent in cluster.agents.values()
+            for endpoint in gateway.routes_of(agent)
+            if images and endpoint.id == service.id
+            and (split := endpoint.http.split).canaries and 0 < split.share < 100
+            and len(split.canaries) < len(endpoint.targets)
+        }  # fmt: skip
+        before = {rollout.id: rollout.reason for rollout in cluster.view.rollouts}
+        for _ in range(3):
+            gateway.send_requests(cluster, images, self.requests)
+            cluster.wait(0.01)
+        for rollout in cluster.view.rollouts:
+            if rollout.id in failing:
+                assert rollout.share == 0, "a version that fails every request keeps its share"
+            elif rollout.reason != before.get(rollout.id) and (
+                rollout.id != service.id or not fails
+            ):
+                assert not rollout.reason.startswith("errors"), rollout.reason
 
     # Secrets, configs and networks
 
@@ -292,11 +337,13 @@ class ClusterMachine(RuleBasedStateMachine):
         while quiet_s < _QUIET_S:
             assert cluster.clock.now_s() < deadline_s, "the cluster does not come to rest"
             version = cluster.view.version
+            gateway.send_requests(cluster, set(), self.requests)  # steps wait for requests
             cluster.wait(4)
             self.check_all()
             self._continue_paused(finishes_rollouts)
             quiet_s = quiet_s + 4 if cluster.view.version == version else 0
         assert [service.spec.Name for service in cluster.view.services if service.is_removed] == []
+        gateway.check_hosts_served(cluster)
         for service in cluster.services:
             invariants.check_converged(cluster, service)
             if service.job is None and invariants.rollout_of(cluster.view, service) is None:
@@ -321,6 +368,8 @@ class ClusterMachine(RuleBasedStateMachine):
     def check_all(self) -> None:
         invariants.check_references_exist(self.cluster)
         invariants.check_traffic(self.cluster)
+        gateway.check_routes(self.cluster)
+        gateway.check_addresses(self.cluster)
         self._check_rotations_last()
         self._check_jobs_stay_completed()
 

@@ -19,6 +19,7 @@ from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB, job, 
 CONTENTS = {"password": SECRET, "token": SECRET, "settings": CONFIG}
 NETWORKS = ("front", "back")
 REFERENCES = (*CONTENTS, *NETWORKS)
+PORT, HOST = "skep.http.port", "skep.http.host"
 
 
 def _rollout(**labels: str) -> ServiceSpec:
@@ -52,6 +53,14 @@ def with_container(service: ServiceSpec, **changes: Any) -> ServiceSpec:
     template = service.TaskTemplate
     container = replace(template.ContainerSpec, **changes)
     return replace(service, TaskTemplate=replace(template, ContainerSpec=container))
+
+
+def with_route(service: ServiceSpec, host: str | None) -> ServiceSpec:
+    """Return a spec with an HTTP port and this host name; "" for no name, None for no port."""
+    labels = {key: text for key, text in service.Labels.items() if key not in (PORT, HOST)}
+    if host is not None:
+        labels |= {PORT: "80", HOST: host} if host else {PORT: "80"}
+    return replace(service, Labels=labels)
 
 
 def toggle_reference(view: View, service: ServiceSpec, name: str) -> ServiceSpec:
