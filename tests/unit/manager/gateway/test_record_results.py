@@ -136,6 +136,19 @@ async def test_history_keeps_the_latest_results() -> None:
         assert [result.NewRevision for result in stored_results(cluster)] == revisions[:1:-1]
 
 
+async def test_no_result_is_stored_while_a_manager_is_older(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("tests.fakes.small_cluster.SCHEMA", 2)
+    async with service_cluster() as cluster:
+        service_id = await test_roll_out.begun(cluster, strategy="blue-green", bake="1s")
+
+        await cluster.settle(lambda: rollout(cluster, service_id).is_over)
+        await cluster.settle(lambda: not cluster.sessions.connections.tallies)
+
+        assert (cluster.store.view().schema, stored_results(cluster)) == (2, [])
+
+
 async def test_a_removed_service_leaves_no_counts() -> None:
     async with service_cluster() as cluster:
         service_id = await at_gate(cluster)
