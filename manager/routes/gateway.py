@@ -17,6 +17,6 @@ router = APIRouter()
 async def get_gateway(env: Cluster, manager: Manager) -> Answer:
     """Show the HTTP routes, their certificates, and problems. The leader has the nodes' reports."""
     monitor = env.rollout_monitor()
-    latest = {} if monitor is None else dict(monitor.reports.latest)
+    latest = None if monitor is None else dict(monitor.reports.latest)
     view, now_ns = env.store.view(), manager.clock.now_ns()
     return Answer(await asyncio.to_thread(gateway_status, view, latest, now_ns))

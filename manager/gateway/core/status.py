@@ -31,16 +31,20 @@ from manager.gateway.core.orders import retry_time_ns
 _EXPIRY_WARNING_NS: Final = 14 * 24 * 3600 * 10**9
 
 
-def gateway_status(view: View, reports: Mapping[str, GatewayReport], now_ns: int) -> GatewayStatus:
-    """Return the status, given the latest report of each node."""
+def gateway_status(
+    view: View, reports: Mapping[str, GatewayReport] | None, now_ns: int
+) -> GatewayStatus:
+    """Return the status, given the latest report of each node; None except on the leader."""
     services = [each for each in view.services.by(label=PORT) if not each.is_removed]
     served = served_certificates(view)
     routes = [route for service in services for route in _routes(view, service, served)]
     problems = [
         *(line for service in services for line in _secret_problems(view, service, now_ns)),
         *(line for host in _hosts(view) for line in _acme_problems(view, host, now_ns)),
-        *_node_problems(view, reports),
+        *_node_problems(view, reports or {}),
     ]
+    if reports is None and routes:
+        problems.append("the leader did not answer, so problems of nodes are unknown")
     return GatewayStatus(
         Routes=sorted(routes, key=lambda route: (route.Host, route.Path, route.Service)),
         Problems=list(dict.fromkeys(problems)),

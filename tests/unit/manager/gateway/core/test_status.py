@@ -42,3 +42,11 @@ async def test_problems_of_nodes_that_are_down_or_removed_are_left_out():
         status = gateway_status(cluster.services.store.view(), reports, NOW_NS)
 
     assert status.Problems == ["node host-w1: no haproxy"]
+
+
+async def test_follower_says_that_it_lacks_the_reports_of_nodes():
+    async with https_cluster() as cluster:
+        await cluster.services.create(https_spec("a.test", None))
+        status = gateway_status(cluster.services.store.view(), None, NOW_NS)
+
+    assert status.Problems == ["the leader did not answer, so problems of nodes are unknown"]
