@@ -13,7 +13,7 @@ from tests.cluster.host import Host
 from tests.cluster.hosts import Cluster
 from tests.cluster.pebble import Pebble, needs_pebble, pebble_on, use_pebble
 from tests.cluster.services import remove_services, running
-from tests.cluster.swarm import leader_of, until_managers
+from tests.cluster.swarm import leader_of, until_managers, until_state
 from tests.fakes.web_certificates import make_certificate
 from tests.manual import shell
 from tests.manual.pages import example
@@ -70,9 +70,13 @@ def until_verified(nodes: Cluster, name: str, root: Path) -> None:
         )
 
 
-def doctor(host: Host) -> list[str]:
-    lines = host.skep("doctor", check=False).splitlines()
-    return [line for line in lines if line.startswith("gateway: ")]
+def until_problems(hosts: Cluster, count: int) -> None:
+    for host in hosts:
+        wait_until(
+            lambda host=host: len(host.get("/cluster/gateway")["Problems"]) == count,
+            f"{count} problems at {host.hostname}",
+            TIMEOUT_S,
+        )
 
 
 def test_opening_example_catches_a_bad_canary_behind_https(swarm, manager, pebble):
@@ -88,7 +92,7 @@ def test_opening_example_catches_a_bad_canary_behind_https(swarm, manager, pebbl
     assert '"version":"1"' in output
     assert "aborted" in output
     assert manager.get("/services/web")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "web:1"
-    assert fetch(manager, swarm[2], HOST, pebble.root)["headers"]["x-forwarded-proto"] == "https"
+    until_verified(swarm, HOST, pebble.root)
 
 
 def test_every_node_answers_challenges_and_a_new_leader_does_not_order_again(
@@ -113,14 +117,17 @@ def test_every_node_answers_challenges_and_a_new_leader_does_not_order_again(
     leader_of(others)
     leader.revive()
     until_managers(others[0], MANAGERS)
+    for host in swarm:
+        until_state(others[0], host, "Ready")
     # The new name's certificate shows that the new leader has looked at all names.
+    pebble.resolve("new.example.com", others[0].address)
     hosts = ",".join([*names, "new.example.com"])
     others[0].docker("service", "update", "-d", "--label-add", f"skep.http.host={hosts}", "web")
 
     until_verified(swarm, "new.example.com", pebble.root)
     assert pebble.orders() == before + 4
     for host in swarm:
-        routes = json.loads(host.skep("gateway", "status", "--json"))["Routes"]
+        routes = host.get("/cluster/gateway")["Routes"]
         assert [(r["Certificate"], bool(r["ExpiresAt"])) for r in routes] == [("acme", True)] * 4
 
 
@@ -143,7 +150,7 @@ def test_certificate_from_a_secret_is_rotated_without_touching_tasks(swarm, mana
     until_verified(swarm, HOST, home / "fullchain.pem")
     assert [task["ID"] for task in running(manager, "web")] == tasks
     assert "in use" in manager.docker("secret", "rm", "shop-tls", check=False).stderr
-    shown = manager.skep("gateway", "status").splitlines()[1].split()
+    shown = manager.skep("gateway", "status", check=False).splitlines()[1].split()
     assert shown[:5] == [HOST, "web", "80", "secret", "shop-tls"]
 
 
@@ -153,15 +160,16 @@ def test_old_certificate_serves_on_and_doctor_warns_while_the_authority_is_down(
     """The last test: it ends the authority."""
     create(manager, [HOST])
     until_verified(swarm, HOST, pebble.root)
-    assert doctor(manager) == []
+    until_problems(swarm, 0)
 
     pebble.stop()
     # Another directory makes a renewal due at once.
     manager.skep("cluster", "label", f"skep.acme.directory={pebble.directory}?again")
 
-    wait_until(lambda: doctor(manager), "a warning", TIMEOUT_S)
+    until_problems(swarm, 1)
+    warnings = swarm[1].skep("doctor", check=False)
+    assert f"gateway: the certificate of {HOST} expires at" in warnings
+    assert "its renewal failed: cannot reach" in warnings
     for host in swarm:
-        [warning] = doctor(host)
-        assert f"the certificate of {HOST} expires at" in warning
-        assert "its renewal failed: cannot reach" in warning
-        assert fetch(manager, host, HOST, pebble.root)["version"] == "1"
+        assert fetch(manager, host, HOST, pebble.root)["headers"]["x-forwarded-proto"] == "https"
+        assert "PRIVATE KEY" not in host.log.read_text()

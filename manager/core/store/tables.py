@@ -40,7 +40,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task, lean_status
 from manager.core.objects.volume import Volume
 from manager.core.store.errors import NoSuchObject
-from manager.gateway.core.certificate_label import CERTIFICATE, host_names
+from manager.gateway.core.certificate_label import certificate_source, host_names
 
 T = TypeVar("T", bound=StoredObject)
 
@@ -188,7 +188,7 @@ def _hosts(service: Service) -> tuple[str, ...]:
 
 
 def _https_hosts(service: Service) -> tuple[str, ...]:
-    return _hosts(service) if CERTIFICATE in service.spec.Labels else ()
+    return _hosts(service) if certificate_source(service.spec.Labels) else ()
 
 
 def _networks_of_task(task: Task) -> list[str]:

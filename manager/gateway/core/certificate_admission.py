@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from api.errors import InvalidArgument
 from api.types.services import ServiceSpec
@@ -17,7 +17,7 @@ from manager.gateway.core.certificate_secrets import (
     load_certificate,
 )
 from manager.gateway.core.certificates import https_services, may_name
-from manager.gateway.core.labels import refused
+from manager.gateway.core.labels import PORT, refused
 
 
 def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> list[str]:
@@ -43,7 +43,7 @@ def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str]
     Errors:  InvalidArgument if a service would lose its certificate.
     """
     services, warnings = [], []
-    for service, found in _uses(tx, secret):
+    for service, found in _uses(tx, tx.services.by(label=PORT), secret):
         if secret.spec.Name not in found.names:
             continue
         if found.bundle is None:
@@ -59,13 +59,15 @@ def certificate_users(tx: Transaction, secret: Secret) -> list[str]:
     """Return the names of the services that need a secret for HTTPS."""
     return [
         service.spec.Name
-        for service, found in _uses(tx, secret)
+        for service, found in _uses(tx, tx.services, secret)
         if secret.id in found.secret_ids or secret.spec.Name in found.names
     ]
 
 
-def _uses(tx: Transaction, secret: Secret) -> Iterator[tuple[Service, SecretCertificate]]:
-    for service in tx.services:
+def _uses(
+    tx: Transaction, services: Iterable[Service], secret: Secret
+) -> Iterator[tuple[Service, SecretCertificate]]:
+    for service in services:
         for spec in needed_specs(tx, service):
             source = certificate_source(spec.Labels)
             if source is not None and may_name(source, secret):
@@ -87,8 +89,13 @@ def _describe_shared_hosts(
     for host in () if source is None else source.hosts:
         for other in https_services(tx, host)[:1]:
             is_older = stored is None or other.meta.created_ns < stored.meta.created_ns
-            if is_older and other.spec.Labels[CERTIFICATE] != spec.Labels[CERTIFICATE]:
+            if is_older and _secret_names(tx, other.spec) != _secret_names(tx, spec):
                 yield (
                     f"label {CERTIFICATE} has no effect on {host}: a host name has one "
                     f"certificate, and the older service '{other.spec.Name}' decides it"
                 )
+
+
+def _secret_names(tx: Transaction, spec: ServiceSpec) -> tuple[str, ...]:
+    source = certificate_source(spec.Labels)
+    return () if source is None or source.is_acme else load_certificate(tx, spec, source).names

@@ -13,7 +13,12 @@ from manager.core.objects.certificate import certificate_id
 from manager.core.objects.service import Service
 from manager.core.store.query import View
 from manager.gateway.core.acme_settings import acme_settings
-from manager.gateway.core.certificate_label import ACME, CERTIFICATE, certificate_source, host_names
+from manager.gateway.core.certificate_label import (
+    ACME,
+    CERTIFICATE,
+    host_names,
+    parse_certificate_label,
+)
 from manager.gateway.core.certificate_secrets import (
     describe_invalidity,
     format_time,
@@ -83,7 +88,11 @@ def _routes(
 
 
 def _secret_problems(view: View, service: Service, now_ns: int) -> Iterator[str]:
-    source = certificate_source(service.spec.Labels)
+    try:
+        source = parse_certificate_label(service.spec.Labels)
+    except InvalidSpec as error:  # an older release stored the label
+        yield f"service {service.spec.Name}: {error.reason}"
+        return
     if source is None or source.is_acme:
         return
     found = load_certificate(view, service.spec, source)
@@ -127,5 +136,6 @@ def _acme_problems(view: View, host: str, now_ns: int) -> Iterator[str]:
 def _node_problems(view: View, reports: Mapping[str, GatewayReport]) -> Iterator[str]:
     for node in view.nodes:
         report = reports.get(node.id)
-        if report is not None and report.problem and is_live(node):
+        # A node that needs no gateway any more stops reporting.
+        if report is not None and report.problem and is_live(node) and node.gateway_networks:
             yield f"node {node.description.Hostname or node.id}: {report.problem}"

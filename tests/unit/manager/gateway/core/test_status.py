@@ -5,6 +5,7 @@ from __future__ import annotations
 from api.types.gateway import GatewayReport
 from api.types.gateway_status import RouteStatus
 from manager.cluster.metrics import certificate_gauge
+from manager.cluster.services.remove import remove_service
 from manager.core.dispatcher.arrival import gone
 from manager.gateway.core.status import gateway_status
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
@@ -35,13 +36,19 @@ async def test_status_lists_routes_and_warns_before_a_secret_expires():
     assert certificate_gauge(view).values == [(("a.test", "secret tls"), NOW_NS / 1e9 + 90 * DAY_S)]
 
 
-async def test_problems_of_nodes_that_are_down_or_removed_are_left_out():
+async def test_problems_of_nodes_that_are_down_removed_or_without_gateway_are_left_out():
     reports = dict.fromkeys(("w1", "w2", "removed"), GatewayReport(problem="no haproxy"))
     async with https_cluster() as cluster:
+        service_id = await cluster.services.create(https_spec("a.test", None))
+        await cluster.until(lambda: cluster.services.cluster.node("w2").gateway_networks)
+        await cluster.until(lambda: cluster.services.cluster.node("w1").gateway_networks)
         await cluster.services.cluster.change_node("w2", gone)
         status = gateway_status(cluster.services.store.view(), reports, NOW_NS)
+        assert status.Problems == ["node host-w1: no haproxy"]
 
-    assert status.Problems == ["node host-w1: no haproxy"]
+        await remove_service(cluster.env, service_id)
+        await cluster.until(lambda: not cluster.services.cluster.node("w1").gateway_networks)
+        assert gateway_status(cluster.services.store.view(), reports, NOW_NS).Problems == []
 
 
 async def test_follower_says_that_it_lacks_the_reports_of_nodes():
