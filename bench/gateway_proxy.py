@@ -187,7 +187,7 @@ def _load(contender: Contender, seconds: int) -> tuple[float, float]:
 
 
 def throughput(report: Report, case: str, contenders: dict[str, Contender], rounds: int) -> None:
-    """Load the proxies in turn, and compare the medians."""
+    """Load the proxies in turn, and compare them within each round."""
     runs = [{name: _load(proxy, 2) for name, proxy in contenders.items()} for _ in range(rounds)]
     rates = {name: statistics.median(run[name][0] for run in runs) for name in contenders}
     for name, rate in rates.items():
@@ -196,7 +196,7 @@ def throughput(report: Report, case: str, contenders: dict[str, Contender], roun
         report.tell(f"{case}: {name}, CPU time", cpu_us, "µs/request")
     for name in ("route port", "host name"):
         for other, target in (("HAProxy", 90), ("Traefik", 200)):
-            percent = 100 * rates[name] / rates[other]
+            percent = statistics.median(100 * run[name][0] / run[other][0] for run in runs)
             report.add(f"{case}: {name} against {other}", percent, "%", target, least=True)
 
 

@@ -85,7 +85,13 @@ class HaProxy:
                 self._pool = SlotPool(await finish_in_thread(files.read_slots, self._directory))
                 for slot in self._pool:
                     self._wanted.replace(Slot(number=slot.number), slot, Scope())
-                await self._synchronize()
+                is_adopted = process.is_running(self._directory)
+                try:
+                    await self._synchronize()
+                except OSError:
+                    if not is_adopted:
+                        await self._kill()
+                    raise
             for slot in self._pool:
                 self._prober.probe(self._namespace, slot)
             self._watcher = asyncio.create_task(self._watch())
@@ -165,20 +171,17 @@ class HaProxy:
             if self._worker is None:
                 await self._synchronize()
             scope, splits = Scope(), set(self._wanted.split_services)
-            slots = []
             # Removals come first, since they may spare the pool from growing.
             for key, route in sorted(changes.items(), key=lambda change: change[1] is not None):
                 slot = await self._slot_for(key, route)
                 if slot is not None and slot != self._pool[slot.number]:
                     self._put(slot, scope)
-                    slots.append(slot)
+                    self._prober.probe(self._namespace, slot)
                     await asyncio.sleep(0)  # a complete change may have thousands of routes
-            if slots:
+            if scope.backends:
                 await self._load(scope)
             if not splits.issubset(self._wanted.split_services):
                 await self._clear_counts()
-        for slot in slots:
-            self._prober.probe(self._namespace, slot)
 
     async def _slot_for(self, key: str, route: Route | None) -> Slot | None:
         """Return the slot as a change leaves it, with its certificates loaded."""
@@ -281,9 +284,9 @@ class HaProxy:
         """Check the state of each new worker: it may have started in the middle of a change."""
         while True:
             worker = self._worker
-            if worker is not None and not await _has_ended(worker.pid):
-                continue
             try:
+                if worker is not None and not await _has_ended(worker.pid):
+                    continue
                 async with self._lock:
                     if self._worker is None or self._worker is worker:
                         log.warning("gateway.proxy_restarting")

@@ -43,20 +43,21 @@ class EntryKey(NamedTuple):
 
 
 class PlanField(IntEnum):
-    """The positions of a plan's fields. A steady plan has only the first three.
+    """The positions of a plan's fields. A steady plan ends with STABLE.
 
-    STABLE, CANARY and CHOSEN are destinations: the backend for plain requests, the backend for
-    gRPC, and the key under which the request is counted, each followed by `~`.
+    Short fields come first, since HAProxy scans a plan from its start for each field. STABLE,
+    CANARY and CHOSEN are destinations: the backend for plain requests, the backend for gRPC, and
+    the key under which the request is counted, with `~` around each.
     """
 
-    STABLE = 1
-    TRUST = 2
+    TRUST = 1
     """`nobody`, `everybody`, or the serial under which the trusted proxies are listed."""
-    HAS_PREFIX = 3
-    CANARY = 4
-    LIMIT = 5
-    SEQUENCE = 6
+    LIMIT = 2
+    SEQUENCE = 3
     """The counter from which requests draw their numbers."""
+    HAS_PREFIX = 4
+    STABLE = 5
+    CANARY = 6
     CHOSEN = 7
     SALT = 8
     STICKY = 9
@@ -106,9 +107,9 @@ def _plan(slot: Slot, route: Route, rule: HostRule | None) -> str:
     trust = str(slot.serial) if route.http.trusted_proxies else "nobody"
     if route.is_inside and rule is None:
         trust = "everybody"
-    common = [trust, int(rule is not None and bool(rule.path))]
+    has_prefix = int(rule is not None and bool(rule.path))
     if (split := route.http.split) is None:
-        return _join([_destination(slot, Side.STABLE, ""), *common, Mode.STEADY])
+        return _join([trust, 0, 0, has_prefix, _destination(slot, Side.STABLE, ""), Mode.STEADY])
     key = f"{route.service_id}/{split.period}"
     stable = _destination(slot, Side.STABLE, f"{key}/stable")
     canary = _destination(slot, Side.CANARY, f"{key}/canary")
@@ -116,8 +117,9 @@ def _plan(slot: Slot, route: Route, rule: HostRule | None) -> str:
     has_canaries = bool(tasks_of(route, Side.CANARY))
     if rule is not None and rule.is_preview and has_canaries:
         # Sequence 0 is no route's, so previews leave no gaps in the route's sequence.
-        return _join([stable, *common, chosen, DRAWS, 0, Mode.SHARE])
-    fields = [stable, *common, canary, _limit(route, split) if has_canaries else 0, slot.serial]
+        return _join([trust, DRAWS, 0, has_prefix, stable, chosen, Mode.SHARE])
+    limit = _limit(route, split) if has_canaries else 0
+    fields = [trust, limit, slot.serial, has_prefix, stable, canary]
     matches = split.matches if has_canaries else ()
     if not matches and split.sticky is None:
         return _join([*fields, Mode.SHARE])
@@ -138,7 +140,7 @@ def _join(fields: list[object]) -> str:
 
 
 def _destination(slot: Slot, side: Side, key: str) -> str:
-    return "".join(f"{part}~" for part in (*backends_for(slot, side), key))
+    return "~".join(("", *backends_for(slot, side), key, ""))
 
 
 def _limit(route: Route, split: Split) -> int:

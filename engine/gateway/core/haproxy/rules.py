@@ -29,7 +29,7 @@ _FIND_FIELD: Final = (
 _DOT_SEGMENT: Final = r"(?i)(/|\\|%2f|%5c)(\.|%2e){2}($|/|\\|;|%2f|%5c|%3b)"
 _TEXT: Final = "content-type text/plain"
 _COUNT_REQUEST: Final = (
-    "http-request track-sc1 var(txn.plan),field(3,~),set-var(txn.key) table requests"
+    "http-request track-sc1 var(txn.plan),field(4,~),set-var(txn.key) table requests"
 )
 
 
@@ -95,10 +95,10 @@ http-request redirect code 308 location https://%[var(txn.host)]%[pathq] \
 def _drop_forged_headers() -> str:
     trust = _plan(PlanField.TRUST)
     return rf"""
-acl is_trusted {trust} -m str everybody
+acl is_trusted var(txn.plan) -m beg everybody
 acl is_trusted {trust},concat(/,sess.address),map_beg({PROXIES}) -m found
 http-request del-header '(?i)^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$)' -m reg \
-    if {{ {trust} -m str nobody }} || !is_trusted
+    if {{ var(txn.plan) -m beg nobody }} || !is_trusted
 """
 
 
@@ -123,9 +123,9 @@ http-request set-var(txn.limit) {_plan(PlanField.LIMIT)}
 {_divide_by_fields()}
 {_count_answers()}
 use_backend successor unless {_found("txn.plan")}
-use_backend %[var(txn.plan),field(2,~)] \
+use_backend %[var(txn.plan),field(3,~)] \
     if {{ req.fhdr(content-type) -m reg '^application/grpc($|[+;])' }}
-use_backend %[var(txn.plan),field(1,~)]
+use_backend %[var(txn.plan),field(2,~)]
 """
 
 
@@ -135,7 +135,7 @@ def _earlier(header: str) -> str:
 
 
 def _divide_by_share() -> str:
-    """Return rules that leave in `txn.plan` a text that begins with the destination."""
+    """Return rules that leave in `txn.plan` a text whose first destination is the request's."""
     return rf"""
 http-request track-sc0 {_plan(PlanField.SEQUENCE)} table sequences if {_has_mode(Mode.SHARE)}
 http-request set-var(txn.plan) {_plan(PlanField.CANARY)} \

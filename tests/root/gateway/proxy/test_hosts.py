@@ -33,7 +33,6 @@ async def test_exact_name_wins_and_then_the_longest_prefix(bed: Bed) -> None:
         ("two.labels.test", "/api/v2"): 404,
         ("test", "/api/v2"): 404,
         ("*.test", "/api/v2"): 404,
-        ("shop.test/api", "/secret"): "a",
         ("empty.test", "/"): 503,
     }
 
@@ -42,6 +41,8 @@ async def test_exact_name_wins_and_then_the_longest_prefix(bed: Bed) -> None:
     assert {
         request: body if status == 200 else status for request, (status, body) in answers.items()
     } == expected
+    # Newer versions of HAProxy refuse such a host themselves.
+    assert (await raw_request("shop.test/api", "/secret"))[1] != "b"
 
 
 async def test_dot_segments_cannot_leave_a_prefix(bed: Bed) -> None:

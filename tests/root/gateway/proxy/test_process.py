@@ -7,15 +7,17 @@ import contextlib
 import json
 import os
 import signal
+import socket
 from pathlib import Path
 
 import pytest
 from aiohttp import ClientError
 
-from api.errors import Unsupported
+from api.errors import Internal, Unsupported
 from api.types.gateway import HostRule, Split
 from engine.adapters.runtime import pidfd
 from engine.gateway.core.haproxy.slots import FIRST_POOL_SIZE
+from engine.gateway.haproxy import process
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from process.clock import SystemClock
@@ -127,7 +129,7 @@ async def test_growing_pool_fails_no_request_and_keeps_websockets(bed: Bed) -> N
     await bed.serve("a", service="idle")
     others = {f"s{n}": bed.route(service=f"s{n}") for n in range(FIRST_POOL_SIZE)}
 
-    async with bed.client.ws_connect(bed.url("/socket", "chat")) as socket:
+    async with bed.client.ws_connect(bed.url("/socket", "chat")) as chat:
         await bed.get(key="idle")
         async with steady_load(bed) as answers:
             await bed.proxy.apply(others | {"last": bed.route("c", service="last")})
@@ -135,8 +137,8 @@ async def test_growing_pool_fails_no_request_and_keeps_websockets(bed: Bed) -> N
         await bed.serve("c", service="chat")
         await bed.serve("c", service="idle")
 
-        await socket.send_str("hello")
-        assert await socket.receive_str() == "b: hello"
+        await chat.send_str("hello")
+        assert await chat.receive_str() == "b: hello"
         assert (answers.keys(), await bed.get(key="last")) == ({"a"}, "c")
         assert await bed.get(key="idle") == "c"
         assert (await bed.proxy.draining(), len(await bed.api.workers())) == ({"b"}, 2)
@@ -186,6 +188,19 @@ async def test_stop_ends_the_proxy_of_an_earlier_daemon(bed: Bed) -> None:
 
     assert not bed.directory.exists()
     await until(lambda: pidfd.start_time(pid) is None)
+
+
+async def test_failed_start_gives_haproxys_reason_and_leaves_no_process(bed: Bed) -> None:
+    await bed.proxy.stop()
+
+    with socket.create_server(("", 80)):
+        start = asyncio.create_task(bed.proxy.start(str(bed.namespace)))
+        await until((bed.directory / "haproxy.log.old").exists)
+        bed.clock.skipped_s += 60
+        with pytest.raises(Internal, match=r"does not start: .*cannot bind"):
+            await start
+
+    assert not process.is_running(bed.directory)
 
 
 async def test_old_haproxy_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
