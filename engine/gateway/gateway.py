@@ -29,6 +29,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _RETRY = Backoff(first_s=2.0, longest_s=30.0)
+_FALLBACK = "this node balances by connection, and serves no host names"
 
 
 class Gateway:
@@ -228,7 +229,7 @@ class Gateway:
 
     async def _fall_back(self, error: SkepError) -> None:
         """Balance by connection. The proxy must stop: its clients would reach outdated tasks."""
-        failure = f"{error.message} (connections are balanced whole, and host names not served)"
+        failure = f"{error.message} ({_FALLBACK})"
         if failure != self._failure:
             log.warning("gateway.failed", error=error.message)
         self._failure = failure
