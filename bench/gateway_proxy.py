@@ -144,7 +144,8 @@ def _running(port: int, *command: str | Path) -> Iterator[int]:
             return b" 200 " in connection.recv(100)
         return False
 
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server:
+    # The kernel shares the processors out by session, and the gateway's proxy has its own.
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, start_new_session=True) as server:
         try:
             wait_until(answers, f"an answer of {command[0]}")
             yield server.pid

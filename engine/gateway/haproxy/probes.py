@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -84,14 +85,15 @@ class Prober:
 
 
 async def _speaks_http1(namespace: Path, address: str, port: int) -> bool:
-    """Return False if a task speaks only HTTP/2. Errors: OSError if it takes no connection."""
-    if (await _ask(namespace, address, port, _HTTP1)).startswith(b"HTTP/"):
-        return True
+    """Return False if a task speaks only HTTP/2. Errors: OSError if it does not react."""
+    with contextlib.suppress(TimeoutError):
+        if (await _ask(namespace, address, port, _HTTP1)).startswith(b"HTTP/"):
+            return True
     return (await _ask(namespace, address, port, _HTTP2))[3:4] != _SETTINGS_FRAME
 
 
 async def _ask(namespace: Path, address: str, port: int, request: bytes) -> bytes:
-    """Return the beginning of the answer; nothing if the task gives none."""
+    """Return the beginning of the answer; nothing if the task closes the connection."""
 
     def open_socket() -> socket.socket:
         enter_network(namespace)
@@ -106,5 +108,5 @@ async def _ask(namespace: Path, address: str, port: int, request: bytes) -> byte
             async with asyncio.timeout(_TIMEOUT_S):
                 await loop.sock_sendall(connection, request)
                 return await loop.sock_recv(connection, 65536)
-        except OSError:
+        except ConnectionError:
             return b""

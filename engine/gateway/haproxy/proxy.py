@@ -160,11 +160,17 @@ class HaProxy:
             self._forget()
 
     async def _apply(self, changes: Mapping[str, Route | None]) -> None:
+        numbers = {slot.number for key in changes if (slot := self._pool.find(key))}
         try:
             await self._change(changes)
         except OSError as error:
             log.warning("gateway.change_repeated", reason=str(error))
             await self._change(changes)
+        finally:
+            # Probes come last, so that they do not slow down a large change.
+            numbers.update(slot.number for key in changes if (slot := self._pool.find(key)))
+            for number in numbers:
+                self._prober.probe(self._namespace, self._pool[number])
 
     async def _change(self, changes: Mapping[str, Route | None]) -> None:
         with self._doubting_on_failure():
@@ -176,7 +182,6 @@ class HaProxy:
                 slot = await self._slot_for(key, route)
                 if slot is not None and slot != self._pool[slot.number]:
                     self._put(slot, scope)
-                    self._prober.probe(self._namespace, slot)
                     await asyncio.sleep(0)  # a complete change may have thousands of routes
             if scope.backends:
                 await self._load(scope)
