@@ -4,11 +4,21 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from tests.cluster.gateway import get, host_space, load_web, needs_haproxy
+from tests.cluster.gateway import (
+    Connection,
+    Tally,
+    get,
+    host_space,
+    load_web,
+    needs_haproxy,
+    steady_requests,
+    until_routed,
+)
 from tests.cluster.host import Host
 from tests.cluster.hosts import Cluster
 from tests.cluster.pebble import Pebble, needs_pebble, pebble_on, use_pebble
@@ -77,6 +87,43 @@ def until_problems(hosts: Cluster, count: int) -> None:
             f"{count} problems at {host.hostname}",
             TIMEOUT_S,
         )
+
+
+def test_judge_aborts_a_bad_canary_and_a_follower_shows_its_numbers(swarm, manager):
+    manager.docker(
+        *("service", "create", "-d", "--name", "web", "-p", "8080:80"),
+        *("--label", "skep.http.port=80", "--label", "skep.rollout.strategy=canary"),
+        *("--label", "skep.rollout.steps=20:pause,100", "web:1"),
+    )
+    entrance = host_space(manager), swarm[2].address, 8080
+    until_routed(*entrance, "1")
+    leader = leader_of(swarm)
+    follower = next(host for host in swarm if host is not leader)
+
+    def sides() -> list[dict]:
+        return follower.get("/services/web/rollout")["Sides"]
+
+    follower.docker("service", "update", "-d", "--image", "web:2", "web")
+    with closing(Connection(*entrance)) as client:
+        tally = Tally()
+        wait_until(lambda: client.count(50, tally=tally).versions["2"] >= 20, "the canary", 60)
+        wait_until(
+            lambda: [side["Requests"] for side in sides()[1:]] == [tally.versions["2"]],
+            "the canary's requests in the status",
+        )
+    assert (sides()[1]["WantedShare"], sides()[1]["Errors"]) == (20, 0)
+
+    follower.docker("service", "update", "-d", "--image", "web:bad", "web")
+    with steady_requests(Connection(*entrance)):
+        watched = follower.skep("rollout", "status", "-w", "--timeout", "90s", "web", check=False)
+
+    assert "rollout aborted: errors: " in watched
+    bad, replaced = json.loads(follower.skep("rollout", "history", "--json", "web"))
+    assert (bad["NewImage"], bad["Checks"][0]["State"]) == ("web:bad", "failing")
+    assert bad["Sides"][1]["Errors"] == bad["Sides"][1]["Requests"] >= 5
+    assert replaced["Reason"] == "another update replaced it"
+    assert replaced["Sides"][1]["Requests"] == tally.versions["2"]
+    assert "(web:1) to 3 (web:bad)" in follower.skep("rollout", "history", "web")
 
 
 def test_opening_example_catches_a_bad_canary_behind_https(swarm, manager, pebble):
