@@ -68,8 +68,11 @@ def check_routes(cluster: Cluster) -> None:
                 assert rule.name not in owners, f"{rule.name} has two routes"
                 owners[rule.name] = service.id
             rollout = rollout_of(view, service)
-            assert (split and split.share) == (rollout and rollout.share)
+            assert (split is None) == (rollout is None)
             if split is not None:
+                # The only node of a global service has no old task beside the new one.
+                is_alone = rollout.is_single_node and {*endpoint.targets} == {*split.canaries}
+                assert split.share == rollout.share or (is_alone and split.share == 100)
                 new = image_of(service.spec.TaskTemplate)
                 if new != image_of(stable_template(view, service)):
                     assert {*split.canaries} == {t.id for t in tasks if image_of(t.spec) == new}
