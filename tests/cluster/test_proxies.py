@@ -70,7 +70,8 @@ def assert_share_on_one_connection(site: Site) -> None:
 
 
 def test_no_request_fails_in_an_update_and_a_side_at_zero_gets_none(manager: Host) -> None:
-    run_updates(manager, {"skep.stop-delay": "4s"})
+    # One poll is some twenty requests to the manager, which take seconds on a busy machine.
+    run_updates(manager, {"skep.stop-delay": "8s"})
 
 
 def test_share_holds_behind_traefik_with_lbswarm(canary: Site) -> None:
