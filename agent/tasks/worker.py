@@ -37,7 +37,7 @@ from api.errors import SkepError, Unsupported
 from api.types.assignments import AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.gateway import PORT_LABEL
-from api.types.tasks import TaskState, TaskStatus
+from api.types.tasks import READY_PORT_LABEL, TaskState, TaskStatus
 from process.backoff import Backoff
 from process.clock import Clock
 from process.racing import first_to_end
@@ -176,7 +176,8 @@ class Worker:
         if not self._env.networks.is_connected:
             return
         await first_to_end(self._reporter.sent(task.ID), self._env.clock.sleep(_TOLD_WITHIN_S))
-        await self._env.networks.settle(task.ID, serves_http=PORT_LABEL in task.ServiceLabels)
+        serves_http = PORT_LABEL in task.ServiceLabels or READY_PORT_LABEL in task.ServiceLabels
+        await self._env.networks.settle(task.ID, serves_http=serves_http)
 
     async def _put_networks(self, networks: Sequence[ClusterNetwork]) -> None:
         for network in networks:
