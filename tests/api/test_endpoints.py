@@ -70,6 +70,7 @@ _OWN = {
     ("POST", "/configs/{}/rotate"),
     ("POST", "/secrets/{}/rotate"),
     ("GET", "/services/{}/rollout"),
+    ("GET", "/services/{}/rollouts"),
     ("POST", "/services/{}/rollout/{}"),
     ("GET", "/services/{}/revisions"),
     ("POST", "/services/{}/revisions/{}"),
