@@ -32,12 +32,11 @@ from engine.gateway.haproxy.process import find_program, inspect_machine
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from process.clock import SystemClock
-from tests.clients.machine import PROGRAMS
+from tests.cluster.proxies import TRAEFIK
 from tests.root.gateway.proxy.bed import own_network
 from tests.root.node import wait_until
 
 CASES = ("throughput", "memory", "changes")
-_TRAEFIK = PROGRAMS / "conda/env/bin/traefik"
 _TASKS = {"old": "127.0.1.1", "new": "127.0.1.2"}
 _TASK_PORT = 8000
 _PLAIN_PORTS = {"steady": 8001, "rollout": 8002}
@@ -162,7 +161,7 @@ def _traefik(stack: ExitStack, directory: Path) -> int:
     (directory / "traefik.yml").write_text(_traefik_config())
     server = _running(
         _TRAEFIK_PORT,
-        shutil.which("traefik") or _TRAEFIK,
+        shutil.which("traefik") or TRAEFIK,
         "--global.checkNewVersion=false",
         "--global.sendAnonymousUsage=false",
         f"--entrypoints.web.address=:{_TRAEFIK_PORT}",
