@@ -119,16 +119,21 @@ class RequestCount(Struct, frozen=True, gc=False):
 
     A request has failed if its status is 5xx, its gRPC status blames the server, or its task gave
     no answer. Latency is the time to the head of the answer; missing buckets are empty.
+    abandoned: further requests, whose clients left before the head of an answer.
     """
 
     requests: int = 0
     errors: int = 0
     latencies: tuple[int, ...] = ()
+    abandoned: int = 0
 
     def __add__(self, other: RequestCount) -> RequestCount:
         buckets = zip_longest(self.latencies, other.latencies, fillvalue=0)
         return RequestCount(
-            self.requests + other.requests, self.errors + other.errors, tuple(map(sum, buckets))
+            self.requests + other.requests,
+            self.errors + other.errors,
+            tuple(map(sum, buckets)),
+            self.abandoned + other.abandoned,
         )
 
 

@@ -40,7 +40,10 @@ _MIN_EARLIER_ANSWERS: Final = 20
 
 
 class ErrorComparison:
-    """Tests whether a larger part of the canary's requests fails."""
+    """Tests whether a larger part of the canary's requests fails.
+
+    Abandoned requests count as failed here, since a version that hangs gives no error at all.
+    """
 
     def __init__(self, *, is_sticky: bool) -> None:
         self._margin = _STICKY_ERROR_MARGIN if is_sticky else _ERROR_MARGIN
@@ -56,6 +59,7 @@ class ErrorComparison:
 
     def add(self, canary: RequestCount, stable: RequestCount) -> None:
         """Add a batch in which both sides have requests."""
+        canary, stable = _with_abandoned(canary), _with_abandoned(stable)
         errors = canary.errors + stable.errors + self._margin * stable.requests
         self._beside.add(
             canary.errors, errors, canary.requests / (canary.requests + stable.requests)
@@ -66,6 +70,7 @@ class ErrorComparison:
 
     def add_alone(self, canary: RequestCount, earlier: RequestCount) -> None:
         """Add a batch without stable requests; `earlier` holds all that this side has had."""
+        canary, earlier = _with_abandoned(canary), _with_abandoned(earlier)
         if not canary.requests:
             return
         self._alone.add(canary.errors, canary.requests, _tolerated_error_ratio(earlier))
@@ -91,6 +96,10 @@ class ErrorComparison:
                 **evidence_values(evidence),
             },
         )
+
+
+def _with_abandoned(count: RequestCount) -> RequestCount:
+    return RequestCount(count.requests + count.abandoned, count.errors + count.abandoned)
 
 
 def _tolerated_error_ratio(earlier: RequestCount) -> float:

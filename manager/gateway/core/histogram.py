@@ -16,6 +16,7 @@ def increase(count: RequestCount, before: RequestCount) -> RequestCount:
         requests,
         min(max(count.errors - before.errors, 0), requests),
         tuple([now - then if now > then else 0 for now, then in buckets]),
+        max(count.abandoned - before.abandoned, 0),
     )
 
 

@@ -130,7 +130,7 @@ class RequestJudge:
             return
         pending = self._error_batches.setdefault(node_id, Batch())
         pending.add(batch)
-        if pending.canary.requests and pending.stable.requests:
+        if all(side.requests or side.abandoned for side in (pending.canary, pending.stable)):
             self._errors.add(pending.canary, pending.stable)
             del self._error_batches[node_id]
 

@@ -29,7 +29,8 @@ class Batch(Struct):
     def add(self, other: Batch) -> None:
         """Add another batch to this one."""
         for name in self.__struct_fields__:
-            if (count := getattr(other, name)).requests:
+            count = getattr(other, name)
+            if count.requests or count.abandoned:
                 setattr(self, name, getattr(self, name) + count)
 
 
@@ -51,7 +52,7 @@ class Tally:
         for entry in counts:
             key = entry.period, entry.side, entry.is_chosen
             before = reported.get(key, _NONE)
-            if entry.count.requests > before.requests:
+            if entry.count.requests > before.requests or entry.count.abandoned > before.abandoned:
                 gained = increase(entry.count, before)
                 # Proxies read their counters one after another, so a number may fall for a moment.
                 reported[key] = before + gained

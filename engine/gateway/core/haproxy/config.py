@@ -170,7 +170,7 @@ stick-table type integer size 100k expire 24h store gpc0
 backend requests
 stick-table type string len 200 size 100k store conn_cnt,conn_cur,gpc0,gpc1
 backend answers
-stick-table type string len 200 size 1m store conn_cnt,gpc0
+stick-table type string len 200 size 1m store conn_cnt,gpc0,gpc1
 
 backend successor
 use-server %[fe_name]%[fc_http_major] if TRUE

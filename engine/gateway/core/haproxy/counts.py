@@ -3,10 +3,12 @@
 table     key                         data
 requests  SERVICE/PERIOD/SIDE         conn_cnt: begun; conn_cur: in progress; gpc0: logged;
                                       gpc1: answered with 5xx by HAProxy itself
-answers   BUCKET/SERVICE/PERIOD/SIDE  conn_cnt: answered by a task; gpc0: with an error
+answers   BUCKET/SERVICE/PERIOD/SIDE  conn_cnt: answered by a task; gpc0: with an error;
+                                      gpc1: logged
 
 If a task drops a request that came on a kept connection, HAProxy closes that connection, and runs
 no rule and writes no log line. So these requests are the ones that have ended without being logged.
+A request that was logged without any answer was abandoned by its client.
 """
 
 from __future__ import annotations
@@ -15,6 +17,8 @@ import re
 from collections import defaultdict
 from collections.abc import Container, Iterator
 from typing import Final
+
+from msgspec.structs import replace
 
 from api.types.gateway import RequestCount, Side, SideCount
 
@@ -29,20 +33,20 @@ def parse_counts(requests: str, answers: str, services: Container[str]) -> tuple
     for key, data in _rows(requests, services):
         dropped = max(data["conn_cnt"] - data["conn_cur"] - data["gpc0"], 0)
         unanswered = dropped + data["gpc1"]
-        counts[key] += RequestCount(unanswered, unanswered)
+        counts[key] += RequestCount(unanswered, unanswered, (), data["gpc0"] - data["gpc1"])
     for key, data in _rows(answers, services):
         latencies = (0,) * int(key[0]) + (data["conn_cnt"],)
-        counts[key[1:]] += RequestCount(data["conn_cnt"], data["gpc0"], latencies)
+        counts[key[1:]] += RequestCount(data["conn_cnt"], data["gpc0"], latencies, -data["gpc1"])
     return tuple(
         SideCount(
             service_id=service_id,
             period=period,
             side=Side.STABLE if side == "stable" else Side.CANARY,
             is_chosen=side == "chosen",
-            count=count,
+            count=replace(count, abandoned=max(count.abandoned, 0)),
         )
         for (service_id, period, side), count in sorted(counts.items())
-        if count.requests
+        if count.requests or count.abandoned > 0
     )
 
 

@@ -204,7 +204,7 @@ http-after-response set-var(txn.failed) sc1_inc_gpc1 if {{ status ge 500 }} !{{ 
 # The log is not read. Its format counts the requests that end in any way but one: see `counts`.
 # Without the number of bytes, a line would be written at the head of the answer.
 log ring@discarded local0
-log-format %[sc1_inc_gpc0]/%B
+log-format %[sc2_inc_gpc1]/%[sc1_inc_gpc0]/%B
 """
 
 

@@ -74,3 +74,19 @@ async def test_requests_in_progress_and_client_aborts_are_not_errors(bed: Bed) -
     await bed.until_idle()
 
     assert await totals(bed) == {("p100", Side.CANARY): (1, 0, 1)}
+    assert [count.abandoned for count in (await bed.counts()).values()] == [1]
+
+
+async def test_request_whose_client_gives_up_is_abandoned_but_a_cut_stream_is_not(bed: Bed) -> None:
+    await bed.serve("a", "new", split=canary(100))
+    async with bed.client.get(bed.url("/events")):
+        await bed.until_idle(streams=1)
+    _, writer = await asyncio.open_connection(GATEWAY, bed.proxy.port_of("web"))
+    writer.write(b"GET /hold HTTP/1.1\r\nHost: web\r\n\r\n")
+    await until(lambda: bed.held)
+
+    writer.close()
+    await bed.until_idle()
+
+    (count,) = (await bed.counts()).values()
+    assert (count.requests, count.errors, count.abandoned) == (1, 0, 1)

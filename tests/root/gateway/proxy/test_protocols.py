@@ -14,7 +14,7 @@ import pytest
 from aiohttp import ClientError
 from h2 import events
 
-from api.types.gateway import HostRule, RequestField, Side, Split, TaskProtocol
+from api.types.gateway import HostRule, RequestCount, RequestField, Side, Split, TaskProtocol
 from tests.root.gateway.proxy.bed import GATEWAY, TASK_PORT, Bed, until
 from tests.root.gateway.proxy.http2 import Http2Client, serve_http2
 from tests.root.gateway.proxy.tls import new_certificate, without_verification
@@ -82,7 +82,7 @@ async def test_cancelled_http2_request_is_not_an_error(bed: Bed) -> None:
         client.flush()
         await bed.until_idle()
 
-    assert await bed.counts() == {}
+    assert [*(await bed.counts()).values()] == [RequestCount(abandoned=1)]
 
 
 async def test_websocket_opens_over_http2_by_alpn(bed: Bed) -> None:

@@ -280,3 +280,27 @@ def test_a_failure_does_not_count_after_a_resume_or_retry(
         canary.judge = RequestJudge(canary.rollout, canary.labels)
 
     assert canary.run(5) == ""
+
+
+@pytest.mark.parametrize(
+    ("share", "stable_abandons", "fails"), [(5, False, True), (100, False, True), (5, True, False)]
+)
+def test_version_that_hangs_fails_unless_clients_abandon_both_sides(
+    share: int, stable_abandons: bool, fails: bool
+) -> None:
+    canary = Canary(share, max_errors="1%")
+    period = period_of(canary.rollout)
+
+    for report in range(1, 11):
+        rest = (100 - share) * report
+        sides = {
+            Side.CANARY: RequestCount(abandoned=share * report),
+            Side.STABLE: RequestCount(abandoned=rest) if stable_abandons else RequestCount(rest),
+        }
+        counts = [
+            SideCount(service_id="web", period=period, side=side, count=count)
+            for side, count in sides.items()
+        ]
+        canary.judge.add("node", "first", counts, report * 10**9)
+
+    assert bool(canary.judge.failure()) == fails

@@ -6,18 +6,18 @@ from api.types.gateway import RequestCount, Side, SideCount
 from engine.gateway.core.haproxy.counts import clear_commands, parse_counts
 
 REQUESTS = """# table: requests, type: string, size:102400, used:2
-0x1: key=web/p/chosen use=2 exp=0 shard=0 gpc0=14 conn_cnt=20 conn_cur=2 gpc1=1
+0x1: key=web/p/chosen use=2 exp=0 shard=0 gpc0=17 conn_cnt=23 conn_cur=2 gpc1=1
 0x2: key=gone/p/stable use=0 exp=0 gpc0=1 conn_cnt=1 conn_cur=0 gpc1=1
 """
 ANSWERS = """# table: answers, type: string, size:1048576, used:2
-0x3: key=0/web/p/chosen use=0 exp=0 gpc0=0 conn_cnt=10
-0x4: key=2/web/p/chosen use=0 exp=0 gpc0=2 conn_cnt=3
-0x5: key=2/gone/p/stable use=0 exp=0 gpc0=2 conn_cnt=3
+0x3: key=0/web/p/chosen use=0 exp=0 gpc0=0 conn_cnt=10 gpc1=10
+0x4: key=2/web/p/chosen use=0 exp=0 gpc0=2 conn_cnt=3 gpc1=3
+0x5: key=2/gone/p/stable use=0 exp=0 gpc0=2 conn_cnt=3 gpc1=3
 """
 
 
 def test_errors_are_failed_answers_own_answers_and_requests_that_ended_unlogged() -> None:
-    count = RequestCount(requests=13 + 1 + 4, errors=2 + 1 + 4, latencies=(10, 0, 3))
+    count = RequestCount(requests=13 + 1 + 4, errors=2 + 1 + 4, latencies=(10, 0, 3), abandoned=3)
 
     assert parse_counts(REQUESTS, ANSWERS, {"web"}) == (
         SideCount(service_id="web", period="p", side=Side.CANARY, is_chosen=True, count=count),
