@@ -12,7 +12,7 @@ from api.types.gateway import HostCertificate
 from engine.gateway.core.haproxy.validation import HOST_NAME
 
 CERTIFICATE_LIST: Final = "certificates.list"
-MAX_PEM_BYTES: Final = 48 * 1024
+MAX_PEM_BYTES: Final = 24 * 1024
 """A command and its payload must fit into one of HAProxy's buffers."""
 _MAX_NAMES: Final = 200
 _BLOCK = re.compile(

@@ -28,6 +28,7 @@ _NOBODY: Final = 65534
 _STATE: Final = "#state "
 
 # A change rewrites only its slot's file, so the files that HAProxy reads are assembled at a start.
+# `-dMglobal` keeps freed buffers in a shared pool, instead of calling malloc for most requests.
 _SCRIPT: Final = f"""\
 # Usage: sh {SCRIPT} [HAPROXY]. Assembles the configuration; with a program, keeps that running.
 assemble() {{
@@ -41,7 +42,7 @@ echo $$ >{GROUP_FILE}
 while [ -e "$0" ]; do
     assemble
     : >{LOG}
-    "$1" -W -db -S unix@{MASTER_SOCKET} -f {CONFIG} -f slots.cfg 2>>{LOG}
+    "$1" -W -dMglobal -db -S unix@{MASTER_SOCKET} -f {CONFIG} -f slots.cfg 2>>{LOG}
     cp {LOG} {LOG}.old
     if grep -qi 'new worker' {LOG}; then sleep 0.1; else sleep 0.5; fi
 done &
@@ -127,7 +128,8 @@ nbthread {machine.threads}
 fd-hard-limit 131072
 hard-stop-after 24h
 mworker-max-reloads 10
-tune.bufsize 65536
+# Limits the head of a request. Twice the size costs about a tenth of the throughput.
+tune.bufsize 32768
 tune.maxrewrite 4096
 tune.http.maxhdr 500
 tune.pattern.cache-size 0

@@ -153,7 +153,7 @@ async def test_large_headers_and_uploads_pass(bed: Bed) -> None:
     await bed.serve(
         "a", "new", split=Split(period="p", share=100, canaries=("new",), sticky=sticky)
     )
-    headers = {f"X-{n}": "x" for n in range(400)} | {"Cookie": "a=b; " * 10_000 + "user=1"}
+    headers = {f"X-{n}": "x" for n in range(400)} | {"Cookie": "a=b; " * 3500 + "user=1"}
 
     assert await bed.get(**headers) == "new"
     async with bed.client.post(bed.url("/upload"), data=bytes(1_000_000)) as answer:
