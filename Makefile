@@ -41,7 +41,7 @@ test-long: test-environment ## run the property tests with fresh seeds and FACTO
 	@$(WITH_DOCKER) SKEP_EXAMPLES_FACTOR=$(or $(FACTOR),20) \
 		$(BIN)/pytest $(SPREAD) -m hypothesis $(TESTS)
 
-test-soak: test-environment ## run the tests that take minutes each: the package on Debian 13, a context of 100,000 files
+test-soak: test-environment ## run the tests that take minutes each: Debian 13, a large build, the gateway in an upgrade
 	@$(WITH_DOCKER) SKEP_SOAK=1 $(BIN)/pytest $(SPREAD) -m soak $(TESTS)
 
 flaky: test-environment ## repeat tests under CPU load and list those that failed; RUNS=10 LOAD=2 TESTS=...
