@@ -173,9 +173,8 @@ class Worker:
 
     async def _settle(self, task: AssignedTask) -> None:
         """Wait, for a limited time, until all nodes know a task's status, and it has drained."""
-        if not self._env.networks.is_connected:
-            return
-        await first_to_end(self._reporter.sent(task.ID), self._env.clock.sleep(_TOLD_WITHIN_S))
+        if self._env.networks.is_connected:
+            await first_to_end(self._reporter.sent(task.ID), self._env.clock.sleep(_TOLD_WITHIN_S))
         serves_http = PORT_LABEL in task.ServiceLabels or READY_PORT_LABEL in task.ServiceLabels
         await self._env.networks.settle(task.ID, serves_http=serves_http)
 

@@ -34,8 +34,7 @@ def _images(swarm):
 @pytest.fixture(autouse=True)
 def _no_services_afterwards(swarm):
     yield
-    for host in swarm:
-        host.revive()
+    until_managers(swarm[0], 3)
     remove_services(swarm)
 
 
@@ -117,4 +116,3 @@ def test_old_task_finishes_its_request_although_the_leader_is_killed(swarm):
         containers = "ps", "-q", "--filter=label=com.docker.swarm.service.name=web"
         wait_until(lambda: len(other.docker(*containers).stdout.split()) == 1, "the old task", 60)
     assert tally.failures == []
-    until_managers(other, 3)

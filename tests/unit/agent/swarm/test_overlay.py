@@ -278,3 +278,17 @@ async def test_draining_task_asks_until_it_may_stop_and_waits_for_the_next_leade
         await until(lambda: bed.clock.advance(0.5) or settling.done())
 
     assert bed.manager.settled_tasks == ["task"] * questions
+
+
+async def test_http_task_waits_for_a_session_before_it_stops() -> None:
+    """A daemon that restarts in the middle of a drain has none at first."""
+    bed = Bed()
+    settling = asyncio.ensure_future(bed.overlays.settle("task", serves_http=True))
+    await asyncio.sleep(0)
+
+    async with bed.session():
+        bed.tell(1, whole("a"), is_complete=True)
+        await until(lambda: bed.overlays.is_connected)
+        await until(lambda: bed.clock.advance(0.5) or settling.done())
+
+    assert bed.manager.settled_tasks == ["task"]
