@@ -43,6 +43,17 @@ def _base_system(release: str, package: Path) -> Path:
     return minimal_system(release, "systemd-sysv", *re.findall(r"[a-z][a-z0-9.+-]+", fields))
 
 
+@contextmanager
+def _directory_in_memory() -> Iterator[str]:
+    """Lend a directory in which dpkg does not wait for the disk after each package."""
+    with tempfile.TemporaryDirectory(dir=TREES) as directory:
+        _run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", directory)
+        try:
+            yield directory
+        finally:
+            _run("umount", "--lazy", directory)
+
+
 def minimal_system(release: str, *packages: str) -> Path:
     """Return an archive of a minimal system with these packages; made once."""
     if not shutil.which("debootstrap"):
@@ -51,7 +62,7 @@ def minimal_system(release: str, *packages: str) -> Path:
     archive = TREES / f"{release}-{hashlib.sha256(wanted.encode()).hexdigest()[:8]}.tar"
     if not archive.exists():
         TREES.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=TREES) as root:
+        with _directory_in_memory() as root:
             made = subprocess.run(
                 ["debootstrap", "--variant=minbase", f"--include={wanted}", release, root, _MIRROR],
                 capture_output=True, text=True, check=False,

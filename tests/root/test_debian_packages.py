@@ -177,6 +177,7 @@ def test_image_is_built_by_skep_and_runs_a_node_in_skep(builder: Node) -> None:
     _run_node_on(builder)
 
 
+@pytest.mark.soak
 @pytest.mark.skipif(not DOCKER_26.exists(), reason="needs dockerd: packaging/other_builders.sh")
 def test_image_runs_a_node_in_docker(builder: Node) -> None:
     archive = str(builder.root / "skep.tar")
