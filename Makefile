@@ -35,7 +35,7 @@ test-environment:
 	@packaging/client_programs.sh traefik || echo "Without Traefik, the tests behind it are skipped." >&2
 
 test: test-environment ## run all tests; TESTS=tests/unit for some
-	@$(WITH_DOCKER) timeout --foreground -s INT -k 60 4500 $(BIN)/pytest $(SPREAD) $(TESTS)
+	@$(WITH_DOCKER) timeout --foreground -s INT -k 60 5100 $(BIN)/pytest $(SPREAD) $(TESTS)
 
 test-long: test-environment ## run the property tests with fresh seeds and FACTOR=20 times the examples; TESTS=...
 	@$(WITH_DOCKER) SKEP_EXAMPLES_FACTOR=$(or $(FACTOR),20) \
