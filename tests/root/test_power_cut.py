@@ -12,6 +12,7 @@ import os
 import struct
 import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -31,6 +32,7 @@ class Machine:
     """A daemon whose data root is a file system of its own."""
 
     node: Node
+    file_system: str
 
     @property
     def data(self) -> Path:
@@ -41,7 +43,10 @@ class Machine:
         return self.node.root / "disk.img"
 
     def boot(self) -> None:
-        run("mount", "-o", "loop", str(self.disk), str(self.data))
+        # Any mount namespace created since the last boot keeps the old device mounted, and XFS
+        # refuses a second device with the same UUID.
+        options = "loop,nouuid" if self.file_system == "xfs" else "loop"
+        run("mount", "-o", options, str(self.disk), str(self.data))
         self.node.start()
 
     def cut_power(self) -> None:
@@ -63,10 +68,19 @@ class Machine:
         return self.node.docker(*words, stdin=stdin, environment=classic).stdout.strip()
 
 
+@contextmanager
+def copied_mount_namespace() -> Iterator[None]:
+    """Keep the present mounts in use, as the namespaces of tests in other processes do."""
+    command = ["unshare", "--mount", "sh", "-c", "echo; read line"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        holder.stdout.readline()
+        yield
+
+
 @pytest.fixture(scope="module", params=["ext4", "xfs"])
 def machine(request: pytest.FixtureRequest) -> Iterator[Machine]:
     """Lend a machine that lost its power right after it had loaded busybox."""
-    machine = Machine(new_node())
+    machine = Machine(new_node(), request.param)
     try:
         machine.data.mkdir()
         machine.disk.touch()
@@ -110,7 +124,8 @@ def test_volume_keeps_its_labels_and_a_removed_one_frees_its_name(machine: Machi
 def test_network_is_kept(machine: Machine) -> None:
     network_id = machine.output("network", "create", "shop")
 
-    machine.cut_power()
+    with copied_mount_namespace():
+        machine.cut_power()
 
     assert machine.output("network", "inspect", "-f", "{{.Id}}", "shop") == network_id
 
