@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import (
     AsyncIterable,
     AsyncIterator,
     Awaitable,
     Callable,
     Collection,
+    Iterator,
     Mapping,
     Sequence,
 )
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
@@ -106,13 +109,13 @@ class _GrpcDispatcher:
         request = wire.HeartbeatRequest(
             session_id=session_id, connections=connections_to_wire(connections)
         )
-        with raised_here():
+        with _unary_call():
             answer = await self._stub.Heartbeat(request, timeout=timeout_s)
         return Beat(answer.period_ms / 1000, tuple(answer.counted_services))
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
         """Announce that this agent stops and will return."""
-        with raised_here():
+        with _unary_call():
             await self._stub.Pause(wire.PauseRequest(session_id=session_id), timeout=timeout_s)
 
     async def assignments(self, session_id: str) -> AsyncIterator[Piece]:
@@ -143,13 +146,13 @@ class _GrpcDispatcher:
         request = overlay_wire.ConfirmRequest(
             session_id=session_id, sequence=sequence, draining=sorted(draining)
         )
-        with raised_here():
+        with _unary_call():
             await OverlayStub(self._channel).Confirm(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
         """Send the report of this node's gateway."""
         request = report_to_wire(session_id, report)
-        with raised_here():
+        with _unary_call():
             await OverlayStub(self._channel).Report(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
@@ -157,7 +160,7 @@ class _GrpcDispatcher:
         request = overlay_wire.SettledRequest(
             session_id=session_id, limit_ms=round(limit_s * 1000), task_id=task_id
         )
-        with raised_here():
+        with _unary_call():
             answer = await OverlayStub(self._channel).Settled(request, timeout=limit_s + 1)
         return Settled(answer.settled, answer.draining)
 
@@ -177,7 +180,7 @@ class _GrpcDispatcher:
             names=names,
             addresses=addresses,
         )
-        with raised_here():
+        with _unary_call():
             answer = await OverlayStub(self._channel).Attach(request, timeout=_ATTACH_TIMEOUT_S)
         return place_from_wire(answer)
 
@@ -190,13 +193,13 @@ class _GrpcDispatcher:
                 for container_id, network_id in kept
             ],
         )
-        with raised_here():
+        with _unary_call():
             await OverlayStub(self._channel).Keep(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def renew_keys(self, session_id: str) -> None:
         """Request new keys for encrypted networks."""
         request = overlay_wire.RenewKeysRequest(session_id=session_id)
-        with raised_here():
+        with _unary_call():
             await OverlayStub(self._channel).RenewKeys(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def update_task_status(self, session_id: str, updates: Mapping[str, TaskStatus]) -> None:
@@ -208,7 +211,7 @@ class _GrpcDispatcher:
                 for task_id, status in updates.items()
             ],
         )
-        with raised_here():
+        with _unary_call():
             await self._stub.UpdateTaskStatus(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def log_orders(self, session_id: str) -> AsyncIterator[LogOrder]:
@@ -242,6 +245,19 @@ class _GrpcDispatcher:
     async def close(self) -> None:
         """Close the connection."""
         await self._channel.close(None)
+
+
+@contextmanager
+def _unary_call() -> Iterator[None]:
+    """Convert a call's errors, and raise Unavailable if the channel is closed during the call."""
+    try:
+        with raised_here():
+            yield
+    except asyncio.CancelledError:
+        # gRPC cancels the calls of a closed channel, also those of tasks that outlive the session.
+        if (task := asyncio.current_task()) is None or task.cancelling():
+            raise
+        raise Unavailable("the connection to the manager was closed; try again") from None
 
 
 async def _write_all(

@@ -69,7 +69,6 @@ class NodeOverlays:
         self._held: Counter[str] = Counter()
         self._left = asyncio.Event()
         self._session: tuple[Dispatcher, str] | None = None
-        self._settling: set[str] = set()
         self._attaching = 0
         self._none_attaches = asyncio.Event()
         self._none_attaches.set()
@@ -89,9 +88,6 @@ class NodeOverlays:
         Call it when the managers want the task to stop; they limit the time. Without managers it
         returns at once, but a task with HTTP requests waits some seconds for the next leader.
         """
-        # The end of a session cancels the question, and the task's runner then calls again.
-        serves_http = serves_http or task_id in self._settling
-        self._settling.add(task_id)
         failures = 0
         while failures < (_DRAIN_ATTEMPTS if serves_http else 1):
             if failures:
@@ -102,8 +98,7 @@ class NodeOverlays:
             elif answer.is_draining:
                 failures, serves_http = 0, True
             else:
-                break
-        self._settling.discard(task_id)
+                return
 
     async def _ask_settled(self, task_id: str) -> Settled | None:
         if self._session is None:

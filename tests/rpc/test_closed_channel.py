@@ -1,0 +1,72 @@
+"""The agent closes its channel at the end of a session, while its other tasks still have calls."""
+
+from __future__ import annotations
+
+import asyncio
+
+import grpc.aio
+import pytest
+import pytest_asyncio
+
+from agent.adapters.dispatcher_client import GrpcDispatchers
+from api.errors import Unavailable
+from manager.adapters.tls import ServerTLS
+from protos.identity.certificates import Identity, Role
+from protos.identity.trust import Trust
+from protos.skep.v1.overlay_pb2_grpc import OverlayServicer, add_OverlayServicer_to_server
+from tests.authority import Authority
+
+CALLS = {
+    "drain": lambda dispatcher: dispatcher.settle_overlays("session", 30, "task"),
+    "attach": lambda dispatcher: dispatcher.attach("session", "container", "net", (), ()),
+    "release": lambda dispatcher: dispatcher.keep_attachments("session", ()),
+}
+
+
+class SilentManager(OverlayServicer):
+    def __init__(self):
+        self.is_called = asyncio.Event()
+
+    async def _hang(self, _request, _context):
+        self.is_called.set()
+        await asyncio.Future()
+
+    Settled = Attach = Keep = _hang
+
+
+@pytest_asyncio.fixture(params=CALLS)
+async def pending(request):
+    """Yield a dispatcher, and a task whose call the manager has received."""
+    authority, manager, server = Authority(), SilentManager(), grpc.aio.server()
+    root = authority.certificate
+    add_OverlayServicer_to_server(manager, server)
+    served = authority.issue(Identity("m1", Role.MANAGER, "c1")).credentials(root)
+    port = server.add_secure_port("127.0.0.1:0", ServerTLS(served, Trust((root,))).credentials())
+    await server.start()
+    credentials = authority.issue(Identity("w1", Role.WORKER, "c1")).credentials(root)
+    dispatcher = GrpcDispatchers().connect(f"127.0.0.1:{port}", credentials)
+    call = asyncio.create_task(CALLS[request.param](dispatcher))
+    await manager.is_called.wait()
+    yield dispatcher, call
+    await dispatcher.close()
+    await server.stop(None)
+
+
+async def test_closing_the_channel_fails_a_pending_call_as_unavailable(pending):
+    dispatcher, call = pending
+
+    await dispatcher.close()
+
+    await asyncio.wait([call])
+    assert not call.cancelled()
+    assert isinstance(call.exception(), Unavailable)
+
+
+async def test_cancelled_caller_stays_cancelled_while_the_channel_closes(pending):
+    dispatcher, call = pending
+
+    call.cancel()
+    await dispatcher.close()
+
+    await asyncio.wait([call])
+    assert call.cancelled()
