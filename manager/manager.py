@@ -265,7 +265,6 @@ class Manager:
         self._broker: LogBroker | None = None
         self._overlays: OverlayLoop | None = None
         self._keys: NetworkKeyLoop | None = None
-        self._reports: GatewayReports | None = None
         self._monitor: RolloutMonitor | None = None
         self._env = ClusterEnv(
             node_id=self.identity.node_id,
@@ -377,8 +376,7 @@ class Manager:
         self._dispatch = dispatch = DispatchLoop(self._store, self._clock, sessions)
         self._broker = broker = LogBroker(self._store, self._clock, sessions)
         self._overlays = overlays = OverlayLoop(self._store, self._clock, sessions)
-        self._reports = GatewayReports()
-        self._monitor = RolloutMonitor(self._reports, sessions.connections, CheckBoard())
+        self._monitor = RolloutMonitor(GatewayReports(), sessions.connections, CheckBoard())
         certificates = CertificateLoop(
             self._store,
             self._clock,
@@ -388,7 +386,7 @@ class Manager:
         )
 
         def close() -> None:
-            self._reports = self._monitor = None
+            self._monitor = None
             self._sessions = self._dispatch = self._broker = self._overlays = self._keys = None
             broker.close()
             sessions.close()
@@ -443,9 +441,9 @@ class Manager:
             overlays=Overlays(
                 lambda: self._overlays,
                 lambda: self._keys,
+                lambda: self._monitor.reports if self._monitor else None,
                 self._store,
                 self._clock,
-                lambda: self._reports,
             ),
             authority=Authority(
                 self._env, self._consensus, GrpcLeaderAuthority(lambda: self._standing.credentials)

@@ -29,6 +29,13 @@ log = structlog.get_logger(__name__)
 _HTTP_TIMEOUT = "30s"
 
 
+def http_port(task: AssignedTask) -> int:
+    """Return the port to which the gateway or a proxy sends a task's requests; 0 for none."""
+    text = task.ServiceLabels.get(PORT_LABEL) or task.ServiceLabels.get(READY_PORT_LABEL, "")
+    digits = re.search("[0-9]{1,5}", text)  # the label may have quotes, or end with `/tcp`
+    return int(digits[0]) if digits else 0
+
+
 class TaskFailed(SkepError):
     """A task's container failed; `docker service ps` shows the message."""
 
@@ -148,11 +155,10 @@ class Controller:
     async def _await_ports(self, container_id: str) -> None:
         """Keep traffic away from an HTTP task, or a rollout's new task, until it listens."""
         labels = self._task.ServiceLabels
-        http_port = labels.get(PORT_LABEL) or labels.get(READY_PORT_LABEL, "")
-        ports = set(map(int, re.findall("[0-9]{1,5}", http_port)[:1]))
+        ports = {port} if (port := http_port(self._task)) else set()
         timeout_ns = duration_ns(labels.get(PORT_TIMEOUT_LABEL, _HTTP_TIMEOUT if ports else ""))
         if PORT_TIMEOUT_LABEL in labels:
-            ports |= {port.TargetPort for port in self._task.Ports if port.Protocol in ("", "tcp")}
+            ports |= {own.TargetPort for own in self._task.Ports if own.Protocol in ("", "tcp")}
         if timeout_ns:
             await self._env.executor.listening(container_id, ports, timeout_ns / 1e9)
 

@@ -28,7 +28,7 @@ from agent.ports.task_records import TaskRecord, TaskRecords
 from agent.signal import Signal
 from agent.swarm.overlay import NodeOverlays
 from agent.swarm.session import NoNews
-from agent.tasks.controller import Controller, ControllerEnv
+from agent.tasks.controller import Controller, ControllerEnv, http_port
 from agent.tasks.disk_watch import DiskWatch
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
@@ -36,8 +36,7 @@ from agent.tasks.runner import TaskRunner
 from api.errors import SkepError, Unsupported
 from api.types.assignments import AssignedTask
 from api.types.cluster_networks import ClusterNetwork
-from api.types.gateway import PORT_LABEL
-from api.types.tasks import READY_PORT_LABEL, TaskState, TaskStatus
+from api.types.tasks import TaskState, TaskStatus
 from process.backoff import Backoff
 from process.clock import Clock
 from process.racing import first_to_end
@@ -175,8 +174,7 @@ class Worker:
         """Wait, for a limited time, until all nodes know a task's status, and it has drained."""
         if self._env.networks.is_connected:
             await first_to_end(self._reporter.sent(task.ID), self._env.clock.sleep(_TOLD_WITHIN_S))
-        serves_http = PORT_LABEL in task.ServiceLabels or READY_PORT_LABEL in task.ServiceLabels
-        await self._env.networks.settle(task.ID, serves_http=serves_http)
+        await self._env.networks.settle(task.ID, serves_http=bool(http_port(task)))
 
     async def _put_networks(self, networks: Sequence[ClusterNetwork]) -> None:
         for network in networks:

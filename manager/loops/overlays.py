@@ -131,17 +131,13 @@ class OverlayLoop:
         Errors:  NoSession.
         """
         self._sessions.attach(node_id, session_id)
-        # By now committed changes are queued, or will be in the next turns of the loop.
-        await self._clock.sleep(_TAKEN_IN_S)
-        async with race(self._until_all_know(), self._clock.sleep(limit_s)) as (everything, _):
-            return everything.done()
+        async with race(self.until_confirmed(), self._clock.sleep(limit_s)) as (confirmed, _):
+            return confirmed.done()
 
     async def until_confirmed(self) -> None:
         """Wait until all nodes have confirmed the present state, however long that takes."""
+        # By now committed changes are queued, or will be in the next turns of the loop.
         await self._clock.sleep(_TAKEN_IN_S)
-        await self._until_all_know()
-
-    async def _until_all_know(self) -> None:
         nodes = [node.id for node in self._store.view().nodes]
         await asyncio.gather(*(self._until_it_knows(each) for each in nodes))
 

@@ -39,9 +39,9 @@ class Overlays(OverlayServicer):
         self,
         loop: Callable[[], OverlayLoop | None],
         keys: Callable[[], NetworkKeyLoop | None],
+        reports: Callable[[], GatewayReports | None],
         store: Store,
         clock: Clock,
-        reports: Callable[[], GatewayReports | None] = lambda: None,
     ) -> None:
         self._reports = reports
         self._loop = loop
@@ -179,7 +179,10 @@ def _size(service: OverlayService) -> int:
 
 
 def _cut_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
-    """Split a change by its services if their certificates are too large for one message."""
+    """Split a change by its services if their certificates are too large for one message.
+
+    Other services are never split: older nodes would take the first part for the whole network.
+    """
     start = size = 0
     for at, service in enumerate(change.services):
         if size > _PIECE:

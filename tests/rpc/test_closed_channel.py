@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 
 import grpc.aio
-import pytest
 import pytest_asyncio
 
 from agent.adapters.dispatcher_client import GrpcDispatchers
@@ -24,6 +23,8 @@ CALLS = {
 
 
 class SilentManager(OverlayServicer):
+    """Receives calls and never answers."""
+
     def __init__(self):
         self.is_called = asyncio.Event()
 

@@ -30,6 +30,7 @@ from manager.cluster.contents import create_contents
 from manager.cluster.secrets import SECRET
 from manager.core.logs.selection import Selection
 from manager.core.objects.task import Task
+from manager.gateway.core.reports import GatewayReports
 from manager.loops.agent_sessions import NoSession
 from manager.loops.log_broker import LogBroker, LogOrder, NobodyReads
 from manager.loops.network_keys import NetworkKeyLoop
@@ -122,7 +123,8 @@ def _add_services(server: grpc.aio.Server, cluster: ServiceCluster, broker: LogB
     add_LogsServicer_to_server(Logs(lambda: broker), server)
     keys = NetworkKeyLoop(cluster.store, cluster.clock, lambda: 0, lambda: bytes(32))
     add_OverlayServicer_to_server(
-        Overlays(lambda: overlays, lambda: keys, cluster.store, cluster.clock), server
+        Overlays(lambda: overlays, lambda: keys, GatewayReports, cluster.store, cluster.clock),
+        server,
     )
 
 

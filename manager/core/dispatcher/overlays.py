@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from api.types.gateway import gateway_id
+from api.types.gateway import PORT_LABEL, gateway_id
 from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService, TargetsChange
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.allocator.vips import networks_of
@@ -29,7 +29,6 @@ from manager.core.objects.task import Task
 from manager.core.rollout.changes import active_rollout
 from manager.core.rollout.traffic import side_ids
 from manager.core.store.query import View
-from manager.gateway.core.labels import PORT as HTTP_PORT_LABEL
 
 T = TypeVar("T")
 
@@ -255,7 +254,7 @@ def all_of(network: Network, view: View) -> Touched:
         service.id
         for service in view.services
         if any(each.NetworkID == network.id for each in service.endpoint.VirtualIPs)
-        or (HTTP_PORT_LABEL in service.spec.Labels and network.id in networks_of(service.spec, ""))
+        or (PORT_LABEL in service.spec.Labels and network.id in networks_of(service.spec, ""))
     }
     return Touched(members, services)
 

@@ -20,7 +20,7 @@ _BLOCK = re.compile(
 )
 
 
-class Certificate(Struct, frozen=True, kw_only=True):
+class NormalizedCertificate(Struct, frozen=True, kw_only=True):
     """A certificate whose PEM text has only its key and chain, and no empty line."""
 
     id: str
@@ -28,7 +28,7 @@ class Certificate(Struct, frozen=True, kw_only=True):
     pem: str
 
     def __repr__(self) -> str:
-        return f"Certificate(names={self.names})"
+        return f"NormalizedCertificate(names={self.names})"
 
     @property
     def list_line(self) -> str:
@@ -46,7 +46,7 @@ def file_of(certificate_id: str) -> str:
     return f"certificates/{certificate_id}.pem"
 
 
-def normalize(certificate: HostCertificate) -> Certificate:
+def normalize(certificate: HostCertificate) -> NormalizedCertificate:
     """Return the certificate in HAProxy's form. Errors: ValueError, with the reason."""
     names = certificate.names
     if not 0 < len(names) <= _MAX_NAMES or not all(map(HOST_NAME.fullmatch, names)):
@@ -64,10 +64,10 @@ def normalize(certificate: HostCertificate) -> Certificate:
     pem = "\n".join(lines) + "\n"
     if len(pem) > MAX_PEM_BYTES:
         raise ValueError(f"it has more than {MAX_PEM_BYTES} bytes")
-    return Certificate(id=id_of(certificate), names=names, pem=pem)
+    return NormalizedCertificate(id=id_of(certificate), names=names, pem=pem)
 
 
-def load_commands(certificate: Certificate) -> list[str]:
+def load_commands(certificate: NormalizedCertificate) -> list[str]:
     """Return the commands that put a certificate into use; the last one answers "Success!"."""
     path = file_of(certificate.id)
     return [
