@@ -104,6 +104,10 @@ class EngineOverlay:
         if self._env.state.gateway is not None:
             await self._env.state.gateway.apply(update)
 
+    def has_route(self, service_id: str) -> bool:
+        """Return whether a service has an HTTP route on any network of this node."""
+        return self._env.state.has_route(service_id)
+
     async def draining(self) -> frozenset[str]:
         """Return the tasks that are no targets any more, but have requests from the gateway."""
         gateway = self._env.state.gateway

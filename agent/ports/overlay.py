@@ -67,6 +67,10 @@ class OverlayPlane(Protocol):
         """Give the HTTP gateway an update, after its networks are applied."""
         ...
 
+    def has_route(self, service_id: str) -> bool:
+        """Return whether a service has an HTTP route on any network of this node."""
+        ...
+
     async def draining(self) -> frozenset[str]:
         """Return the tasks that are no targets any more, but have requests from the gateway."""
         ...

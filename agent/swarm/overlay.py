@@ -82,6 +82,10 @@ class NodeOverlays:
         """Whether managers send network updates, and accept requests."""
         return self._session is not None
 
+    def has_route(self, service_id: str) -> bool:
+        """Return whether a service has an HTTP route on any network of this node."""
+        return self._plane.has_route(service_id)
+
     async def settle(self, task_id: str = "", *, serves_http: bool = False) -> None:
         """Wait until all nodes know that a task gets no new connections, and it has drained.
 

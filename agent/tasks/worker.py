@@ -174,7 +174,9 @@ class Worker:
         """Wait, for a limited time, until all nodes know a task's status, and it has drained."""
         if self._env.networks.is_connected:
             await first_to_end(self._reporter.sent(task.ID), self._env.clock.sleep(_TOLD_WITHIN_S))
-        await self._env.networks.settle(task.ID, serves_http=bool(http_port(task)))
+        # A task may be older than its service's label, and a restarted daemon has no routes yet.
+        serves_http = self._env.networks.has_route(task.ServiceID) or bool(http_port(task))
+        await self._env.networks.settle(task.ID, serves_http=serves_http)
 
     async def _put_networks(self, networks: Sequence[ClusterNetwork]) -> None:
         for network in networks:

@@ -96,6 +96,11 @@ class OverlayState:
         """Return the state of a network, None if it is unknown."""
         return self._known.get(network_id)
 
+    def has_route(self, service_id: str) -> bool:
+        """Return whether a service has an HTTP route on any network of this node."""
+        services = (known.services.get(service_id) for known in self._known.values())
+        return any(service is not None and service.http is not None for service in services)
+
     def reinstate(self, flows: Iterable[Flow]) -> None:
         """Stop ageing the flows to targets that serve again."""
         for each in flows:

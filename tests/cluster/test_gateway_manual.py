@@ -91,8 +91,10 @@ def test_old_task_finishes_its_request_although_the_leader_is_killed(swarm):
     shell.run(
         other,
         "docker service create -q --name web -p 8083:80 --stop-signal KILL "
-        f"--constraint node.hostname=={other.hostname} --label skep.http.port=80 "
+        f"--constraint node.hostname=={other.hostname} "
         "--label skep.rollout.strategy=blue-green --label skep.rollout.steps=0:pause,100 web:1\n"
+        # The old task does not get this label: its node knows only the service's route.
+        "docker service update -d --label-add skep.http.port=80 web\n"
         "docker service update -d --image web:2 web\n"
         "skep rollout status --until-paused web",
     )

@@ -90,6 +90,11 @@ class FakeOverlayPlane:
         """Note the update."""
         self.routed.append(update)
 
+    def has_route(self, service_id: str) -> bool:
+        """Return whether an applied update gave the service a route."""
+        services = (service for update in self.applied for service in update.services)
+        return any(service.id == service_id and service.http is not None for service in services)
+
     async def draining(self) -> frozenset[str]:
         """Return what a test says."""
         return self.draining_tasks
