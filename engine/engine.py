@@ -11,19 +11,10 @@ from functools import partial
 import structlog
 from fastapi import FastAPI
 
-from engine.adapters.build.files import BuildFilesOnDisk
-from engine.adapters.build.groups import KernelBuildGroups
-from engine.adapters.build.sources import BuildSourcesOnDisk
-from engine.adapters.build.step_mounts import DiskStepMounts
-from engine.adapters.build.step_runner import ForegroundRunner
-from engine.adapters.build.uploaded import UploadedContexts
-from engine.adapters.buildkit.builder import Builder
-from engine.adapters.buildkit.deferred import DeferredBuildServer
 from engine.adapters.database import open_records
 from engine.adapters.hostfacts import KernelFacts
 from engine.adapters.hostinfo import HostInfo
 from engine.adapters.images.blobs import FileBlobStore
-from engine.adapters.images.step_trees import StepSnapshotter
 from engine.adapters.logs.log_delivery import LogServers
 from engine.adapters.logs.log_files import DiskLogFiles
 from engine.adapters.logs.log_rotator import DiskLogRotator
@@ -48,21 +39,30 @@ from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.runtime.runc import Runc
 from engine.adapters.runtime.stats_files import KernelStatsFiles
 from engine.adapters.volume_disk import LocalVolumeDisk
-from engine.build.answer import answer
-from engine.build.build import build as build_images
-from engine.build.build import release as release_build
-from engine.build.cache import BuildCache
-from engine.build.classic import ClassicEnv
-from engine.build.env import BuildEnv
-from engine.build.export import export as export_build
-from engine.build.folders import CacheFolders
-from engine.build.foreign import platforms_here
-from engine.build.named import NamedBuilds
-from engine.build.prune import prune as prune_builds
-from engine.build.restore import restore as restore_builds
-from engine.build.running import RunningSteps
-from engine.build.sources import Sources
-from engine.build.usage import usage as build_usage
+from engine.builder.build import build as build_images
+from engine.builder.build import release as release_build
+from engine.builder.buildkit.builder import Builder
+from engine.builder.buildkit.deferred import DeferredBuildServer
+from engine.builder.cache.directories import CacheFolders
+from engine.builder.cache.prune import prune as prune_builds
+from engine.builder.cache.restore import restore as restore_builds
+from engine.builder.cache.store import BuildCache
+from engine.builder.cache.usage import usage as build_usage
+from engine.builder.classic.active_builds import NamedBuilds
+from engine.builder.classic.build import ClassicEnv
+from engine.builder.env import BuildEnv
+from engine.builder.executor.cgroups import KernelBuildGroups
+from engine.builder.executor.emulation import platforms_here
+from engine.builder.executor.host_mounts import DiskStepMounts
+from engine.builder.executor.runc import ForegroundRunner
+from engine.builder.exporters.export import export as export_build
+from engine.builder.fileops.files import BuildFilesOnDisk
+from engine.builder.solver.running_steps import RunningSteps
+from engine.builder.solver.snapshotter import StepSnapshotter
+from engine.builder.sources.disk import BuildSourcesOnDisk
+from engine.builder.sources.fetch import Sources
+from engine.builder.sources.uploaded_contexts import UploadedContexts
+from engine.builder.subrequests import answer
 from engine.containers.env import ContainersEnv, HostPorts, InsightPorts
 from engine.containers.etc import host_gateway
 from engine.containers.live import LiveContainers

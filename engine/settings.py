@@ -8,8 +8,8 @@ from pathlib import Path
 
 from api.types.containers import Ulimit
 from api.types.resources import GenericResource
-from engine.core.build.group_limits import GroupLimits
-from engine.core.build.usage import PruneRule
+from engine.builder.cache.core.usage import PruneRule
+from engine.builder.executor.cgroup_limits import GroupLimits
 from engine.core.runtime.id_maps import IdMaps
 
 

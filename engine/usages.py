@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 
 from api.types.system import BuildCache
-from engine.build.env import BuildEnv
-from engine.build.usage import usage as build_usage
+from engine.builder.cache.core.usage import CacheUsage
+from engine.builder.cache.usage import usage as build_usage
+from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.containers.list import list_containers
-from engine.core.build.usage import CacheUsage
 from engine.images.layer_sizes import layer_sizes
 from engine.images.list import list_images
 from engine.system.env import Usage, UsageKind, Version

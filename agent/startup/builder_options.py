@@ -9,8 +9,8 @@ from typing import Annotated
 import msgspec
 
 from api.errors import InvalidArgument
-from engine.core.build.group_limits import GroupLimits
-from engine.core.build.usage import PruneRule, check_filters
+from engine.builder.cache.core.usage import PruneRule, check_filters
+from engine.builder.executor.cgroup_limits import GroupLimits
 from engine.settings import BuilderSettings
 from process.durations import duration_ns
 

@@ -10,6 +10,7 @@ import structlog
 
 from api.errors import SkepError
 from api.types.containers import ContainerConfig
+from engine.builder.dockerfile.changes import apply_changes
 from engine.containers.changes import layer_paths
 from engine.containers.env import ContainersEnv
 from engine.containers.notify import notify
@@ -18,7 +19,6 @@ from engine.containers.record import ContainerRecord
 from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
 from engine.core.containers.merge import merge
-from engine.core.dockerfile.changes import apply_changes
 from engine.images.commit import CommitOrder, commit_image, commit_reference
 from process.cancelling import to_the_end
 

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from api.errors import InvalidArgument, Unsupported
 from api.types.containers import ContainerConfig
-from engine.core.dockerfile.changes import apply_changes
+from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.image_config import History, ImageConfigFile, RootFS, encode_config
 from engine.core.images.image_names import new_name
 from engine.core.images.manifest import Platform

@@ -8,11 +8,11 @@ from fastapi import APIRouter, Request, Response
 from api.http.bodies import Answer, Empty, StreamAnswer, while_connected
 from api.http.query import Query
 from api.types.system import BuildPruneReport
-from engine.build.classic import ClassicOrder, FilesFrom, build_classic
-from engine.build.prune import prune
-from engine.core.build.usage import reclaimed_bytes
+from engine.builder.cache.core.usage import reclaimed_bytes
+from engine.builder.cache.prune import prune
+from engine.builder.classic.build import ClassicOrder, FilesFrom, build_classic
+from engine.builder.ports.client import Login
 from engine.core.images.auth import MalformedAuth, auths_from_header
-from engine.ports.build_client import Login
 from engine.routes.build_query import build_exports, build_request, files_from, prune_rule
 from engine.routes.envs import Builds, ClassicBuilds
 from engine.routes.progress import ProgressFeed, streamed

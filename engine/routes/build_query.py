@@ -15,19 +15,19 @@ from api.go_json import decode_like_go
 from api.http.query import Query
 from api.ids import new_id
 from api.references import InvalidReference, parse_normalized
-from engine.build.classic import FilesFrom
-from engine.build.requests import BuildRequest, CacheEntry, Export
-from engine.core.build.attestations.options import read_attestations
-from engine.core.build.builtin_arguments import HOSTNAME
-from engine.core.build.export_options import check_exporter
-from engine.core.build.options import (
+from engine.builder.attestations.core.options import read_attestations
+from engine.builder.cache.core.usage import PruneRule
+from engine.builder.classic.build import FilesFrom
+from engine.builder.plan.builtin_args import HOSTNAME
+from engine.builder.plan.export_options import check_exporter
+from engine.builder.plan.options import (
     CONTEXT,
     BuildOptions,
     ContextKind,
     StepLimits,
     remote_context_kind,
 )
-from engine.core.build.usage import PruneRule
+from engine.builder.requests import BuildRequest, CacheEntry, Export
 from engine.core.images.image_filters import read_until
 from engine.core.images.image_names import check_new
 from engine.core.images.manifest import Platform

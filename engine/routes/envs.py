@@ -7,11 +7,11 @@ from typing import Annotated, Any
 
 from fastapi import Depends, Request
 
-from engine.build.classic import ClassicEnv
-from engine.build.env import BuildEnv
+from engine.builder.classic.build import ClassicEnv
+from engine.builder.env import BuildEnv
+from engine.builder.ports.server import BuildServer
 from engine.containers.env import ContainersEnv
 from engine.images.env import ImagesEnv
-from engine.ports.build_server import BuildServer
 from engine.system.env import SystemEnv
 from engine.volumes.env import VolumesEnv
 

@@ -15,7 +15,7 @@ from api.progress import (
     stream_line,
     value_line,
 )
-from engine.core.build.errors import StepFailed
+from engine.builder.dockerfile.errors import StepFailed
 from process.clock import Clock
 
 _INTERVAL_NS = 100_000_000

@@ -21,18 +21,18 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument, NotFound
 from api.http.app import Api
-from engine.adapters.build.uploaded import UploadedClient
-from engine.build.classic import ClassicEnv
-from engine.build.journal import Journal
-from engine.build.named import NamedBuilds
-from engine.build.requests import BuildRequest, Built, Export
-from engine.core.build.errors import StepFailed
-from engine.core.build.options import StepLimits
-from engine.core.build.parse import parse_dockerfile
-from engine.core.build.progress import LogNews, StatusNews, StepNews
+from engine.builder.classic.active_builds import NamedBuilds
+from engine.builder.classic.build import ClassicEnv
+from engine.builder.dockerfile.errors import StepFailed
+from engine.builder.dockerfile.parse import parse_dockerfile
+from engine.builder.plan.options import StepLimits
+from engine.builder.ports.client import BuildClient, FilesWanted, Login
+from engine.builder.ports.sessions import Trace
+from engine.builder.progress.events import LogNews, StatusNews, StepNews
+from engine.builder.progress.journal import Journal
+from engine.builder.requests import BuildRequest, Built, Export
+from engine.builder.sources.uploaded_contexts import UploadedClient
 from engine.core.images.manifest import Platform
-from engine.ports.build_client import BuildClient, FilesWanted, Login
-from engine.ports.build_sessions import Trace
 from engine.routes import build
 from tests.api.served import Client, Reply, serve
 from tests.fakes.build_client import FakeBuildClient
@@ -425,7 +425,7 @@ async def test_request_that_cannot_be_built_is_a_400(
 async def test_context_for_a_build_that_never_starts_is_refused(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("engine.build.named._UPLOAD_S", 0)
+    monkeypatch.setattr("engine.builder.classic.active_builds._UPLOAD_S", 0)
 
     reply = await post(client, context(Dockerfile="FROM a"), buildid="upload-request:lost")
 

@@ -12,10 +12,10 @@ import pytest
 
 from api.errors import InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
 from api.http.app import Api
-from engine.adapters.buildkit.deferred import DeferredBuildServer
-from engine.adapters.http2.call import Call
-from engine.adapters.http2.client import Client
-from engine.adapters.http2.server import Handler
+from engine.builder.buildkit.deferred import DeferredBuildServer
+from engine.builder.buildkit.http2.call import Call
+from engine.builder.buildkit.http2.client import Client
+from engine.builder.buildkit.http2.server import Handler
 from engine.routes import buildkit
 from process.cancelling import cancel
 from protos.buildkit.control_pb2 import CacheOptions, Exporter, SolveRequest, SolveResponse
@@ -101,7 +101,7 @@ async def test_session_that_comes_late_is_waited_for(bed: Bed) -> None:
 
 
 async def test_session_that_never_comes_is_named(bed: Bed, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("engine.adapters.buildkit.sessions._FIND_TIMEOUT_S", 0)
+    monkeypatch.setattr("engine.builder.buildkit.sessions._FIND_TIMEOUT_S", 0)
 
     with pytest.raises(NotFound, match="no active session for s"):
         await bed.build()
@@ -219,7 +219,7 @@ async def test_request_without_an_upgrade_is_refused(bed: Bed) -> None:
 async def test_solve_without_frontend_and_gateway_client_ends(
     bed: Bed, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("engine.adapters.buildkit.builds._GATEWAY_TIMEOUT_S", 0)
+    monkeypatch.setattr("engine.builder.buildkit.builds._GATEWAY_TIMEOUT_S", 0)
 
     with pytest.raises(InvalidArgument, match="names no frontend"):
         await bed.build(Frontend="")

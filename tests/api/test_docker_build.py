@@ -17,8 +17,8 @@ from starlette.responses import Response
 
 from api.http.app import Api
 from api.http.bodies import Whole
-from engine.adapters.buildkit.deferred import DeferredBuildServer
-from engine.build.requests import Export
+from engine.builder.buildkit.deferred import DeferredBuildServer
+from engine.builder.requests import Export
 from engine.routes import buildkit
 from tests.api.served import Client, serve
 from tests.docker_plugins import CONFIGS, needs_plugins

@@ -13,13 +13,13 @@ from pathlib import Path
 import pytest
 
 from api.errors import InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
-from engine.adapters.build.downloads import Downloads, WrongChecksum
-from engine.adapters.build.files import BuildFilesOnDisk
-from engine.adapters.build.kept_sources import KeptSources
-from engine.adapters.build.sources import BuildSourcesOnDisk
-from engine.core.build.git_address import parse_git_address
-from engine.core.build.steps import InlineFiles, RemoteFile
-from engine.ports.build_sources import GitAccess, LentFiles
+from engine.builder.fileops.files import BuildFilesOnDisk
+from engine.builder.plan.git_url import parse_git_address
+from engine.builder.plan.steps import InlineFiles, RemoteFile
+from engine.builder.ports.sources import GitAccess, LentFiles
+from engine.builder.sources.disk import BuildSourcesOnDisk
+from engine.builder.sources.http_download import Downloads, WrongChecksum
+from engine.builder.sources.source_cache import KeptSources
 from process.clock import SystemClock
 from tests.root.build_servers import CONTENT, GitServer, Site, listening, serving, serving_git
 from tests.root.build_tree import fill, listing

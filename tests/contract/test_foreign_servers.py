@@ -10,9 +10,9 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from engine.adapters.build.downloads import Downloads
-from engine.adapters.build.kept_sources import KeptSources
-from engine.core.build.steps import RemoteFile
+from engine.builder.plan.steps import RemoteFile
+from engine.builder.sources.http_download import Downloads
+from engine.builder.sources.source_cache import KeptSources
 from manager.adapters import http_client
 from process.clock import SystemClock
 from tests.certificates import make_certificates

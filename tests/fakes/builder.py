@@ -10,18 +10,18 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 
 from api.errors import NotFound, Unsupported
-from engine.adapters.buildkit.builder import Builder
-from engine.build.journal import Journal
-from engine.build.requests import BuildRequest, Built, BuiltImage, Export
-from engine.build.sources import Sources
-from engine.core.build.errors import StepFailed
-from engine.core.build.instructions import Dockerfile, Lines
-from engine.core.build.progress import CANCELED, LogNews, StepNews
-from engine.core.build.steps import Target
-from engine.core.build.usage import CacheUsage, PruneRule
+from engine.builder.buildkit.builder import Builder
+from engine.builder.cache.core.usage import CacheUsage, PruneRule
+from engine.builder.dockerfile.errors import StepFailed
+from engine.builder.dockerfile.instructions import Dockerfile, Lines
+from engine.builder.plan.steps import Target
+from engine.builder.ports.client import BuildClient, FilesWanted, Login
+from engine.builder.progress.events import CANCELED, LogNews, StepNews
+from engine.builder.progress.journal import Journal
+from engine.builder.requests import BuildRequest, Built, BuiltImage, Export
+from engine.builder.sources.fetch import Sources
 from engine.core.images.image_config import ImageConfigFile
 from engine.core.images.manifest import Platform
-from engine.ports.build_client import BuildClient, FilesWanted, Login
 
 MACHINE = Platform(os="linux", architecture="amd64")
 DIGEST = f"sha256:{'5' * 64}"

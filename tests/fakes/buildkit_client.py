@@ -8,11 +8,11 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from api.errors import SkepError
-from engine.adapters.buildkit.send_folder import send_folder
-from engine.adapters.http2.call import Call
-from engine.adapters.http2.client import Client
-from engine.adapters.http2.server import Handler, Server
-from engine.adapters.http2.status import code_of
+from engine.builder.buildkit.http2.call import Call
+from engine.builder.buildkit.http2.client import Client
+from engine.builder.buildkit.http2.server import Handler, Server
+from engine.builder.buildkit.http2.status import code_of
+from engine.builder.buildkit.send_folder import send_folder
 from process.cancelling import cancel
 from tests.fakes.carrier import SocketCarrier
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from engine.adapters.http2.call import Call, Headers
-from engine.adapters.http2.client import Client
+from engine.builder.buildkit.http2.call import Call, Headers
+from engine.builder.buildkit.http2.client import Client
 
 
 class SocketCarrier:

@@ -21,10 +21,10 @@ from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import NodeDescription
 from api.types.tasks import TaskStatus
-from engine.adapters.buildkit.history import PastBuild
-from engine.build.record import CacheFolderRecord, StepRecord
+from engine.builder.buildkit.history import PastBuild
+from engine.builder.cache.record import CacheFolderRecord, StepRecord
+from engine.builder.progress.events import LogNews, StatusNews, StepNews, WarningNews
 from engine.containers.record import ContainerRecord
-from engine.core.build.progress import LogNews, StatusNews, StepNews, WarningNews
 from engine.images.record import ImageRecord, LayerRecord
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.volumes.record import VolumeRecord

@@ -13,17 +13,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from engine.build.build import build, release
-from engine.build.course import Course, under_way
-from engine.build.env import BuildEnv
-from engine.build.export import export
-from engine.build.journal import Journal
-from engine.build.requests import BuildRequest, Built, Export
-from engine.build.solve import solve
-from engine.core.build.instructions import Lines
-from engine.core.build.options import BuildOptions
-from engine.core.build.progress import LogNews, StepNews
-from engine.core.build.steps import (
+from engine.builder.build import build, release
+from engine.builder.dockerfile.instructions import Lines
+from engine.builder.env import BuildEnv
+from engine.builder.exporters.export import export
+from engine.builder.plan.options import BuildOptions
+from engine.builder.plan.steps import (
     Action,
     CopyFiles,
     CopyPart,
@@ -33,10 +28,15 @@ from engine.core.build.steps import (
     Step,
     UseImage,
 )
+from engine.builder.ports.files import FileTree
+from engine.builder.progress.events import LogNews, StepNews
+from engine.builder.progress.journal import Journal
+from engine.builder.requests import BuildRequest, Built, Export
+from engine.builder.solver.job import Course, under_way
+from engine.builder.solver.solve import solve
 from engine.engine import Engine, start
 from engine.images.load import load
 from engine.images.record import ImageRecord
-from engine.ports.build_files import FileTree
 from engine.settings import LiveSettings, Settings
 from tests import lane
 from tests.fakes.build_client import FakeBuildClient

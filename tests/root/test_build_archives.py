@@ -16,7 +16,7 @@ import pytest
 import zstandard
 
 from api.errors import InvalidArgument
-from engine.core.build.steps import RemoteFile
+from engine.builder.plan.steps import RemoteFile
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from tests.root.build_tree import BuildTree, facts, fill, listing
 from tests.root.node import wait_until

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.build.errors import NoSuchSource
-from engine.core.build.owners import NamesWithLink
+from engine.builder.dockerfile.errors import NoSuchSource
+from engine.builder.fileops.core.chown import NamesWithLink
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.core.runtime.users import NoSuchUser
 from tests.root.build_tree import BuildTree, facts, fill, listing

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.build import jobs
-from engine.adapters.build.digest import TooMuch
-from engine.adapters.build.files import BuildFilesOnDisk
-from engine.core.build.errors import NoSuchSource
-from engine.core.build.steps import CopyPart, StepFiles
-from engine.ports.build_files import FileTree
+from engine.builder.dockerfile.errors import NoSuchSource
+from engine.builder.fileops import jobs
+from engine.builder.fileops.content_hash import TooMuch
+from engine.builder.fileops.files import BuildFilesOnDisk
+from engine.builder.plan.steps import CopyPart, StepFiles
+from engine.builder.ports.files import FileTree
 from tests.root.build_tree import BuildTree, fill
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

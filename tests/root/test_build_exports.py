@@ -13,8 +13,8 @@ import pytest
 import pytest_asyncio
 
 from api.errors import Unsupported
-from engine.build.export import export
-from engine.build.requests import Export
+from engine.builder.exporters.export import export
+from engine.builder.requests import Export
 from engine.images.load import load
 from engine.images.remove import remove
 from tests.fakes.layout_store import LayoutStore

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from api.errors import Expired
-from engine.core.build.errors import DockerfileError
+from engine.builder.dockerfile.errors import DockerfileError
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.settings import BuilderSettings
 from process.cancelling import cancel

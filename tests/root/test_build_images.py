@@ -11,16 +11,16 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from engine.build.answer import answer
-from engine.build.export import export
-from engine.build.prune import prune
-from engine.build.requests import Export
-from engine.build.usage import usage
-from engine.build.views import viewing
-from engine.core.build.errors import DockerfileError
-from engine.core.build.instructions import Lines
-from engine.core.build.progress import WarningNews
-from engine.core.build.usage import PruneRule, reclaimed_bytes
+from engine.builder.cache.core.usage import PruneRule, reclaimed_bytes
+from engine.builder.cache.prune import prune
+from engine.builder.cache.usage import usage
+from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.dockerfile.instructions import Lines
+from engine.builder.exporters.export import export
+from engine.builder.progress.events import WarningNews
+from engine.builder.requests import Export
+from engine.builder.solver.views import viewing
+from engine.builder.subrequests import answer
 from engine.core.images.digest import blob_member
 from engine.images.load import load
 from engine.images.remove import remove

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from engine.core.build.errors import DockerfileError
-from engine.core.build.group_limits import GroupLimits
-from engine.core.build.options import StepLimits
+from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.executor.cgroup_limits import GroupLimits
+from engine.builder.plan.options import StepLimits
 from engine.settings import BuilderSettings
 from tests.root.build_bed import Bed, Chain, build_bed
 from tests.root.conftest import new_node, with_busybox

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from engine.build.build import build, release
-from engine.core.build.attestations.options import ProvenanceOptions
-from engine.core.build.attestations.provenance import provenance
-from engine.core.build.errors import DockerfileError
+from engine.builder.attestations.core.options import ProvenanceOptions
+from engine.builder.attestations.core.provenance import provenance
+from engine.builder.build import build, release
+from engine.builder.dockerfile.errors import DockerfileError
 from tests.root.build_bed import Bed, build_bed
 from tests.root.build_servers import CONTENT, GitServer, Site, listening, serving
 from tests.root.test_images_unpack import entry, packed

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.build.errors import DockerfileError
-from engine.core.build.options import StepLimits
+from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.plan.options import StepLimits
 from engine.settings import BuilderSettings
 from tests.root.build_bed import build_bed
 

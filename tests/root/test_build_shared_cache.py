@@ -10,12 +10,12 @@ import pytest
 import pytest_asyncio
 
 from api.errors import Unsupported
-from engine.build.build import build, release
-from engine.build.export import export
-from engine.build.prune import prune
-from engine.build.requests import CacheEntry, Export
-from engine.core.build.progress import StepNews
-from engine.core.build.usage import PruneRule
+from engine.builder.build import build, release
+from engine.builder.cache.core.usage import PruneRule
+from engine.builder.cache.prune import prune
+from engine.builder.exporters.export import export
+from engine.builder.progress.events import StepNews
+from engine.builder.requests import CacheEntry, Export
 from engine.images.push import push
 from engine.images.remove import remove
 from tests.root.build_bed import Bed, build_bed

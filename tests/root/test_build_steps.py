@@ -13,12 +13,10 @@ import pytest
 import pytest_asyncio
 
 from api.errors import SkepError
-from engine.build.solve import solve
-from engine.core.build.errors import DockerfileError, StepFailed
-from engine.core.build.instructions import Lines
-from engine.core.build.options import StepLimits
-from engine.core.build.progress import CANCELED, StepNews
-from engine.core.build.steps import (
+from engine.builder.dockerfile.errors import DockerfileError, StepFailed
+from engine.builder.dockerfile.instructions import Lines
+from engine.builder.plan.options import StepLimits
+from engine.builder.plan.steps import (
     CopyFiles,
     CopyPart,
     MakeDirectory,
@@ -26,6 +24,8 @@ from engine.core.build.steps import (
     RunCommand,
     StepFiles,
 )
+from engine.builder.progress.events import CANCELED, StepNews
+from engine.builder.solver.solve import solve
 from engine.settings import RuntimeBinary
 from process.cancelling import cancel
 from tests.root.build_bed import CONTEXT, Bed, build_bed

@@ -10,16 +10,16 @@ import hpack
 from api.errors import SkepError
 from api.types.containers import ContainerConfig
 from bench.fuzz.target import Shape, Target
-from engine.adapters.http2.call import Call
-from engine.adapters.http2.frames import END_HEADERS, PREFACE, Kind, pack
-from engine.adapters.http2.server import Server
-from engine.core.build.checks import check_dockerfile, open_findings
-from engine.core.build.ignore import read_ignore
-from engine.core.build.options import BuildOptions
-from engine.core.build.parse import parse_dockerfile
-from engine.core.build.path_patterns import PathPatterns
-from engine.core.build.plan import plan_build
-from engine.core.build.steps import BaseImage, ImageWanted, MissingImages
+from engine.builder.buildkit.http2.call import Call
+from engine.builder.buildkit.http2.frames import END_HEADERS, PREFACE, Kind, pack
+from engine.builder.buildkit.http2.server import Server
+from engine.builder.dockerfile.dockerignore import read_ignore
+from engine.builder.dockerfile.parse import parse_dockerfile
+from engine.builder.dockerfile.path_patterns import PathPatterns
+from engine.builder.linter.lint import check_dockerfile, open_findings
+from engine.builder.plan.options import BuildOptions
+from engine.builder.plan.plan import plan_build
+from engine.builder.plan.steps import BaseImage, ImageWanted, MissingImages
 from engine.core.images.image_config import ImageConfigFile
 from engine.core.images.manifest import Platform
 

@@ -6,6 +6,6 @@ import sys
 
 if __name__ == "__main__":
     sys.path.insert(0, __file__.removesuffix("/engine/adapters/build/start.py"))
-    from engine.adapters.build.worker import main
+    from engine.builder.fileops.worker import main
 
     sys.exit(main())

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from engine.adapters.openat2 import open_in_root
 from engine.adapters.tree_copy import dress
-from engine.ports.step_trees import Place
+from engine.builder.ports.step_trees import Place
 
 _LINKS = 40
 _MODE = 0o755

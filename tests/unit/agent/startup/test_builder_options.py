@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from agent.startup.config import InvalidConfiguration, make_config
-from engine.core.build.group_limits import GroupLimits
-from engine.core.build.usage import PruneRule
+from engine.builder.cache.core.usage import PruneRule
+from engine.builder.executor.cgroup_limits import GroupLimits
 from engine.settings import BuilderSettings
 
 HOUR_NS = 3600 * 10**9

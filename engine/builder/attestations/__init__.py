@@ -1,0 +1,1 @@
+"""Attestations of built images: provenance and SBOMs."""

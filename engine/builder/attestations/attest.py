@@ -1,0 +1,116 @@
+"""Attest what was built: its provenance, and the lists of packages that a generator made."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+
+import msgspec
+
+from api.errors import InvalidArgument
+from api.ids import new_id
+from engine.builder.attestations.core.provenance import predicate_type, provenance
+from engine.builder.attestations.core.statement import Attestation, read_lists, statement, subject
+from engine.builder.env import BuildEnv
+from engine.builder.plan.export_options import read_flag
+from engine.builder.plan.sbom_scan import LISTS
+from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles
+from engine.builder.ports.files import FileTree, NewLayer
+from engine.builder.requests import Built, BuiltImage
+from engine.builder.solver.views import viewing
+from engine.core.images.manifest import Descriptor
+from process.cancelling import to_the_end
+
+_PROVENANCE = "provenance.json"
+_MODE = 0o600
+
+
+def is_attested(built: Built, attributes: Mapping[str, str], *, by_itself: bool) -> bool:
+    """Tell whether an exported image shall have attestations with it.
+
+    `by_itself`: also those that buildx asks for without a word of the user; the exporter's
+    attribute `attestation-inline` decides otherwise.
+    """
+    if is_asked_for(built):
+        return True
+    wish = read_flag(attributes, "attestation-inline")
+    return built.attestations.provenance is not None and (by_itself if wish is None else wish)
+
+
+def is_asked_for(built: Built) -> bool:
+    """Tell whether a user wants attestations, and not buildx alone."""
+    provenance = built.attestations.provenance
+    is_wish = provenance is not None and not provenance.is_inline_only
+    return is_wish or bool(built.attestations.generator)
+
+
+async def attestations_of(
+    env: BuildEnv,
+    built: Built,
+    image: BuiltImage,
+    *,
+    is_inline: bool,
+    layers: Sequence[Descriptor] = (),
+) -> list[Attestation]:
+    """Return what the client wants attested of an image; `layers` are those that travel.
+
+    `is_inline`: the image goes along. Errors: InvalidArgument (what the generator wrote).
+    """
+    found = []
+    if image.scan:
+        async with viewing(env, image.scan) as files:
+            lists = await env.files.read_folder(files, LISTS)
+        found += await asyncio.to_thread(read_lists, lists)
+    options = built.attestations.provenance
+    if options and image.recipe and (is_inline or not options.is_inline_only):
+        now_ns = env.containers.host.clock.now_ns()
+        told = provenance(image.recipe, image.target, options, now_ns, layers)
+        kind, content = predicate_type(options), msgspec.json.encode(told)
+        found.append(Attestation(_PROVENANCE, kind, content))
+    return found
+
+
+@asynccontextmanager
+async def attested_view(
+    env: BuildEnv, built: Built, image: BuiltImage, attributes: Mapping[str, str]
+) -> AsyncIterator[FileTree]:
+    """Lend an image's files, beside them a statement about all of them for each attestation.
+
+    `attributes`: `attestation-prefix` is what the statements' names begin with.
+    Errors:  InvalidArgument, and those of `viewing`.
+    """
+    prefix = attributes.get("attestation-prefix", "")
+    if "/" in prefix or "\0" in prefix:
+        raise InvalidArgument(f"invalid attestation-prefix {prefix[:200]!r}: it is part of a name")
+    found = await attestations_of(env, built, image, is_inline=False)
+    async with viewing(env, image.tree) as files:
+        if not found:
+            yield files
+            return
+        checksums = await env.files.checksums(files)
+    subjects = [subject(path, digest) for path, digest in checksums.items()]
+    documents = InlineFiles(
+        tuple(
+            (prefix + each.name, msgspec.json.format(statement(each, subjects), indent=2))
+            for each in found
+        ),
+        mode=_MODE,
+    )
+    tree_id = new_id()
+    try:
+        root = await env.trees.begin(tree_id, env.cache.places(image.tree))
+        await _write(env, documents, root_layer=NewLayer(root))
+        yield FileTree(root)
+    finally:
+        await to_the_end(env.trees.discard(tree_id))
+
+
+async def _write(env: BuildEnv, documents: InlineFiles, root_layer: NewLayer) -> None:
+    lent = await env.sources.inline(documents)
+    try:
+        copy = CopyFiles(parts=(CopyPart(source=documents),), destination="/")
+        ids = env.containers.settings.current.id_maps
+        await env.files.copy([FileTree(lent.tree.root)], copy, root_layer, ids)
+    finally:
+        lent.give_back()

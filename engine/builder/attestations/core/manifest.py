@@ -1,0 +1,81 @@
+"""A manifest that holds attestations, as an index lists it beside the image that they are about.
+
+Source:  BuildKit's documentation, "Image attestation storage".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from engine.builder.attestations.core.statement import Attestation, Subject, statement
+from engine.core.images.digest import digest_of
+from engine.core.images.manifest import (
+    DOCKER_MANIFEST,
+    OCI_CONFIG,
+    OCI_LAYER,
+    OCI_MANIFEST,
+    Descriptor,
+    Manifest,
+    read_manifest,
+)
+from engine.core.images.push_plan import encode_manifest
+
+STATEMENT = "application/vnd.in-toto+json"
+PREDICATE_TYPE = "in-toto.io/predicate-type"
+_UNKNOWN = "unknown"
+
+
+def attestation_manifest(
+    attestations: Sequence[Attestation], subjects: Sequence[Subject]
+) -> tuple[Manifest, list[bytes]]:
+    """Return the manifest, and the blobs that it lists: a configuration first, then statements."""
+    documents = [statement(each, subjects) for each in attestations]
+    layers = [
+        _describe(STATEMENT, document, {PREDICATE_TYPE: each.predicate_type})
+        for each, document in zip(attestations, documents, strict=True)
+    ]
+    config: dict[str, Any] = {
+        "architecture": _UNKNOWN,
+        "os": _UNKNOWN,
+        "config": {},
+        "rootfs": {"type": "layers", "diff_ids": [layer.digest for layer in layers]},
+    }
+    configuration = msgspec.json.encode(config)
+    manifest = Manifest(
+        schemaVersion=2,
+        mediaType=OCI_MANIFEST,
+        config=_describe(OCI_CONFIG, configuration, {}),
+        layers=layers,
+    )
+    return manifest, [configuration, *documents]
+
+
+def in_oci_form(manifest: Manifest) -> Manifest:
+    """Return an image's manifest with OCI's media types, as an index of OCI's lists it."""
+    if manifest.mediaType != DOCKER_MANIFEST:
+        return manifest
+    return replace(
+        manifest,
+        mediaType=OCI_MANIFEST,
+        config=replace(manifest.config, mediaType=OCI_CONFIG),
+        layers=[replace(each, mediaType=f"{OCI_LAYER}+gzip") for each in manifest.layers],
+    )
+
+
+def annotated_manifest(document: bytes, annotations: Mapping[str, str]) -> bytes:
+    """Return an image's manifest with annotations, in OCI's form: Docker's form has none."""
+    manifest = read_manifest(document)
+    assert isinstance(manifest, Manifest)
+    merged = {**manifest.annotations, **annotations}
+    return encode_manifest(replace(in_oci_form(manifest), annotations=merged))
+
+
+def _describe(media_type: str, document: bytes, annotations: dict[str, str]) -> Descriptor:
+    return Descriptor(
+        mediaType=media_type, digest=digest_of(document), size=len(document),
+        annotations=annotations,
+    )  # fmt: skip

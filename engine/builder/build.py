@@ -1,0 +1,131 @@
+"""Build what a Dockerfile describes."""
+
+from __future__ import annotations
+
+import asyncio
+
+from engine.builder.attestations.capture import recipe_of, warn_of_unknown
+from engine.builder.cache.export_cache import INLINE
+from engine.builder.cache.import_cache import ImportedCache
+from engine.builder.cache.prune import collect
+from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.env import BuildEnv
+from engine.builder.linter.lint import open_findings
+from engine.builder.plan.builtin_args import INLINE_CACHE, MULTI_PLATFORM, is_enabled
+from engine.builder.plan.steps import LocalFiles, Source, StepFiles
+from engine.builder.ports.client import BuildClient
+from engine.builder.ports.files import FileTree
+from engine.builder.progress.journal import Journal
+from engine.builder.requests import BuildRequest, Built, BuiltImage
+from engine.builder.solver.job import under_way
+from engine.builder.solver.resolve_plan import CHECKS, checked_plan, tell_findings
+from engine.builder.solver.solve import solve
+from engine.builder.sources.base_images import BaseImages, end_use_of_base
+from engine.builder.sources.fetch import Sources
+from engine.builder.sources.local_context import ClientFolders
+from engine.builder.sources.read_dockerfile import Definition, read_definition
+from engine.builder.sources.remote_context import with_context
+from process.cancelling import to_the_end
+
+
+async def build(
+    env: BuildEnv, request: BuildRequest, client: BuildClient, journal: Journal
+) -> Built:
+    """Return the images that were built, their layers held until `release`.
+
+    A cancelled call ends the steps that run for it alone. The journal stays open: an export
+    follows.
+    Errors:  DockerfileError, StepFailed, and what client, registry and disk raise.
+    """
+    now_ns = env.containers.host.clock.now_ns
+    begun_ns, sources = now_ns(), Sources(env, client, journal)
+    try:
+        client = await with_context(request, client, sources)
+        definition = await read_definition(request, client, journal, now_ns)
+        images = await _build(env, request, client, journal, definition, sources, begun_ns)
+    finally:
+        sources.close()
+        env.containers.live.spawn(collect(env), f"build:{request.ref}")
+    cache_to = tuple(each for each in request.cache_to if each.kind != INLINE)
+    return Built(
+        dockerfile=definition.dockerfile,
+        images=images[: len(request.options.platforms) or 1],
+        stages=images[len(request.options.platforms) or 1 :],
+        is_list=is_enabled(request.options.arguments, MULTI_PLATFORM),
+        cache_to=cache_to,
+        attestations=request.attestations,
+    )
+
+
+async def _build(
+    env: BuildEnv,
+    request: BuildRequest,
+    client: BuildClient,
+    journal: Journal,
+    definition: Definition,
+    sources: Sources,
+    begun_ns: int,
+) -> tuple[BuiltImage, ...]:
+    """Return an image for each platform, followed by the stages that the build exports."""
+    dockerfile, now_ns = definition.dockerfile, env.containers.host.clock.now_ns
+    images = BaseImages(env, request, client, journal)
+    folders = ClientFolders(client, journal, now_ns)
+
+    async def directory(source: Source) -> FileTree:
+        assert not isinstance(source, StepFiles)
+        if isinstance(source, LocalFiles):
+            return await folders.tree(source.name)
+        return await sources.tree(source)
+
+    try:
+        findings = await asyncio.to_thread(
+            open_findings, dockerfile, request.options.arguments.get(CHECKS)
+        )
+        plan = await checked_plan(definition, request.options, images, findings)
+        tell_findings(findings, definition, journal)
+        warn_of_unknown(request, definition, journal)
+        folders.fetch(plan.local_paths, definition.ignored)
+        imported = ImportedCache(env, client, journal)
+        await imported.load(request.cache_from)
+        async with under_way(env, request.options, client, journal, directory, imported) as course:
+            trees = await solve(course, plan.steps)
+            await env.cache.note_use(course.used, now_ns())
+            recipe = recipe_of(request, definition, plan, images, sources, begun_ns)
+            built = tuple(
+                BuiltImage(
+                    target=each,
+                    tree=trees[each.tree] if each.tree else (),
+                    carries_cache=_wants_inline(request),
+                    recipe=recipe,
+                    scan=trees[each.scan] if each.scan else (),
+                    bases=tuple(images.records),
+                )
+                for each in (*plan.targets, *plan.stages)
+            )
+            for image in built:
+                env.cache.use((*image.tree, *image.scan))
+                for base in image.bases:
+                    env.cache.use_base(base)
+            return built
+    except DockerfileError as error:
+        error.filename = error.filename or dockerfile.filename
+        error.source = error.source or dockerfile.source
+        raise
+    finally:
+        images.let_go()
+        await to_the_end(folders.close())
+
+
+def _wants_inline(request: BuildRequest) -> bool:
+    """Tell whether the image shall carry its cache, by the exporter or the older build arg."""
+    return is_enabled(request.options.arguments, INLINE_CACHE) or any(
+        each.kind == INLINE for each in request.cache_to
+    )
+
+
+def release(env: BuildEnv, built: Built) -> None:
+    """Let `prune` remove what a build gave; what an export made of it stays."""
+    for image in (*built.images, *built.stages):
+        env.cache.end_use((*image.tree, *image.scan))
+        for base in image.bases:
+            end_use_of_base(env, base)

@@ -1,0 +1,145 @@
+"""The service Control: builds as a whole, the cache, and what is known of the builder."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncGenerator, Mapping
+
+from api.errors import SkepError, Unsupported
+from engine.builder.buildkit.builder import Builder
+from engine.builder.buildkit.builds import Builds, ClientBuild
+from engine.builder.buildkit.errors import Returned, to_status
+from engine.builder.buildkit.history import BuildHistory
+from engine.builder.buildkit.history_records import listen, to_past
+from engine.builder.buildkit.http2.call import Call
+from engine.builder.buildkit.http2.methods import many, one
+from engine.builder.buildkit.http2.server import Handler
+from engine.builder.buildkit.http2.status import CANCELLED
+from engine.builder.buildkit.progress import to_responses
+from engine.builder.buildkit.solver import Solver, read_exports
+from engine.builder.buildkit.tunnel import Tunnel
+from engine.builder.buildkit.usage import to_filters, to_record, to_rule
+from engine.builder.buildkit.worker import builder_version, worker
+from engine.builder.cache.core.usage import fits
+from engine.builder.plan.export_options import check_exporter
+from engine.builder.progress.events import CANCELED
+from process.cancelling import to_the_end
+from protos.buildkit import control_pb2 as wire
+from protos.buildkit.status_pb2 import Status
+
+
+class Control:
+    """Answers the service's methods."""
+
+    def __init__(
+        self, builder: Builder, solver: Solver, builds: Builds, history: BuildHistory
+    ) -> None:
+        self._builder = builder
+        self._solver = solver
+        self._builds = builds
+        self._history = history
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """Return the methods by their paths."""
+        methods = {
+            "ListWorkers": one(wire.ListWorkersRequest, self._list_workers),
+            "Info": one(wire.InfoRequest, self._info),
+            "Solve": one(wire.SolveRequest, self._solve),
+            "Status": many(wire.StatusRequest, self._status),
+            "Session": self._session,
+            "DiskUsage": one(wire.DiskUsageRequest, self._disk_usage),
+            "Prune": many(wire.PruneRequest, self._prune),
+            "ListenBuildHistory": many(wire.BuildHistoryRequest, self._listen),
+            "UpdateBuildHistory": one(wire.UpdateBuildHistoryRequest, self._update_history),
+        }
+        return {f"/moby.buildkit.v1.Control/{name}": each for name, each in methods.items()}
+
+    async def _list_workers(self, _: wire.ListWorkersRequest, __: Call) -> wire.ListWorkersResponse:
+        return wire.ListWorkersResponse(record=[await worker(self._builder)])
+
+    async def _info(self, _: wire.InfoRequest, __: Call) -> wire.InfoResponse:
+        return wire.InfoResponse(buildkitVersion=builder_version(self._builder))
+
+    async def _solve(self, request: wire.SolveRequest, _: Call) -> wire.SolveResponse:
+        """Run a build to its end; a client that resets the call cancels it."""
+        build = self._builds.begin(request)
+        outcome: dict[str, str] | Status = Status(code=CANCELLED, message=CANCELED)
+        try:
+            outcome = await self._run(build)
+        except SkepError as error:
+            outcome = to_status(error)
+            raise
+        finally:
+            await build.stop()
+            self._builds.end(build)
+            if not request.Internal:
+                await to_the_end(self._keep(build, outcome))
+        return wire.SolveResponse(ExporterResponse=outcome)
+
+    async def _keep(self, build: ClientBuild, outcome: dict[str, str] | Status) -> None:
+        """Add a build that has ended to the history."""
+        past, documents = await to_past(build, outcome, time.time_ns())
+        await self._history.add(past, build.journal.news, documents)
+
+    async def _run(self, build: ClientBuild) -> dict[str, str]:
+        """Return what the client is told of the export."""
+        request = build.request
+        if request.HasField("SourcePolicy"):
+            raise Unsupported("source policies are not supported")
+        if getattr(request.Definition, "def"):
+            raise Unsupported("LLB definitions are not supported: use the frontend dockerfile.v0")
+        for export in read_exports(request):
+            check_exporter(export.kind, export.attributes)
+        if request.Frontend:
+            # The way of clients before 2022: all is in this one call.
+            result = await self._solver.solve(
+                build, request.Frontend, request.FrontendAttrs, request.FrontendInputs
+            )
+        else:
+            returned = await build.wait_for_return()
+            if returned.HasField("error"):
+                raise Returned(returned.error)
+            result = returned.result
+        return await self._solver.export(build, result)
+
+    async def _status(
+        self, request: wire.StatusRequest, _: Call
+    ) -> AsyncGenerator[wire.StatusResponse, None]:
+        """Yield a build's progress from its beginning to its end; also of one that has ended."""
+        if request.Ref not in self._builds and await self._history.has(request.Ref):
+            for response in to_responses(await self._history.news(request.Ref)):
+                yield response
+            return
+        build = await self._builds.find(request.Ref)
+        async for news in build.journal.follow():
+            for response in to_responses(news):
+                yield response
+
+    async def _session(self, call: Call) -> None:
+        """Attend a session inside of this call until the client ends it."""
+        await self._solver.sessions.serve(Tunnel(call), call.headers)
+
+    async def _disk_usage(self, request: wire.DiskUsageRequest, _: Call) -> wire.DiskUsageResponse:
+        filters = to_filters(request.filter)
+        found = [each for each in await self._builder.usage() if fits(each, filters)]
+        return wire.DiskUsageResponse(record=map(to_record, found))
+
+    async def _prune(
+        self, request: wire.PruneRequest, _: Call
+    ) -> AsyncGenerator[wire.UsageRecord, None]:
+        for entry in await self._builder.prune(to_rule(request)):
+            yield to_record(entry)
+
+    def _listen(
+        self, request: wire.BuildHistoryRequest, _: Call
+    ) -> AsyncGenerator[wire.BuildHistoryEvent, None]:
+        return listen(self._history, self._builds, request)
+
+    async def _update_history(
+        self, request: wire.UpdateBuildHistoryRequest, _: Call
+    ) -> wire.UpdateBuildHistoryResponse:
+        if request.Delete:
+            await self._history.remove(request.Ref)
+        elif not request.Finalize:
+            await self._history.pin(request.Ref, is_pinned=request.Pinned)
+        return wire.UpdateBuildHistoryResponse()

@@ -1,0 +1,53 @@
+"""How the images of past builds came to be, as clients find and read it."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+import msgspec
+
+from engine.builder.attestations.core.manifest import PREDICATE_TYPE, STATEMENT
+from engine.builder.attestations.core.options import ProvenanceOptions
+from engine.builder.attestations.core.provenance import predicate_type, provenance
+from engine.builder.buildkit.builds import ClientBuild
+from engine.builder.buildkit.history import PastBuild, PastProvenance
+from engine.core.images.digest import digest_of
+from engine.core.images.platform import write_platform
+from protos.buildkit.control_pb2 import BuildResultInfo, Descriptor
+
+_FULL = ProvenanceOptions(is_full=True)
+_MOST_BYTES = 8 << 20
+
+
+def provenance_of(build: ClientBuild) -> tuple[list[PastProvenance], list[str]]:
+    """Return what is kept of each image of a build, and the documents. Takes a while."""
+    found, documents = [], []
+    for image in build.built[-1].images if build.built else ():
+        if image.recipe is None:
+            continue
+        told = provenance(image.recipe, image.target, _FULL, time.time_ns())
+        content = msgspec.json.encode(told)
+        if len(content) <= _MOST_BYTES:
+            platform = write_platform(image.target.platform)
+            found.append(PastProvenance(platform, digest_of(content), len(content)))
+            documents.append(content.decode())
+    return found, documents
+
+
+def to_results(build: PastBuild) -> dict[str, Any]:
+    """Return the fields of a record by which clients find the documents."""
+    found = {
+        each.platform: BuildResultInfo(
+            Attestations=[
+                Descriptor(
+                    media_type=STATEMENT,
+                    digest=each.digest,
+                    size=each.size,
+                    annotations={PREDICATE_TYPE: predicate_type(_FULL)},
+                )
+            ]
+        )
+        for each in build.provenance
+    }
+    return {"Results": found} if len(found) > 1 else {"Result": next(iter(found.values()), None)}

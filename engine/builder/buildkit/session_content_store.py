@@ -1,0 +1,180 @@
+"""A content store of a client: a folder of its own with blobs by digest."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from google.protobuf.message import DecodeError
+
+from api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
+from api.ids import new_id
+from api.references import Reference
+from api.types.registry import AuthConfig
+from engine.adapters.registry.registry_download import BlobFile
+from engine.builder.buildkit.http2.call import Call
+from engine.builder.buildkit.sessions import Session
+from engine.core.images.digest import algorithm_of, digest_of
+from engine.core.images.manifest import MAX_MANIFEST_BYTES, Descriptor
+from engine.core.images.registry_search import SearchResult
+from engine.ports.registry import FetchedManifest, Upload
+from protos.buildkit import content_pb2 as wire
+
+_SERVICE = "/containerd.services.content.v1.Content"
+_INFO, _READ, _WRITE, _ABORT = (f"{_SERVICE}/{name}" for name in ("Info", "Read", "Write", "Abort"))
+_HEADER = "buildkit-attachable-store-id"
+_PIECE_BYTES = 1 << 20
+_ONLY_BLOBS = "a folder of the client has no names of images, only blobs"
+
+
+class ClientStore:
+    """Fulfils `Registry`: references count by their digests alone.
+
+    A blob is there once it is complete, and nothing is deleted or replaced: what the client's index
+    names stays readable, however a transfer ends.
+    """
+
+    def __init__(self, session: Session, name: str) -> None:
+        """Begin. name: as the client calls the store, such as `local:DIR`."""
+        self._session = session
+        self._headers = [(_HEADER, name)]
+
+    async def manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
+        """Fulfil `Registry.manifest`."""
+        digest = reference.digest
+        document = await self._content(digest, MAX_MANIFEST_BYTES)
+        if digest_of(document, algorithm_of(digest)) != digest:
+            raise InvalidArgument(f"manifest verification failed for digest {digest}")
+        return FetchedManifest("", digest, document)
+
+    async def read_blob(
+        self, reference: Reference, blob: Descriptor, auth: AuthConfig | None
+    ) -> bytes:
+        """Fulfil `Registry.read_blob`."""
+        return await self._content(blob.digest, blob.size)
+
+    async def download(
+        self,
+        reference: Reference,
+        blob: Descriptor,
+        auth: AuthConfig | None,
+        path: Path,
+        progress: Callable[[int], None],
+    ) -> None:
+        """Fulfil `Registry.download`."""
+        async with BlobFile.open(path, blob.size, progress) as file:
+            if not file.is_whole:
+                await file.take(self._read(blob.digest, file.size))
+            if not file.is_whole:
+                raise InvalidArgument(f"{blob.digest} has {file.size} bytes, not {blob.size}")
+
+    async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
+        """Fulfil `Registry.tags`."""
+        raise Unsupported(_ONLY_BLOBS)
+
+    async def blob_size(
+        self, reference: Reference, digest: str, auth: AuthConfig | None
+    ) -> int | None:
+        """Fulfil `Registry.blob_size`."""
+        try:
+            return await self._size(digest)
+        except NotFound:
+            return None
+
+    async def mount(
+        self, reference: Reference, digest: str, origins: Sequence[str], auth: AuthConfig | None
+    ) -> str:
+        """Fulfil `Registry.mount`: there is but one repository."""
+        return ""
+
+    async def upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
+        """Fulfil `Registry.upload`."""
+        await self._put(content.pieces(), content.descriptor)
+
+    async def put_manifest(
+        self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None
+    ) -> None:
+        """Fulfil `Registry.put_manifest`; the client itself gives it a name."""
+        await self._put(_once(document), lambda: (digest_of(document), len(document)))
+
+    async def search(self, domain: str, query: str, auth: AuthConfig | None) -> list[SearchResult]:
+        """Fulfil `Registry.search`."""
+        raise Unsupported(_ONLY_BLOBS)
+
+    async def login(self, auth: AuthConfig) -> str:
+        """Fulfil `Registry.login`."""
+        raise Unsupported(_ONLY_BLOBS)
+
+    async def close(self) -> None:
+        """Fulfil `Registry.close`: the session is closed by its client."""
+
+    async def _content(self, digest: str, limit: int) -> bytes:
+        """Return a small blob."""
+        if await self._size(digest) > limit:
+            raise InvalidArgument(f"{digest} is larger than {limit} bytes")
+        return b"".join([piece async for piece in self._read(digest)])
+
+    async def _read(self, digest: str, offset: int = 0) -> AsyncIterator[bytes]:
+        request = wire.ReadContentRequest(digest=digest, offset=offset)
+        async with self._session.call(_READ, self._headers) as call:
+            call.post(request.SerializeToString())
+            call.finish()
+            while messages := await call.receive():
+                for message in messages:
+                    yield _data(message)
+
+    async def _size(self, digest: str) -> int:
+        request = wire.InfoRequest(digest=digest)
+        found = await self._session.ask(_INFO, request, wire.InfoResponse, self._headers)
+        return found.info.size
+
+    async def _put(
+        self, pieces: AsyncIterator[bytes], descriptor: Callable[[], tuple[str, int]]
+    ) -> None:
+        """Write a blob, whose digest is known once all pieces came; a failure leaves none."""
+        ref = f"skep-{new_id()}"
+        try:
+            async with self._session.call(_WRITE, self._headers) as call:
+                await _send(call, ref, pieces, descriptor)
+        except Conflict:
+            return  # the blob is there already
+        except BaseException:
+            with suppress(SkepError):
+                await self._session.ask(
+                    _ABORT, wire.AbortRequest(ref=ref), wire.AbortResponse, self._headers
+                )
+            raise
+
+
+async def _send(
+    call: Call, ref: str, pieces: AsyncIterator[bytes], descriptor: Callable[[], tuple[str, int]]
+) -> None:
+    offset = 0
+    async for piece in pieces:
+        for at in range(0, len(piece), _PIECE_BYTES):
+            data = piece[at : at + _PIECE_BYTES]
+            await _exchange(call, action=wire.WRITE, ref=ref, offset=offset, data=data)
+            offset += len(data)
+    digest, size = descriptor()
+    await _exchange(call, action=wire.COMMIT, ref=ref, offset=offset, total=size, expected=digest)
+    call.finish()
+
+
+async def _exchange(call: Call, **fields: Any) -> None:
+    """Send a message, and wait for its answer: that it was written."""
+    await call.send(wire.WriteContentRequest(**fields).SerializeToString())
+    if not await call.receive():
+        raise Unavailable("the client ended the transfer of a blob too early")
+
+
+async def _once(document: bytes) -> AsyncIterator[bytes]:
+    yield document
+
+
+def _data(message: bytes) -> bytes:
+    try:
+        return wire.ReadContentResponse.FromString(message).data
+    except DecodeError as error:
+        raise InvalidArgument("the client sent a piece of a blob that is none") from error

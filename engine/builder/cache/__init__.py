@@ -1,0 +1,1 @@
+"""The build cache: its records, pruning, import and export."""

@@ -1,0 +1,1 @@
+"""Cache keys, cache manifests and pruning rules, without any I/O."""

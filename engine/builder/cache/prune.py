@@ -1,0 +1,70 @@
+"""Free disk space that the build cache takes: when asked, and by itself after builds."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from engine.builder.cache.core.usage import (
+    FOLDERS,
+    REGULAR,
+    CacheUsage,
+    PruneRule,
+    check_filters,
+    default_rule,
+    plan_prune,
+    reclaimed_bytes,
+)
+from engine.builder.cache.usage import usage
+from engine.builder.env import BuildEnv
+from engine.builder.solver.layers import remove_doubles
+from engine.images.release import release
+
+# Cache directories may hold many files: after builds they are counted now and then.
+_SIZES_NS = 600 * 10**9
+
+
+async def prune(env: BuildEnv, rule: PruneRule) -> list[CacheUsage]:
+    """Delete what a rule says, and return it; clients are told by an event.
+
+    Errors:  InvalidArgument (an unknown filter), Internal.
+    """
+    check_filters(rule.filters)
+    gone = await _prune(env, rule)
+    reclaimed = str(reclaimed_bytes(gone))
+    env.containers.events.publish("builder", "prune", "", {"reclaimed": reclaimed})
+    return gone
+
+
+async def collect(env: BuildEnv) -> None:
+    """Keep the cache within the operator's limits: apply the rules one after the other.
+
+    A build that took everything from the cache is no occasion.
+    """
+    await remove_doubles(env)
+    if not env.cache.has_grown and not env.folders.has_changed:
+        return
+    env.cache.has_grown = False
+    rules = env.containers.settings.current.builder.rules
+    if rules is None:
+        rules = (default_rule((await env.trees.space()).total_bytes),)
+    for rule in rules:
+        await _prune(env, rule, _SIZES_NS)
+
+
+async def _prune(env: BuildEnv, rule: PruneRule, age_ns: int = 0) -> list[CacheUsage]:
+    entries = await usage(env, age_ns)
+    now_ns = env.containers.host.clock.now_ns()
+    gone = plan_prune(entries, rule, now_ns, (await env.trees.space()).free_bytes)
+    await drop(env, [each.id for each in gone if each.kind == REGULAR])
+    await env.folders.drop([each.id for each in gone if each.kind in FOLDERS])
+    env.sources.remove([each.id for each in gone if each.kind not in {REGULAR, *FOLDERS}])
+    return gone
+
+
+async def drop(env: BuildEnv, layer_ids: Sequence[str]) -> None:
+    """Forget layers of steps, and delete what no image and nothing else stands on."""
+    if layer_ids:
+        records = [env.cache.get(each) for each in layer_ids]
+        freed = await env.cache.drop(layer_ids)
+        blobs = [each.blob for each in records if each and each.blob]
+        await release(env.containers.images, blobs, freed)

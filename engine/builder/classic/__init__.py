@@ -1,0 +1,1 @@
+"""The classic builder: `POST /build`, for clients without BuildKit."""

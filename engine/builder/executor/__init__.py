@@ -1,0 +1,1 @@
+"""The executor: runs the commands of RUN steps in containers."""

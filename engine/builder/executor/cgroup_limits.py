@@ -1,0 +1,42 @@
+"""Limits of all commands of a build together, as files of a control group."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from engine.builder.plan.options import CPU_PERIOD_US
+
+# The kernel has these files only if it accounts swap.
+SWAP_FILES = frozenset({"memory.memsw.limit_in_bytes", "memory.swap.max"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupLimits:
+    """0 is no limit. Swap counts as memory."""
+
+    memory_bytes: int = 0
+    cpus: float = 0
+    pids: int = 0
+
+
+def limit_files(limits: GroupLimits, *, is_unified: bool) -> dict[str, str]:
+    """Return the texts to write, in order, by file name; a name begins with its controller.
+
+    Source:  the kernel's admin guide: cgroup-v2.rst, cgroup-v1/memory.rst, sched-bwc.rst.
+    """
+    files: dict[str, object] = {}
+    if memory := limits.memory_bytes:
+        files |= (
+            {"memory.max": memory, "memory.swap.max": 0}
+            if is_unified
+            else {"memory.limit_in_bytes": memory, "memory.memsw.limit_in_bytes": memory}
+        )
+    if quota_us := round(limits.cpus * CPU_PERIOD_US):
+        files |= (
+            {"cpu.max": f"{quota_us} {CPU_PERIOD_US}"}
+            if is_unified
+            else {"cpu.cfs_period_us": CPU_PERIOD_US, "cpu.cfs_quota_us": quota_us}
+        )
+    if limits.pids:
+        files["pids.max"] = limits.pids
+    return {name: str(value) for name, value in files.items()}

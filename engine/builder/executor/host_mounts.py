@@ -1,0 +1,138 @@
+"""Secrets in memory, sockets and cache directories for the commands of builds.
+
+<data root>/build/folders/<name>/tree   a cache directory
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import structlog
+
+from api.errors import Internal, SkepError
+from engine.adapters.images.tree_usage import usage_of
+from engine.adapters.mounts import mount
+from engine.adapters.trash import Trash
+from engine.builder.ports.step_mounts import Access, Exchange
+from engine.core.runtime.id_maps import IdMaps
+from process.cancelling import finish_in_thread
+from process.streams import send
+
+log = structlog.get_logger(__name__)
+
+_CHUNK = 32 << 10
+_SAFE = 0x2 | 0x4 | 0x8  # nosuid, nodev, noexec
+_SOCKET = "agent"
+_Answer = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+
+
+class DiskStepMounts:
+    """Fulfils `StepMounts`."""
+
+    def __init__(self, data_root: Path, ids: IdMaps | None = None) -> None:
+        self._ids = ids
+        self._folders = data_root / "build" / "folders"
+        self._trash = Trash(data_root / "build" / "trash")
+        self._trash.sweep()
+
+    async def hide(self, place: Path, secrets: Sequence[tuple[bytes, Access]]) -> list[Path]:
+        """Mount memory on an empty directory and write secrets there, nowhere else."""
+        try:
+            return await finish_in_thread(self._hide, place, secrets)
+        except OSError as error:
+            raise Internal(f"cannot keep secrets in memory: {error.strerror}") from error
+
+    @asynccontextmanager
+    async def listen(self, place: Path, access: Access, exchange: Exchange) -> AsyncIterator[Path]:
+        """Answer connections to a unix socket in an empty directory; lend its path."""
+        directory = os.open(place, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            # The descriptor's own entry: the path itself may be too long for a socket's address.
+            server = await asyncio.start_unix_server(
+                _answering(exchange), f"/proc/self/fd/{directory}/{_SOCKET}"
+            )
+            try:
+                self._grant(place / _SOCKET, access)
+                yield place / _SOCKET
+            finally:
+                server.close()
+                (place / _SOCKET).unlink()
+        finally:
+            os.close(directory)
+
+    async def make_folder(self, name: str, access: Access) -> Path:
+        """Make an empty cache directory."""
+        path = self.folder(name)
+        try:
+            path.parent.mkdir(mode=0o711, parents=True)
+            path.mkdir(mode=0o700)
+            self._grant(path, access)
+        except OSError as error:
+            raise Internal(f"cannot make the cache directory {path}: {error.strerror}") from error
+        return path
+
+    def folder(self, name: str) -> Path:
+        """Return where a cache directory is, or would be."""
+        return self._folders / name / "tree"
+
+    async def folder_usage(self, name: str) -> int:
+        """Return the bytes of the files in a cache directory."""
+        return await asyncio.to_thread(usage_of, self.folder(name))
+
+    async def remove_folder(self, name: str) -> None:
+        """Delete a cache directory; fine if gone."""
+        await finish_in_thread(self._trash.take, self._folders / name)
+
+    async def folders(self) -> set[str]:
+        """Return the names of all cache directories."""
+        try:
+            return set(await asyncio.to_thread(os.listdir, self._folders))
+        except FileNotFoundError:
+            return set()
+
+    def close(self) -> None:
+        """Stop the thread that deletes."""
+        self._trash.close()
+
+    def _hide(self, place: Path, secrets: Sequence[tuple[bytes, Access]]) -> list[Path]:
+        try:
+            mount("tmpfs", place, "tmpfs", _SAFE, "mode=700,noswap")
+        except OSError as error:
+            if error.errno != errno.EINVAL:  # kernels before 6.4
+                raise
+            mount("tmpfs", place, "tmpfs", _SAFE, "mode=700")
+        paths = []
+        for number, (content, access) in enumerate(secrets):
+            path = place / str(number)
+            path.write_bytes(content)
+            self._grant(path, access)
+            paths.append(path)
+        return paths
+
+    def _grant(self, path: Path, access: Access) -> None:
+        owner = access.uid, access.gid
+        os.chown(path, *(self._ids.outside(*owner) if self._ids else owner))
+        path.chmod(access.mode)
+
+
+def _answering(exchange: Exchange) -> _Answer:
+    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            async for chunk in await exchange(_chunks(reader)):
+                await send(writer, chunk)
+        except (OSError, SkepError) as error:
+            log.info("build.agent_connection_lost", reason=str(error))
+        finally:
+            writer.close()
+
+    return answer
+
+
+async def _chunks(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
+    while chunk := await reader.read(_CHUNK):
+        yield chunk

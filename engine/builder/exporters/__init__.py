@@ -1,0 +1,1 @@
+"""Exporters of build results: images, archives and local directories."""

@@ -1,0 +1,1 @@
+"""Image configurations and tar streams, without any I/O."""

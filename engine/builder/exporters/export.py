@@ -1,0 +1,170 @@
+"""Hand the result of a build over: to the image store, or to the client's disk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+
+from api.references import Reference
+from engine.builder.attestations.attest import is_attested
+from engine.builder.attestations.attest_image import Attester
+from engine.builder.attestations.core.manifest import annotated_manifest
+from engine.builder.cache.export_cache import export_cache
+from engine.builder.env import BuildEnv
+from engine.builder.exporters.archive import described, export_archive
+from engine.builder.exporters.image import export_image
+from engine.builder.exporters.index import export_index
+from engine.builder.exporters.local import export_folder, export_tar
+from engine.builder.plan.export_options import (
+    check_exporter,
+    index_annotations,
+    manifest_annotations,
+    read_annotations,
+    read_epoch_s,
+    read_flag,
+)
+from engine.builder.ports.client import BuildClient
+from engine.builder.progress.events import StepNews
+from engine.builder.progress.journal import Journal
+from engine.builder.progress.report import Lines, step_id, telling
+from engine.builder.requests import STAGE_IDS, Built, Export
+from engine.builder.sources.credentials import registry_login
+from engine.core.images.image_names import new_name
+from engine.core.images.manifest import OCI_MANIFEST, Platform
+from engine.images.push import Accompany, push
+from engine.images.upload import Target
+
+_TITLES = {
+    "moby": "image",
+    "image": "image",
+    "tar": "client tarball",
+    "local": "client directory",
+    "docker": "docker image format",
+    "oci": "oci image format",
+}
+
+
+async def export(
+    env: BuildEnv, built: Built, exports: Sequence[Export], client: BuildClient, journal: Journal
+) -> dict[str, str]:
+    """Return BuildKit's exporter response: `containerimage.config.digest` and the like.
+
+    Errors:  InvalidArgument (names), Unsupported (an exporter that there is not), Internal (disk).
+    """
+    response: dict[str, str] = {}
+    for each in exports:
+        warnings = check_exporter(each.kind, each.attributes)
+        with _step(env, journal, each, f"exporting to {_TITLES[each.kind]}") as lines:
+            for text in warnings:
+                lines.warn(text)
+            response |= await _export(env, _with_epoch(built, each), each, client, lines)
+    for index, entry in enumerate(built.cache_to):
+        asked = Export(kind=entry.kind, index=index)
+        with _step(env, journal, asked, f"exporting cache to {entry.kind}") as lines:
+            response |= await export_cache(env, built, entry, client, lines)
+    return response
+
+
+async def _export(
+    env: BuildEnv, built: Built, asked: Export, client: BuildClient, lines: Lines
+) -> dict[str, str]:
+    if asked.kind in {"moby", "image"}:
+        return await _to_store(env, built, asked, client, lines)
+    if asked.kind in {"docker", "oci"}:
+        return await export_archive(env, built, _names(asked), asked, client, lines.say)
+    if any(image.target.epoch_s is not None for image in built.images):
+        lines.warn("SOURCE_DATE_EPOCH does not change the times of exported files")
+    if asked.kind == "tar":
+        lines.say("sending tarball")
+        await export_tar(env, built, asked, client)
+    else:
+        lines.say("copying files")
+        await export_folder(env, built, asked, client)
+    return {}
+
+
+def _with_epoch(built: Built, asked: Export) -> Built:
+    """Return the result with the exporter's `source-date-epoch`, which overrides the argument."""
+    epoch_s = read_epoch_s(asked.attributes.get("source-date-epoch", ""), "source-date-epoch")
+    if epoch_s is None or asked.kind in {"local", "tar"}:
+        return built
+    images = [replace(each, target=replace(each.target, epoch_s=epoch_s)) for each in built.images]
+    return replace(built, images=tuple(images))
+
+
+async def _to_store(
+    env: BuildEnv, built: Built, asked: Export, client: BuildClient, lines: Lines
+) -> dict[str, str]:
+    """Make images of the result; push them if that is asked for."""
+    names, attributes = _names(asked), asked.attributes
+    is_pushed = bool(read_flag(attributes, "push"))
+    attested = is_attested(built, attributes, by_itself=is_pushed)
+    annotated = any(each.level in {"manifest", "index"} for each in read_annotations(attributes))
+    if not names:
+        _warn_unnamed(lines, is_pushed=is_pushed, attested=attested, annotated=annotated)
+        attested = annotated = False
+    # The store keeps attestations and annotations in an index; a push can add them on its way.
+    needs_index = len(built.images) > 1 or (
+        bool(names and index_annotations(attributes)) if is_pushed else attested or annotated
+    )
+    if read_flag(attributes, "oci-mediatypes") is False and (needs_index or attested or annotated):
+        lines.warn("oci-mediatypes=false has no effect on indexes, attestations and annotations")
+    stages = [await export_image(env, stage, (), lambda _: None) for stage in built.stages]
+    accompany = None
+    if needs_index:
+        index = await export_index(env, built, names, lines.say, attributes, attested=attested)
+        response = described(index.image, index.descriptor, names)
+    else:
+        image = await export_image(env, built.images[0], names, lines.say)
+        response = {"containerimage.config.digest": image.id, "containerimage.digest": image.id}
+        if names:
+            response["image.name"] = ",".join(map(str, names))
+        attest = Attester(env, built, built.images[0], names).push if attested else None
+        accompany = _rewrite_manifest(attributes, built.images[0].target.platform, attest)
+    for name in names if is_pushed else ():
+        lines.say(f"pushing {name}")
+        auth = await registry_login(client, name)
+        [pushed] = await push(env.containers.images, str(name), "", None, auth, accompany=accompany)
+        response["containerimage.digest"] = pushed.digest
+    return response | ({STAGE_IDS: ",".join(each.id for each in stages)} if stages else {})
+
+
+def _warn_unnamed(lines: Lines, *, is_pushed: bool, attested: bool, annotated: bool) -> None:
+    if is_pushed:
+        lines.warn("nothing is pushed: the image has no name")
+    for what, is_lost in (("attestations", attested), ("annotations", annotated)):
+        if is_lost:
+            lines.warn(f"{what} are lost: only images with a name keep them")
+
+
+def _rewrite_manifest(
+    attributes: Mapping[str, str], platform: Platform, attest: Accompany | None
+) -> Accompany | None:
+    """Return the push hook that applies annotations and `oci-mediatypes`, then calls `attest`."""
+    annotations = manifest_annotations(attributes, platform)
+    if not (annotations or read_flag(attributes, "oci-mediatypes")):
+        return attest
+
+    async def rewrite(target: Target, document: bytes, _: str) -> tuple[bytes, str]:
+        document = annotated_manifest(document, annotations)
+        return await attest(target, document, OCI_MANIFEST) if attest else (document, OCI_MANIFEST)
+
+    return rewrite
+
+
+@contextmanager
+def _step(env: BuildEnv, journal: Journal, asked: Export, name: str) -> Iterator[Lines]:
+    """Tell of an export as a step of the build, with lines below it."""
+    now_ns = env.containers.host.clock.now_ns
+    step = step_id(f"{name} {asked.index}")
+    lines = Lines(journal, now_ns, step)
+    with telling(journal, now_ns, StepNews(id=step, name=name)):
+        yield lines
+        lines.end()
+
+
+def _names(asked: Export) -> list[Reference]:
+    """Return the names for an image, in full. Errors: InvalidArgument."""
+    texts = asked.attributes.get("name", "").split(",")
+    return list(dict.fromkeys(new_name(text, "") for text in texts if text))

@@ -1,0 +1,81 @@
+"""Send the files of what was built to the client: as a folder or as a tar."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Mapping, Sequence
+
+from api.errors import Conflict
+from engine.builder.attestations.attest import attested_view
+from engine.builder.env import BuildEnv
+from engine.builder.exporters.core.tars import joined
+from engine.builder.plan.export_options import read_flag
+from engine.builder.ports.client import BuildClient
+from engine.builder.requests import Built, BuiltImage, Export
+from engine.builder.solver.views import viewing
+from engine.containers.user_namespace import packed_ids
+from engine.core.images.platform import write_platform
+from engine.ports.trees import StillTree
+
+
+async def export_folder(env: BuildEnv, built: Built, asked: Export, client: BuildClient) -> None:
+    """Send all files; those of several platforms each to a folder of its platform.
+
+    `asked.attributes`: `platform-split=false` sends all to one folder.
+    Errors:  Conflict (two platforms have a file of the same name), and the client's own.
+    """
+    for image, folder in await _placed(env, built, asked.attributes):
+        async with attested_view(env, built, image, asked.attributes) as files:
+            await client.send_folder(asked.index, files.root, folder)
+
+
+async def export_tar(env: BuildEnv, built: Built, asked: Export, client: BuildClient) -> None:
+    """Send all files in one tar, as `export_folder` places them. Errors: the same."""
+    placed = await _placed(env, built, asked.attributes)
+    await client.send_tar(asked.index, joined(_tar(env, built, asked, *each) for each in placed))
+
+
+async def _tar(
+    env: BuildEnv, built: Built, asked: Export, image: BuiltImage, folder: str
+) -> AsyncGenerator[bytes, None]:
+    trees = env.containers.host.insight.trees
+    async with attested_view(env, built, image, asked.attributes) as files:
+        tree = StillTree(files.root, ids=packed_ids(env.containers))
+        if folder:
+            _, chunks = await trees.pack(tree, "/", folder)
+        else:
+            chunks = await trees.pack_tree(tree)
+        try:
+            async for chunk in chunks:
+                yield chunk
+        finally:
+            await chunks.aclose()
+
+
+async def _placed(
+    env: BuildEnv, built: Built, attributes: Mapping[str, str]
+) -> Sequence[tuple[BuiltImage, str]]:
+    """Return each image with the name of its folder, `linux_arm_v7`, "" for none."""
+    split = read_flag(attributes, "platform-split")
+    if built.is_list if split is None else split:
+        return [
+            (each, write_platform(each.target.platform).replace("/", "_")) for each in built.images
+        ]
+    if len(built.images) > 1:
+        await _check_apart(env, built)
+    return [(each, "") for each in built.images]
+
+
+async def _check_apart(env: BuildEnv, built: Built) -> None:
+    """Refuse files of several platforms that would replace one another. Errors: Conflict."""
+    owners: dict[str, str] = {}
+    for image in built.images:
+        platform = write_platform(image.target.platform)
+        async with viewing(env, image.tree) as files:
+            found = await env.files.checksums(files)
+        for path in found:
+            if path in owners:
+                raise Conflict(
+                    f"cannot overwrite {path} from {owners[path]} with {platform} when split "
+                    "option is disabled"
+                )
+            owners[path] = platform

@@ -1,0 +1,1 @@
+"""File operations of COPY and ADD, and the content hashes of their sources."""

@@ -1,0 +1,1 @@
+"""Values of `--chmod` and `--chown`, without any I/O."""

@@ -1,0 +1,1 @@
+"""Build checks, as `docker build --check` reports them."""

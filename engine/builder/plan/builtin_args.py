@@ -1,0 +1,49 @@
+"""Build arguments that configure the builder itself.
+
+Source:  the Dockerfile reference, "BuildKit built-in build args".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from api.go_text import read_bool
+from engine.builder.dockerfile.instructions import Arg, Dockerfile
+
+CACHE_MOUNT_NS = "BUILDKIT_CACHE_MOUNT_NS"
+HOSTNAME = "BUILDKIT_SANDBOX_HOSTNAME"
+INLINE_CACHE = "BUILDKIT_INLINE_CACHE"
+KEEP_GIT_DIR = "BUILDKIT_CONTEXT_KEEP_GIT_DIR"
+MULTI_PLATFORM = "BUILDKIT_MULTI_PLATFORM"
+SYNTAX = "BUILDKIT_SYNTAX"
+
+_FLAGS = frozenset({INLINE_CACHE, KEEP_GIT_DIR, MULTI_PLATFORM})
+# Clients read BUILDKIT_BUILD_NAME from the build's history record.
+_HONOURED = _FLAGS | {
+    CACHE_MOUNT_NS, HOSTNAME, SYNTAX, "BUILDKIT_BUILD_NAME", "BUILDKIT_DOCKERFILE_CHECK",
+    "BUILDKIT_SBOM_SCAN_CONTEXT", "BUILDKIT_SBOM_SCAN_STAGE",
+}  # fmt: skip
+
+
+def is_enabled(arguments: Mapping[str, str | None], name: str) -> bool:
+    """Return whether a boolean build argument is true."""
+    return read_bool(arguments.get(name) or "") is True
+
+
+def check_arguments(arguments: Mapping[str, str | None], dockerfile: Dockerfile) -> list[str]:
+    """Return a warning for each `BUILDKIT_` argument that neither builder nor Dockerfile uses."""
+    instructions = [each for stage in dockerfile.stages for each in stage.instructions]
+    declared = {
+        name
+        for instruction in (*dockerfile.arguments, *instructions)
+        if isinstance(instruction, Arg)
+        for name, _ in instruction.variables
+    }
+    warnings = []
+    for name, value in sorted(arguments.items()):
+        is_used = name in _HONOURED or name in declared or name.startswith("BUILDKIT_ATTEST_")
+        if name in _FLAGS and value and read_bool(value) is None:
+            warnings.append(f"build argument {name} is neither true nor false and has no effect")
+        elif name.startswith("BUILDKIT_") and not is_used:
+            warnings.append(f"build argument {name[:100]} is not supported and has no effect")
+    return warnings

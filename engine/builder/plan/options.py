@@ -1,0 +1,95 @@
+"""What a client asks of a build, whichever way it asks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+
+from engine.builder.plan.git_url import is_download
+from engine.core.images.manifest import Platform
+
+CONTEXT = "context"  # the name of the client's own context among the local ones
+CPU_PERIOD_US = 100_000  # the kernel's default
+
+
+class ContextKind(Enum):
+    """The origin of a build's main context, which decides what the build takes from it."""
+
+    FOLDER = auto()
+    """A client's folder: the ignore file applies, and root owns all files."""
+    REPOSITORY = auto()
+    """A git repository: no ignore file applies."""
+    ARCHIVE = auto()
+    """A tar for BuildKit: no ignore file applies, and files keep their owners."""
+    CLASSIC = auto()
+    """A tar for the classic builder: root owns all files, and `.dockerignore` can exclude only
+    itself and the Dockerfile, which clients have to send."""
+
+
+def remote_context_kind(address: str) -> ContextKind:
+    """Return the kind of a context that BuildKit gets by its address; "" is the client's folder."""
+    if not address:
+        return ContextKind.FOLDER
+    return ContextKind.ARCHIVE if is_download(address) else ContextKind.REPOSITORY
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StepLimits:
+    """Limits of each step's processes; 0 and "" mean the defaults.
+
+    `ulimits` are (name, soft, hard).
+    """
+
+    shm_bytes: int = 0
+    memory_bytes: int = 0
+    memory_swap_bytes: int = 0
+    cpu_shares: int = 0
+    cpu_period_us: int = 0
+    cpu_quota_us: int = 0
+    cpuset_cpus: str = ""
+    cpuset_mems: str = ""
+    cgroup_parent: str = ""
+    ulimits: tuple[tuple[str, int, int], ...] = ()
+
+    def within(self, memory_bytes: int, cpus: float) -> StepLimits:
+        """Return these limits, lowered to the operator's; 0 is no limit, and swap counts."""
+        limits = self
+        if memory_bytes:
+            lower = min(self.memory_bytes or memory_bytes, memory_bytes)
+            limits = replace(limits, memory_bytes=lower, memory_swap_bytes=lower)
+        if cpus and not 0 < self.cpu_quota_us / (self.cpu_period_us or CPU_PERIOD_US) <= cpus:
+            quota_us = round(cpus * CPU_PERIOD_US)
+            limits = replace(limits, cpu_period_us=CPU_PERIOD_US, cpu_quota_us=quota_us)
+        return limits
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BuildOptions:
+    """Choices that decide what is built; where files and results go is said elsewhere.
+
+    `arguments` are build args, None for one that the client wants unset. `no_cache` None uses the
+    cache, () builds every stage anew, names build those stages anew. `named_contexts` replace the
+    stage or image of that name: `local:NAME`, `docker-image://REF`, `input:KEY`, a URL.
+    `add_hosts` are (name, address). `network` is "" (the default), "none", "host" or a network's
+    name. `pull` asks the registry for base images even if they are here.
+    `platforms` () is the machine's own. `generator` is the image that lists the packages in each
+    result, "" for no list. `exports_stages` also makes an image of each stage before the target.
+    """
+
+    target: str = ""
+    arguments: Mapping[str, str | None] = field(default_factory=dict)
+    labels: Mapping[str, str] = field(default_factory=dict)
+    platforms: tuple[Platform, ...] = ()
+    no_cache: tuple[str, ...] | None = None
+    pull: bool = False
+    named_contexts: Mapping[str, str] = field(default_factory=dict)
+    add_hosts: tuple[tuple[str, str], ...] = ()
+    network: str = ""
+    allow_insecure: bool = False
+    allow_host_network: bool = False
+    hostname: str = ""
+    limits: StepLimits = field(default_factory=StepLimits)
+    generator: str = ""
+    context_kind: ContextKind = ContextKind.FOLDER
+    exports_stages: bool = False

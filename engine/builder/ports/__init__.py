@@ -1,0 +1,1 @@
+"""Protocols that the builder depends on."""

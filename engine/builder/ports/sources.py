@@ -1,0 +1,103 @@
+"""Files that a build reads from other sources: here-documents, downloads, git repositories."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Protocol
+
+from engine.builder.plan.git_url import GitAddress
+from engine.builder.plan.steps import InlineFiles, RemoteFile
+from engine.builder.ports.files import FileTree
+
+Progress = Callable[[int, int], None]
+"""Gets the number of bytes received so far, and the total, 0 if unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class LentFiles:
+    """Files that stay unchanged until `give_back`, which may be called once.
+
+    `digest` identifies the content: `sha1:` and a commit, or the `sha256:` of a download.
+    """
+
+    tree: FileTree
+    give_back: Callable[[], None]
+    digest: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class GitAccess:
+    """The client's credentials for a repository: an ssh agent's socket, and a header for HTTP.
+
+    The daemon's own keys and passwords are never used.
+    """
+
+    agent: Path | None = None
+    header: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeptSource:
+    """A download that is cached for later builds. Times are seconds since the epoch."""
+
+    id: str
+    kind: str
+    description: str
+    size: int
+    created_ns: int
+    used_ns: int
+    uses: int
+    is_in_use: bool
+
+
+class BuildSources(Protocol):
+    """Provides directories of files; their owners are 0:0."""
+
+    async def inline(self, source: InlineFiles) -> LentFiles:
+        """Provide here-documents as files."""
+
+    async def download(
+        self, source: RemoteFile, progress: Progress, authorization: str = ""
+    ) -> LentFiles:
+        """Provide a directory with one file, mode 0600, with the server's name and time for it.
+
+        A cached file is downloaded again only if the server has a newer one. `authorization` is
+        the value of that header for the URL's host.
+        Errors:  InvalidArgument (another checksum, too large), NotFound, Unavailable, NoSpaceLeft.
+        """
+
+    async def clone(self, address: GitAddress, access: GitAccess) -> LentFiles:
+        """Provide the tree of a commit.
+
+        Errors:  NotFound (no such ref or folder), InvalidArgument (another checksum, git's
+                 message), Unsupported (git is not installed), NoSpaceLeft.
+        """
+
+    async def context(
+        self,
+        url: str,
+        dockerfile: str,
+        progress: Progress,
+        authorization: str = "",
+        *,
+        owner: str = "",
+    ) -> LentFiles:
+        """Provide a build context from an HTTP address: an unpacked archive, or one Dockerfile.
+
+        The Dockerfile gets the name `dockerfile`. `owner` (`uid:gid`) replaces an archive's owners.
+        Errors:  as `download`.
+        """
+
+    async def read(self, tree: FileTree, paths: Sequence[str]) -> dict[str, bytes]:
+        """Return small files of a tree by path, without missing ones.
+
+        Errors:  InvalidArgument (too large).
+        """
+
+    def kept(self) -> list[KeptSource]:
+        """Return the cached sources, in no particular order."""
+
+    def remove(self, ids: Sequence[str]) -> None:
+        """Delete cached sources, except those in use."""

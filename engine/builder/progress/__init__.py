@@ -1,0 +1,1 @@
+"""Progress events of a build, and their delivery to clients."""

@@ -1,0 +1,1 @@
+"""The solver: takes the steps of a plan from the cache, or runs them."""

@@ -1,0 +1,155 @@
+"""Layers that steps make, from the tree of a step to the layer of an image."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Sequence
+from contextlib import AsyncExitStack, ExitStack
+
+from msgspec.structs import replace
+
+from api.errors import Conflict
+from engine.builder.cache.record import StepRecord
+from engine.builder.env import BuildEnv
+from engine.builder.plan.steps import CopyFiles
+from engine.builder.solver.cache_lookup import Wanted
+from engine.builder.solver.job import Course
+from engine.containers.user_namespace import packed_ids
+from engine.core.images.chain import chain_ids
+from engine.images.record import LayerRecord
+from engine.images.register import LayerBlob, unpack_layer
+from engine.ports.storage import Layer
+from engine.ports.trees import LayerPaths
+from process.cancelling import to_the_end
+
+_PACKED_AT_ONCE = 8  # each has all layers below it open
+
+
+async def keep(course: Course, tree_id: str, asked: Wanted) -> StepRecord:
+    """Make a layer of a step's tree and remember it; `write_records` follows, beside other steps.
+
+    Errors:  NoSpaceLeft, Internal.
+    """
+    layer_id = f"sha256:{secrets.token_hex(32)}"
+    await course.env.trees.finish(tree_id, layer_id)
+    action, now = asked.step.action, course.now_ns()
+    stands_alone = isinstance(action, CopyFiles) and action.is_link
+    record = StepRecord(
+        id=layer_id,
+        name=asked.step.name,
+        keys=asked.keys,
+        below=[] if stands_alone else list(asked.below),
+        sources=[list(tree) for tree in asked.sources],
+        size=-1,
+        created_ns=now,
+        used_ns=now,
+    )
+    course.env.cache.add(record)
+    return record
+
+
+async def write_records(env: BuildEnv) -> None:
+    """Write what was remembered, with the sizes of new layers. Errors: Internal."""
+    for layer_id in [each.id for each in env.cache.unwritten()]:
+        if (record := env.cache.get(layer_id)) is not None and record.size < 0:
+            with env.cache.using([layer_id]):
+                size = await env.trees.layer_usage(record.place)
+            if (now := env.cache.get(layer_id)) is not None:
+                env.cache.add(replace(now, size=size))
+    await env.cache.write()
+
+
+async def image_layers(
+    env: BuildEnv, tree: Sequence[str], held: ExitStack
+) -> list[tuple[Layer, LayerBlob]]:
+    """Return a tree's layers as an image has them: unpacked under their chain ids, and as blobs.
+
+    A layer that no image had before is packed now. `held` keeps all of it from being removed.
+    Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal.
+    """
+    images = env.containers.images
+    turns = asyncio.Semaphore(_PACKED_AT_ONCE)
+
+    async def blob_of(layer_id: str) -> LayerBlob:
+        async with turns:
+            return await _blob(env, layer_id, held)
+
+    blobs = await asyncio.gather(*map(blob_of, tree))
+    chains = chain_ids([blob.diff_id for blob in blobs])
+    held.enter_context(images.store.holding(chains))
+    # A cancellation between a rename and its record would hide the layer from other builds.
+    await to_the_end(asyncio.ensure_future(_name(env, tree, blobs, chains)))
+    parents = [None, *chains]
+    layers = [await unpack_layer(images, *each) for each in zip(parents, blobs, strict=False)]
+    return list(zip(layers, blobs, strict=True))
+
+
+async def _blob(env: BuildEnv, layer_id: str, held: ExitStack) -> LayerBlob:
+    """Return the blob of a layer, packed if there is none."""
+    images, record = env.containers.images, env.cache.get(layer_id)
+    chain = record.chain_id if record else layer_id
+    known = images.store.layer(chain)
+    for image in (*images.store.all(), *env.cache.bases) if known else ():
+        if known is not None and chain in image.chain_ids:
+            digest = image.layer_digests[image.chain_ids.index(chain)]
+            held.enter_context(images.store.holding([digest]))
+            return LayerBlob(digest, known.diff_id)
+    if record is not None and images.blobs.has(record.blob):
+        held.enter_context(images.store.holding([record.blob]))
+        return LayerBlob(record.blob, record.diff_id)
+    if record is None:
+        raise Conflict(f"the image with layer {layer_id} was removed during the build")
+    return await _pack(env, record, held)
+
+
+async def _pack(env: BuildEnv, record: StepRecord, held: ExitStack) -> LayerBlob:
+    images = env.containers.images
+    async with env.trees.reading(env.cache.places([*record.below, record.id])) as layers:
+        upper, *lowers = reversed(layers)
+        paths = LayerPaths(upper, lowers, (), packed_ids(env.containers))
+        digest = ""
+        while not digest or not images.blobs.has(digest):  # removed with an image before we held it
+            digest, _ = await images.blobs.ingest_written(
+                lambda file: env.containers.host.insight.trees.write_changes(paths, file)
+            )
+            held.enter_context(images.store.holding([digest]))
+    return LayerBlob(digest, digest)
+
+
+async def _name(
+    env: BuildEnv, tree: Sequence[str], blobs: Sequence[LayerBlob], chains: Sequence[str]
+) -> None:
+    """Give their chain ids to layers that no image had before, by a change of name.
+
+    It is written first, so that the start after a crash can finish it.
+    """
+    images = env.containers.images
+    async with AsyncExitStack() as locks:
+        # A linked copy has another chain id in each image, so its own id needs a lock as well.
+        unnamed = {each for each in tree if (it := env.cache.get(each)) and not it.chain_id}
+        for name in dict.fromkeys((*chains, *sorted(unnamed))):
+            await locks.enter_async_context(locks.enter_context(images.store.chain_lock(name)))
+        fresh = {
+            layer_id: replace(record, diff_id=blob.diff_id, chain_id=chain)
+            for layer_id, blob, chain in zip(tree, blobs, chains, strict=True)
+            if (record := env.cache.get(layer_id)) is not None and not record.chain_id
+        }
+        await env.cache.write_ahead(list(fresh.values()))
+        for record in fresh.values():
+            if images.snapshotter.has_layer(record.chain_id):
+                env.cache.doubles.add(record.id)
+            else:
+                await env.trees.rename_layer(record.id, record.chain_id)
+            if images.store.layer(record.chain_id) is None:
+                size = max(record.size, 0)
+                images.store.note(LayerRecord(record.diff_id, record.chain_id, size))
+            env.cache.adopt(record)
+    await remove_doubles(env)
+
+
+async def remove_doubles(env: BuildEnv) -> None:
+    """Delete layers that are on disk under another name as well, but those that trees stand on."""
+    for layer_id in list(env.cache.doubles):
+        if await env.containers.images.snapshotter.remove_layer(layer_id):
+            env.cache.doubles.discard(layer_id)

@@ -1,0 +1,122 @@
+"""Make the trees of a plan's steps: from the cache, or by doing what they say."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from api.errors import SkepError
+from engine.builder.cache.core.keys import reads_of
+from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.plan.steps import Step, StepFiles, UseImage
+from engine.builder.ports.step_runner import Output
+from engine.builder.progress.events import LogNews, StepNews
+from engine.builder.progress.report import telling
+from engine.builder.solver.cache_lookup import find, wanted
+from engine.builder.solver.job import Course, Tree
+from engine.builder.solver.layers import write_records
+from engine.builder.solver.make_step import make_step
+from process.cancelling import to_the_end
+from process.error_groups import single
+
+_STEPS_PER_TURN = 100
+
+
+@dataclass(frozen=True, slots=True)
+class _Solving:
+    """Steps at work: `trees` by step, each there once `done` says so."""
+
+    course: Course
+    trees: dict[str, Tree] = field(default_factory=dict)
+    done: dict[str, asyncio.Event] = field(default_factory=dict)
+
+
+async def solve(course: Course, steps: Sequence[Step]) -> dict[str, Tree]:
+    """Return each step's tree; steps that need nothing of one another are made side by side.
+
+    Errors:  DockerfileError and StepFailed, with the lines of the step; the other steps have ended
+             by then, and what was made stays in the cache.
+    """
+    solving = _Solving(course)
+    solving.done.update({step.id: asyncio.Event() for step in steps})
+    async for step in _paced(steps):
+        course.journal.add(_news(step))
+    try:
+        async with asyncio.TaskGroup() as group:
+            async for step in _paced(steps):
+                group.create_task(_solve(solving, step))
+    except BaseExceptionGroup as failures:
+        raise single(failures) from failures
+    finally:
+        await to_the_end(write_records(course.env))
+    return solving.trees
+
+
+async def _paced(steps: Sequence[Step]) -> AsyncIterator[Step]:
+    """Yield the steps, and let the event loop serve other work between batches of them."""
+    for number, step in enumerate(steps, 1):
+        yield step
+        if number % _STEPS_PER_TURN == 0:
+            await asyncio.sleep(0)
+
+
+async def _solve(solving: _Solving, step: Step) -> None:
+    read = [part.source for part in reads_of(step.action)]
+    for need in [step.base, *(each.step for each in read if isinstance(each, StepFiles))]:
+        if need is not None:
+            await solving.done[need].wait()
+    try:
+        solving.trees[step.id] = await _tree(solving, step)
+    except DockerfileError as error:
+        error.lines = error.lines or (step.lines,)
+        raise
+    except SkepError as error:
+        raise DockerfileError(error.message, lines=(step.lines,)) from error
+    solving.done[step.id].set()
+    await write_records(solving.course.env)
+
+
+async def _tree(solving: _Solving, step: Step) -> Tree:
+    course, below = solving.course, solving.trees[step.base] if step.base else ()
+    news = _news(step)
+    if isinstance(step.action, UseImage):
+        with telling(course.journal, course.now_ns, news):
+            return step.action.chain_ids
+    asked = await wanted(course, step, below, solving.trees)
+    made = None if step.ignores_cache else await find(course, asked)
+    if made is not None:
+        now = course.now_ns()
+        course.journal.add(replace(news, is_cached=True, started_ns=now, completed_ns=now))
+    else:
+        with telling(course.journal, course.now_ns, news):
+            made = await course.env.running.share(
+                asked.keys[0],
+                lambda output: make_step(course, asked, solving.trees, output),
+                _logging(course, step),
+            )
+    course.env.cache.use([made.id])
+    course.used.append(made.id)
+    return *below, made.id
+
+
+def _news(step: Step) -> StepNews:
+    """Return a step as clients are told of it, not begun yet."""
+    read = [part.source for part in reads_of(step.action)]
+    inputs = [step.base, *(each.step for each in read if isinstance(each, StepFiles))]
+    return StepNews(
+        id=step.id,
+        name=step.name,
+        inputs=tuple(each for each in dict.fromkeys(inputs) if each),
+        lines=(step.lines.first, step.lines.last),
+    )
+
+
+def _logging(course: Course, step: Step) -> Output:
+    def log(stream: int, content: bytes) -> None:
+        now = course.now_ns()
+        course.journal.add(LogNews(step=step.id, stream=stream, data=content, at_ns=now))
+
+    return log

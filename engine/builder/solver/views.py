@@ -1,0 +1,22 @@
+"""Look into trees of steps."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+
+from api.ids import new_id
+from engine.builder.env import BuildEnv
+from engine.builder.ports.files import FileTree
+
+
+@asynccontextmanager
+async def viewing(env: BuildEnv, tree: Sequence[str]) -> AsyncIterator[FileTree]:
+    """Lend a read-only mount of a tree. Errors: NotFound (a layer), Internal."""
+    containers, key = env.containers, new_id()
+    view = await containers.volumes.pins.place(key, 0)
+    try:
+        async with env.trees.reading(env.cache.places(tree), view) as layers:
+            yield FileTree(view, tuple(reversed(layers)))
+    finally:
+        await containers.volumes.pins.release(key)

@@ -1,0 +1,1 @@
+"""Sources of a build: local contexts, base images, Git and HTTP."""

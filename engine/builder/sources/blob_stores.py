@@ -1,0 +1,75 @@
+"""Places that hold blobs: repositories of registries, and folders of clients."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from api.errors import InvalidArgument
+from api.ids import new_id
+from api.references import Reference
+from api.types.registry import AuthConfig
+from engine.builder.ports.client import BuildClient
+from engine.builder.sources.credentials import registry_login
+from engine.core.images.digest import algorithm_of, digest_of
+from engine.core.images.manifest import Descriptor, Index, Manifest, Platform, read_manifest
+from engine.core.images.pull_plan import LayerPlan, choose_manifest
+from engine.images.env import ImagesEnv
+from engine.images.fetch import fetch_layer
+from engine.images.progress import Progress
+from engine.ports.storage import Layer
+
+
+@dataclass(frozen=True, slots=True)
+class BlobPlace:
+    """A place with a manifest, which `reference` names, and its blobs.
+
+    `images.registry` leads there, so that the verbs of pull and push serve folders as well.
+    """
+
+    images: ImagesEnv
+    reference: Reference
+    auth: AuthConfig | None = None
+
+    async def manifest(self, platform: Platform) -> Manifest:
+        """Return the manifest, of an index that for a platform. Errors: those of `Registry`."""
+        registry, reference = self.images.registry, self.reference
+        found = read_manifest((await registry.manifest(reference, self.auth)).document)
+        if isinstance(found, Index):
+            entry = choose_manifest(found, platform)
+            inner = reference.bare().with_digest(entry.digest)
+            found = read_manifest((await registry.manifest(inner, self.auth)).document)
+        if isinstance(found, Index):
+            raise InvalidArgument(f"{reference.familiar} is an index of indexes")
+        return found
+
+    async def document(self, blob: Descriptor, limit_bytes: int) -> bytes:
+        """Return a small blob. Errors: InvalidArgument (too large, another digest)."""
+        if blob.size > limit_bytes:
+            raise InvalidArgument(f"{blob.digest} is larger than {limit_bytes} bytes")
+        document = await self.images.registry.read_blob(self.reference, blob, self.auth)
+        if digest_of(document, algorithm_of(blob.digest)) != blob.digest:
+            raise InvalidArgument(f"verification failed for digest {blob.digest}")
+        return document
+
+    async def layer(self, plan: LayerPlan, progress: Progress) -> Layer:
+        """Fetch a layer and unpack it. Errors: as `fetch_layer`."""
+        return await fetch_layer(self.images, self.reference, plan, self.auth, progress)
+
+
+async def repository(images: ImagesEnv, client: BuildClient, reference: Reference) -> BlobPlace:
+    """Return a repository, to be entered with the client's login."""
+    return BlobPlace(images, reference, await registry_login(client, reference))
+
+
+def client_folder(
+    images: ImagesEnv, client: BuildClient, store: str, digest: str = ""
+) -> BlobPlace:
+    """Return a client's folder, and the manifest there with this digest.
+
+    Errors:  Unsupported (the client has none), InvalidReference.
+    """
+    # Transfers of one blob to one repository are shared: each folder is a repository of its own.
+    reference = Reference("client", new_id())
+    if digest:
+        reference = reference.with_digest(digest)
+    return BlobPlace(replace(images, registry=client.store(store)), reference)

@@ -1,0 +1,18 @@
+"""The client's logins for registries."""
+
+from __future__ import annotations
+
+from api.references import DEFAULT_DOMAIN, Reference
+from api.types.registry import AuthConfig
+from engine.builder.ports.client import BuildClient
+
+# What the client's own configuration has its login under.
+_DOCKER_HUB = "registry-1.docker.io"
+
+
+async def registry_login(client: BuildClient, reference: Reference) -> AuthConfig | None:
+    """Return the client's login for a reference's registry."""
+    login = await client.login(
+        _DOCKER_HUB if reference.domain == DEFAULT_DOMAIN else reference.domain
+    )
+    return None if login is None else login.auth

@@ -1,1 +1,0 @@
-"""Decisions of the builder: Dockerfiles read, checked and planned, without any I/O."""

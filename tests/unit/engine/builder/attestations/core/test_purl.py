@@ -1,0 +1,25 @@
+"""Images by package URL."""
+
+from __future__ import annotations
+
+import pytest
+
+from engine.builder.attestations.core.purl import image_purl
+from engine.core.images.manifest import Platform
+
+ARM = Platform(os="linux", architecture="arm64")
+DIGEST = "sha256:" + "1" * 64
+
+
+@pytest.mark.parametrize(
+    ("reference", "expected"),
+    [
+        ("docker.io/library/alpine:3.17", "pkg:docker/alpine@3.17?platform=linux%2Farm64"),
+        ("alpine", "pkg:docker/alpine@latest?platform=linux%2Farm64"),
+        ("docker/dockerfile:1", "pkg:docker/docker/dockerfile@1?platform=linux%2Farm64"),
+        ("host:5000/team/a:1", "pkg:docker/host:5000/team/a@1?platform=linux%2Farm64"),
+        (f"alpine@{DIGEST}", f"pkg:docker/alpine?digest={DIGEST}&platform=linux%2Farm64"),
+    ],
+)
+def test_name_tag_and_platform_have_their_places(reference: str, expected: str) -> None:
+    assert expected == image_purl(reference, ARM)

@@ -1,0 +1,88 @@
+"""Attestations on their way to a registry."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Any, cast
+
+import msgspec
+import pytest
+
+from api.errors import Internal
+from api.references import Reference, parse_normalized
+from api.types.registry import AuthConfig
+from engine.builder.attestations.attest_image import Attester
+from engine.builder.attestations.core.options import Attestations, ProvenanceOptions
+from engine.builder.attestations.core.recipe import Recipe
+from engine.builder.dockerfile.parse import parse_dockerfile
+from engine.builder.requests import Built, BuiltImage
+from engine.core.images.manifest import DOCKER_MANIFEST, OCI_INDEX
+from engine.core.images.push_plan import encode_manifest, make_manifest
+from engine.images.upload import Target
+from engine.ports.registry import Upload
+from tests.fakes.clock import FakeClock
+from tests.unit.engine.builder.plan.plans import MACHINE, planned_on
+
+NAME = parse_normalized("host:5000/a:1")
+BLOB = "sha256:" + "1" * 64, 1
+IMAGE = encode_manifest(make_manifest(BLOB, [BLOB], ["gzip"], is_oci=False))
+BY_ITSELF, ASKED = (
+    Attestations(provenance=ProvenanceOptions(is_inline_only=each)) for each in (True, False)
+)
+
+
+@dataclass
+class Shelf:
+    """A registry that has manifests by reference, and takes only some media types."""
+
+    refused: str = ""
+    manifests: dict[str, bytes] = field(default_factory=dict)
+
+    async def upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
+        """Take a blob."""
+
+    async def put_manifest(
+        self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None
+    ) -> None:
+        """Take a manifest, or refuse it."""
+        if media_type == self.refused:
+            raise Internal("manifest invalid")
+        self.manifests[str(reference)] = document
+
+
+async def pushed(shelf: Shelf, attestations: Attestations) -> tuple[bytes, str]:
+    """Push the attestations of an image; return what its tag is to name."""
+    file = parse_dockerfile(b"FROM alpine\n")
+    plan, images = planned_on("FROM alpine\n")
+    recipe = Recipe(
+        ref="r", frontend="dockerfile.v0", attributes={}, dockerfile=file, steps=plan.steps,
+        images=images, machine=MACHINE,
+    )  # fmt: skip
+    image = BuiltImage(target=plan.targets[0], tree=(), recipe=recipe)
+    built = Built(dockerfile=file, images=(image,), attestations=attestations)
+    env = SimpleNamespace(
+        containers=SimpleNamespace(
+            images=SimpleNamespace(registry=shelf), host=SimpleNamespace(clock=FakeClock())
+        )
+    )
+    attester = Attester(cast("Any", env), built, image, [NAME])
+    return await attester.push(Target(NAME, None), IMAGE, DOCKER_MANIFEST)
+
+
+async def test_tag_names_an_index_of_both() -> None:
+    shelf = Shelf()
+
+    document, media_type = await pushed(shelf, BY_ITSELF)
+
+    image, spoken = msgspec.json.decode(document)["manifests"]
+    assert OCI_INDEX == media_type
+    assert image["digest"] == spoken["annotations"]["vnd.docker.reference.digest"]
+    assert {f"host:5000/a@{each['digest']}" for each in (image, spoken)} < set(shelf.manifests)
+
+
+async def test_registry_that_knows_no_indexes_gets_the_image_alone() -> None:
+    assert (IMAGE, DOCKER_MANIFEST) == await pushed(Shelf(OCI_INDEX), BY_ITSELF)
+
+    with pytest.raises(Internal, match="manifest invalid"):
+        await pushed(Shelf(OCI_INDEX), ASKED)

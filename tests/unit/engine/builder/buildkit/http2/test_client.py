@@ -1,0 +1,142 @@
+"""Calls that are answered by grpcio's own server."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import grpc.aio
+import pytest
+
+from api.errors import NotFound, Unavailable, Unsupported
+from engine.builder.buildkit.http2.call import MESSAGE_LIMIT_BYTES, WINDOW_BYTES
+from engine.builder.buildkit.http2.client import Client
+from process.cancelling import cancel
+from tests.fakes.carrier import SocketCarrier, exchanged, received
+
+LARGE = 3 * WINDOW_BYTES
+
+
+class Peer(grpc.GenericRpcHandler):
+    """Methods that a test can do without messages of its own."""
+
+    def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any] | None:
+        method = getattr(self, details.method.removeprefix("/t/"), None)
+        return method and grpc.stream_stream_rpc_method_handler(method)
+
+    async def echo(self, messages: AsyncIterator[bytes], context: Any) -> AsyncIterator[bytes]:
+        async for message in messages:
+            yield message
+
+    async def headers(self, _: AsyncIterator[bytes], context: Any) -> AsyncIterator[bytes]:
+        for name, value in context.invocation_metadata():
+            yield f"{name}={value}".encode()
+
+    async def refuse(self, _: AsyncIterator[bytes], context: Any) -> AsyncIterator[bytes]:
+        yield b"begun"
+        await context.abort(grpc.StatusCode.NOT_FOUND, "no such thing: é %")
+
+
+@pytest.fixture
+async def client(tmp_path: Path) -> AsyncIterator[Client]:
+    """Lend a connection that is served."""
+    async with connected(tmp_path / "s") as client:
+        yield client
+
+
+@asynccontextmanager
+async def connected(path: Path) -> AsyncIterator[Client]:
+    """Lend a connection to a server of grpcio."""
+    limits = ("max_send_message_length", "max_receive_message_length")
+    limits += ("max_metadata_size", "absolute_max_metadata_size")
+    server = grpc.aio.server(options=[(f"grpc.{name}", 1 << 30) for name in limits])
+    server.add_generic_rpc_handlers((Peer(),))
+    server.add_insecure_port(f"unix:{path}")
+    await server.start()
+    socket = SocketCarrier(*await asyncio.open_unix_connection(path))
+    client = Client(socket)
+    serving = asyncio.create_task(client.serve())
+    try:
+        yield client
+    finally:
+        socket.close()
+        await cancel(serving)
+        await server.stop(None)
+
+
+async def test_messages_come_back_in_order(client: Client) -> None:
+    sent = [b"%d" % number for number in range(2000)]
+
+    assert sent == await exchanged(client, "/t/echo", sent)
+
+
+async def test_message_larger_than_all_windows_passes_both_ways(client: Client) -> None:
+    sent = [bytes(LARGE), b"", b"x" * LARGE]
+
+    assert sent == await exchanged(client, "/t/echo", sent)
+
+
+async def test_slow_reader_holds_the_sender_back(client: Client) -> None:
+    """What waits unread is no more than the window, however much there is to come."""
+    async with client.call("/t/echo") as call:
+        call.post(*([bytes(64 << 10)] * 200))
+        call.finish()
+        first = await call.receive()
+        await exchanged(client, "/t/echo", [b"meanwhile"])
+
+        second = await call.receive()
+
+        assert sum(map(len, second)) <= WINDOW_BYTES
+        assert 200 == len(first) + len(second) + len(await received(call))
+
+
+async def test_metadata_arrives_however_long(client: Client) -> None:
+    metadata = [("dir-name", "context"), ("followpaths", "y" * 50_000)]
+
+    found = await exchanged(client, "/t/headers", [], metadata)
+
+    assert {f"{name}={value}".encode() for name, value in metadata} <= set(found)
+
+
+async def test_error_of_the_other_end_is_raised_with_its_words(client: Client) -> None:
+    async with client.call("/t/refuse") as call:
+        assert [b"begun"] == await call.receive()
+        with pytest.raises(NotFound, match="no such thing: é %"):
+            await call.receive()
+
+
+async def test_unknown_method_is_unsupported(client: Client) -> None:
+    with pytest.raises(Unsupported):
+        await exchanged(client, "/t/nothing", [])
+
+
+async def test_message_beyond_the_limit_ends_the_connection(client: Client) -> None:
+    with pytest.raises(Unavailable, match="the limit is"):
+        await exchanged(client, "/t/echo", [bytes(MESSAGE_LIMIT_BYTES + 1)])
+
+
+async def test_cancelled_call_leaves_the_others(client: Client) -> None:
+    async with client.call("/t/echo") as left:
+        left.post(b"a")
+        await left.receive()
+
+    assert [b"b"] == await exchanged(client, "/t/echo", [b"b"])
+    with pytest.raises(Unavailable):
+        await left.receive()
+
+
+async def test_calls_fail_when_the_other_end_goes(tmp_path: Path) -> None:
+    async with AsyncExitStack() as stack:
+        client = await stack.enter_async_context(connected(tmp_path / "s"))
+        async with client.call("/t/echo") as call:
+            call.post(b"a")
+            await call.receive()
+            await stack.aclose()
+
+            with pytest.raises(Unavailable, match="ended"):
+                await call.receive()
+    with pytest.raises(Unavailable, match="ended"):
+        await exchanged(client, "/t/echo", [])

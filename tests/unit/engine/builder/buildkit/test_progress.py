@@ -1,0 +1,55 @@
+"""News of a build as clients get them, and errors with their lines."""
+
+from __future__ import annotations
+
+from api.errors import NotFound
+from engine.builder.buildkit.errors import to_status
+from engine.builder.buildkit.progress import to_responses
+from engine.builder.dockerfile.errors import StepFailed
+from engine.builder.dockerfile.instructions import Lines
+from engine.builder.progress.events import LogNews, StatusNews, StepNews, WarningNews
+from protos.buildkit.errors_pb2 import Source
+
+
+def test_each_kind_of_news_has_its_place() -> None:
+    second = 10**9
+    (response,) = to_responses(
+        [
+            StepNews(id="s", name="RUN x", inputs=("b",), started_ns=second + 5, error="bad"),
+            StatusNews(id="transferring", step="s", current=3, total=9, at_ns=second),
+            LogNews(step="s", stream=2, data=b"out", at_ns=second),
+            WarningNews(step="s", short="Rule", detail=("why",), source=b"FROM x", lines=((1, 2),)),
+        ]
+    )
+
+    (step,), (status,) = response.vertexes, response.statuses
+    (log,), (warning,) = response.logs, response.warnings
+    assert ("s", "RUN x", ["b"], "bad") == (step.digest, step.name, list(step.inputs), step.error)
+    assert (1, 5) == (step.started.seconds, step.started.nanos)
+    assert not step.HasField("completed")
+    assert ("s", 3, 9) == (status.vertex, status.current, status.total)
+    assert (2, b"out") == (log.stream, log.msg)
+    assert (b"Rule", b"FROM x", 2) == (warning.short, warning.info.data, warning.ranges[0].end.line)
+
+
+def test_long_logs_are_spread_over_messages() -> None:
+    """Old clients refuse messages above 4 MB."""
+    piece = LogNews(step="s", stream=1, data=bytes(600 << 10), at_ns=1)
+
+    sizes = [response.ByteSize() for response in to_responses([piece] * 5)]
+
+    assert max(sizes) < 2 << 20
+    assert sum(sizes) > 5 * (600 << 10)
+
+
+def test_error_of_a_step_brings_its_lines() -> None:
+    status = to_status(StepFailed("exit code: 1", 1, "Dockerfile", b"FROM x\nRUN y", [Lines(2, 2)]))
+
+    (detail,) = status.details
+    found = Source.FromString(detail.value)
+    assert (2, "exit code: 1", "errdefs.Source") == (status.code, status.message, detail.type_url)
+    assert ("Dockerfile", 2) == (found.info.filename, found.ranges[0].start.line)
+
+
+def test_other_errors_have_their_code() -> None:
+    assert 5 == to_status(NotFound("no such thing")).code

@@ -1,0 +1,56 @@
+"""Build caches in registries: BuildKit's envelope, Skep's own keys."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from api.errors import InvalidArgument
+from engine.builder.cache.core.manifest import (
+    SharedStep,
+    inline_of,
+    make_cache,
+    read_cache,
+    with_inline,
+)
+
+STEP = SharedStep(id="sha256:a", name="[2/2] RUN x", keys=["sha256:k", "sha256:l"], below=["b"])
+
+
+def test_cache_in_an_image_is_read_as_it_was_written() -> None:
+    cache = make_cache([(STEP, 1)], ["sha256:0", "sha256:1"])
+
+    config = with_inline(b'{"os":"linux","config":{"Env":null}}', cache)
+
+    assert {"os", "config", "moby.buildkit.cache.v0"} == json.loads(config).keys()
+    found = inline_of(config)
+    assert found is not None
+    assert {"sha256:k": (STEP, 1)} == read_cache(found)
+
+
+def test_image_without_a_cache_has_none() -> None:
+    assert inline_of(b'{"os":"linux"}') is None
+
+
+def test_records_of_buildkit_are_passed_over() -> None:
+    """The example of its documentation."""
+    document = {
+        "layers": [{"blob": "sha256:deadbeef", "parent": -1}],
+        "records": [
+            {"digest": "sha256:deadbeef"},
+            {
+                "digest": "sha256:deadbeef", "output": 1,
+                "layers": [{"createdat": "", "layer": 1}],
+                "inputs": [[{"selector": "sel", "link": 0}]],
+            },
+        ],
+    }  # fmt: skip
+
+    assert {} == read_cache(json.dumps(document).encode())
+
+
+@pytest.mark.parametrize("document", [b"", b"[]", b'{"records":[{"skep":1}]}'])
+def test_malformed_cache_is_refused(document: bytes) -> None:
+    with pytest.raises(InvalidArgument, match="malformed build cache"):
+        read_cache(document)

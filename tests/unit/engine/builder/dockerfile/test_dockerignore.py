@@ -1,0 +1,11 @@
+"""Ignore files. Source: the Dockerfile reference."""
+
+from __future__ import annotations
+
+from engine.builder.dockerfile.dockerignore import read_ignore
+
+
+def test_lines_are_cleaned_and_comments_dropped() -> None:
+    content = b"\xef\xbb\xbf# all\n\n  /a/./b/ \r\n #c\n! /x//y\n!\nd/../e\n/\n..\n"
+
+    assert ("a/b", "#c", "!x/y", "!", "e", "/", "..") == read_ignore(content)

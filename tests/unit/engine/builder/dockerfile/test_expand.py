@@ -1,0 +1,112 @@
+"""Variables in words. Source: the Dockerfile reference, "Environment replacement"."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from api.errors import InvalidArgument
+from engine.builder.dockerfile.expand import expand
+
+SET = {"FOO": "xxyy", "EMPTY": "", "PATH": "/tmp/tmp/a*b.txt", "STAR": "\\*"}
+
+
+@pytest.mark.parametrize(
+    ("word", "expected"),
+    [
+        ("a${FOO}b$FOO", "axxyybxxyy"),
+        ("$NOT-$1$10x$@", "-x"),
+        ("$FOO_ ${EMPTY}.", " ."),
+        ("'$FOO' \"$FOO\" \\$FOO", "$FOO xxyy $FOO"),
+        ('"\\$ \\" \\\\ \\n"', '$ " \\ \\n'),
+        ("${NOT-a}${EMPTY-b}${EMPTY:-c}${FOO:-d}", "acxxyy"),
+        ("${NOT+a}${EMPTY+b}${EMPTY:+c}${FOO:+d$FOO}", "bdxxyy"),
+        ("${FOO?no}${EMPTY?no}", "xxyy"),
+        ("${NOT:-${FOO}${NOT:-'}'}}", "xxyy}"),
+        ("${FOO#x}", "xyy"),
+        ("${FOO#*x}", "xyy"),
+        ("${FOO##*x}", "yy"),
+        ("${FOO#?}", "xyy"),
+        ("${FOO%y}", "xxy"),
+        ("${FOO%%y*}", "xx"),
+        ("${FOO%%z}", "xxyy"),
+        ("${FOO#}${FOO%}", "xxyyxxyy"),
+        ("${PATH%.txt}", "/tmp/tmp/a*b"),
+        ("${PATH##*/}", "a*b.txt"),
+        ("${PATH/tmp/x}", "/x/tmp/a*b.txt"),
+        ("${PATH//tmp/x}", "/x/x/a*b.txt"),
+        ("${PATH/\\/tmp/}", "/tmp/a*b.txt"),
+        ("${PATH//\\//\\/}", "\\/tmp\\/tmp\\/a*b.txt"),
+        ("${PATH/$STAR/-}", "/tmp/tmp/a-b.txt"),
+        ("${FOO//x*/$EMPTY}", ""),
+        ("${NOT/a/b}", ""),
+        ("a\\", "a"),
+        ("$", "$"),
+    ],
+)
+def test_substitutions_are_those_of_the_reference(word: str, expected: str) -> None:
+    assert expected == expand(word, SET)
+
+
+@pytest.mark.parametrize(
+    ("word", "message"),
+    [
+        ("${FOO", "syntax error: missing '}'"),
+        ("${}", "syntax error: bad substitution"),
+        ("${FOO:#x}", "unsupported modifier (:) in substitution"),
+        ("${FOO=x}", "unsupported modifier (=) in substitution"),
+        ("${FOO//x}", "syntax error: missing '/'"),
+        ("${NOT?}", "NOT: is not allowed to be unset"),
+        ("${EMPTY:?say $FOO}", "EMPTY: say xxyy"),
+        ("'a", "unexpected end of statement while looking for matching single-quote"),
+        ('"a', "unexpected end of statement while looking for matching double-quote"),
+        ("${NOT:-" * 5000, "substitutions nest too deep"),
+    ],
+)
+def test_mistakes_are_named(word: str, message: str) -> None:
+    with pytest.raises(InvalidArgument) as caught:
+        expand(word, SET)
+
+    assert caught.value.message.endswith(message)
+
+
+def test_backtick_escapes_where_a_file_says_so() -> None:
+    assert "c:\\xxyy $FOO" == expand("c:\\$FOO `$FOO", SET, "`")
+
+
+def test_here_documents_keep_their_quotes() -> None:
+    text = 'it\'s "$FOO" \\$FOO \\\\\n'
+
+    assert 'it\'s "xxyy" $FOO \\\n' == expand(text, SET, keeps_quotes=True)
+
+
+def test_names_that_nothing_defines_are_told() -> None:
+    undefined: set[str] = set()
+
+    expand("$A ${B:-$C} $FOO ${D#x}", SET, undefined=undefined)
+
+    assert {"A", "B", "C", "D"} == undefined
+
+
+def test_variables_cannot_grow_a_word_without_end() -> None:
+    """Each ENV may double the last one."""
+
+    def doubled(value: str, times: int) -> str:
+        return doubled(expand("$A$A", {"A": value}), times - 1) if times else value
+
+    with pytest.raises(InvalidArgument, match="the result is too long"):
+        doubled("x" * 1000, 30)
+
+
+def test_patterns_take_linear_time() -> None:
+    """A backtracking matcher would not return."""
+    assert "a" * 5000 == expand(f"${{A#{'*a' * 100}b}}", {"A": "a" * 5000})
+
+
+@given(st.lists(st.sampled_from([*"$A{}:-+?#%/\\'\"* ", "${A", "$A"]), max_size=20).map("".join))
+def test_any_word_is_read_or_refused(word: str) -> None:
+    with contextlib.suppress(InvalidArgument):
+        expand(word, {"A": "a/b"})

@@ -1,0 +1,369 @@
+"""Whole Dockerfiles, as people write and save them. Source: the Dockerfile reference."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.dockerfile.instructions import (
+    Command,
+    Copy,
+    Heredoc,
+    Instruction,
+    Lines,
+    OnBuild,
+    Pairs,
+    Run,
+    Stage,
+)
+from engine.builder.dockerfile.parse import is_built_in, parse_dockerfile, parse_trigger
+
+EVERYTHING = r"""#!/usr/bin/env builds
+# syntax=docker/dockerfile:1.26-labs@sha256:aa
+# check=skip=JSONArgsRecommended;error=true
+
+ARG VERSION=1 EMPTY
+# build compiles it
+FROM --platform=$BUILDPLATFORM golang:${VERSION} as Build
+ARG A "B=x y" C=
+ENV K=v L="a b" M=c\ d
+ENV OLD some  thing
+LABEL a.b="1" c=2
+RUN --mount=type=cache,target=/c --mount=type=bind,source="a b" --network=none \
+    # a comment in the midst
+
+    make \
+  && make install
+RUN ["make", "-j"]
+COPY --from=other --chown=1:2 --chmod=u+x --link --parents --exclude=*.o --exclude=*.a a b /d/
+ADD --checksum=sha256:bb --keep-git-dir=true --unpack=false https://x/y.tar /
+from scratch
+COPY <<EOF <<-"TABS" /files/
+a $A
+EOF
+	b $B
+	TABS
+WORKDIR /a b
+USER 1:$G
+EXPOSE 80 443/tcp
+VOLUME ["/a b", "/c"]
+SHELL ["/bin/bash", "-c"]
+STOPSIGNAL SIGINT
+MAINTAINER Some One <x@y>
+HEALTHCHECK --interval=5m --start-interval=1s CMD curl -f http://localhost/
+ONBUILD RUN <<END cat
+hi
+END
+ENTRYPOINT ["/bin/x"]
+CMD x --y
+"""
+
+
+def only(text: str) -> Instruction:
+    """Return the single instruction of a file's stage."""
+    (found,) = parse_dockerfile(f"FROM a\n{text}".encode()).stages[0].instructions
+    return found
+
+
+def test_every_instruction_is_read() -> None:
+    found = parse_dockerfile(EVERYTHING.encode())
+
+    first = found.stages[0]
+    assert ["syntax", "check"] == list(found.directives)
+    assert (("VERSION", "1"), ("EMPTY", None)) == found.arguments[0].variables
+    assert "golang:${VERSION}" == first.image
+    assert ("$BUILDPLATFORM", "build", "compiles it") == (
+        first.platform,
+        first.alias,
+        first.comment,
+    )
+    names = [" ".join(each.name for each in stage.instructions) for stage in found.stages]
+    assert "ARG ENV ENV LABEL RUN RUN COPY ADD" == names[0]
+    assert (
+        "COPY WORKDIR USER EXPOSE VOLUME SHELL STOPSIGNAL MAINTAINER HEALTHCHECK "
+        "ONBUILD ENTRYPOINT CMD"
+    ) == names[1]
+
+
+def test_lines_of_an_instruction_include_continuations_and_here_documents() -> None:
+    first, second = parse_dockerfile(EVERYTHING.encode()).stages
+
+    assert Lines(12, 16) == first.instructions[4].lines
+    assert Lines(21, 25) == second.instructions[0].lines
+
+
+@pytest.mark.parametrize(
+    ("text", "field", "value"),
+    [
+        ('ARG A "B=x y" C=', "variables", (("A", None), ('"B', 'x y"'), ("C", ""))),
+        ('ENV K=v L="a b" M=c\\ d', "pairs", (("K", "v"), ("L", '"a b"'), ("M", "c\\ d"))),
+        ("ENV OLD some  thing", "pairs", (("OLD", "some  thing"),)),
+        ("ENV OLD some  thing", "is_legacy", True),
+        ("EXPOSE 80  443/tcp", "words", ("80", "443/tcp")),
+        ("WORKDIR /a b", "words", ("/a b",)),
+        ('VOLUME ["/a b", "/c"]', "words", ("/a b", "/c")),
+        ("VOLUME /d /e", "words", ("/d", "/e")),
+        ('SHELL ["/bin/bash", "-c"]', "words", ("/bin/bash", "-c")),
+        ("CMD x --y", "command", Command(shell_text="x --y")),
+        ('CMD ["x", "\\u0041"] # said twice', "command", Command(("x", "A"))),
+        ('CMD ["x"', "command", Command(shell_text='["x"')),
+        ("CMD []", "command", Command(())),
+        ("entrypoint x", "text", "entrypoint x"),
+        ("entrypoint x", "name", "ENTRYPOINT"),
+        ("HEALTHCHECK --retries=3 CMD x", "arguments", "--retries=3 CMD x"),
+        ("ONBUILD COPY --from=a b /c", "trigger", "COPY --from=a b /c"),
+        ("RUN --network=default x", "network", ""),
+        ("RUN --security=insecure --device=a --device=b x", "devices", ("a", "b")),
+        ("RUN --mount='type=bind,source=a b' -- --x", "mounts", ("type=bind,source=a b",)),
+        ("RUN --mount=a -- --x", "command", Command(shell_text="--x")),
+        ("RUN echo \\\\", "command", Command(shell_text="echo \\\\")),
+        ("COPY a\tb   /c", "sources", ("a", "b")),
+        ("COPY --link=false a /c", "link", False),
+        ('COPY ["a b", "/c d"]', "destination", "/c d"),
+        ("ADD a /c", "unpack", None),
+        ("ADD --unpack a /c", "unpack", True),
+    ],
+)
+def test_arguments_are_read(text: str, field: str, value: Any) -> None:
+    assert value == getattr(only(text), field)
+
+
+def test_continued_lines_are_one_text_without_comments_and_empty_lines() -> None:
+    found = only("RUN a \\  \n\n  # comment \\\n  b \\\n\n")
+
+    assert "RUN a   b" == found.text
+
+
+def test_backtick_continues_and_escapes_where_the_file_says_so() -> None:
+    file = '# escape=`\nFROM a\nENV A=b` c `\n  B="`""\nWORKDIR c:\\\nUSER x'
+
+    env, workdir, _ = parse_dockerfile(file.encode()).stages[0].instructions
+
+    assert isinstance(env, Pairs)
+    assert (("A", "b` c"), ("B", '"`""')) == env.pairs
+    assert "WORKDIR c:\\" == workdir.text
+
+
+@pytest.mark.parametrize(
+    "saved",
+    [
+        "FROM a\nRUN <<E\nx\nE\nUSER b\n".encode("utf-8-sig"),
+        b"FROM a\r\nRUN <<E\r\nx\r\nE\r\nUSER b\r\n",
+        b"FROM a\nRUN <<E\nx\nE\nUSER b",
+        b"\n\n  FROM\ta\n\tRUN\t<<E\nx\nE\n\t USER b \t\n\n",
+        b"# caf\xe9\nFROM a\nRUN <<E\nx\nE\n# \xff\xfe\nUSER b\n",
+    ],
+)
+def test_files_are_read_however_they_were_saved(saved: bytes) -> None:
+    (stage,) = parse_dockerfile(saved).stages
+
+    run, user = stage.instructions
+    assert isinstance(run, Run)
+    assert ("a", (Heredoc("E", "x\n"),), "USER b") == (stage.image, run.heredocs, user.text)
+
+
+def test_line_in_latin_1_keeps_its_letters() -> None:
+    found = parse_dockerfile(b"FROM a\nLABEL by=Jos\xe9 is=\xa9").stages[0].instructions[0]
+
+    assert "LABEL by=José is=©" == found.text
+
+
+@pytest.mark.parametrize(
+    ("text", "heredocs"),
+    [
+        ("RUN <<E\n\ta $A\nE", [Heredoc("E", "\ta $A\n")]),
+        ("RUN <<-E\n\ta\n\t\tE", [Heredoc("E", "a\n")]),
+        ("RUN python3 <<'E'\na\nE", [Heredoc("E", "a\n", expand=False)]),
+        ('COPY <<a <<"b" /x/\nb\na\nb', [Heredoc("a", "b\n"), Heredoc("b", "", expand=False)]),
+        ("RUN cat 3<<E >/x\nE", [Heredoc("E", "")]),
+        ("RUN cat <<E>/x && y\n# no comment\\\nE", [Heredoc("E", "# no comment\\\n")]),
+        ("RUN cat <<E \\\n && y\n1\nE", [Heredoc("E", "1\n")]),
+        ("ADD <<E /x\nFROM b\nE", [Heredoc("E", "FROM b\n")]),
+        ("RUN cat <<<E", []),
+        ("RUN sh -c 'cat <<E'", []),
+        ("RUN echo $((1 << 2))", []),
+        ('RUN ["cat", "<<E"]', []),
+    ],
+)
+def test_here_documents_are_taken_out(text: str, heredocs: list[Heredoc]) -> None:
+    found = only(text)
+
+    assert isinstance(found, Run | Copy)
+    assert tuple(heredocs) == found.heredocs
+
+
+def test_source_that_is_a_here_document_is_its_plain_name() -> None:
+    found = only('COPY a <<-"E" /x/\nE')
+
+    assert isinstance(found, Copy)
+    assert ("a", "<<E") == found.sources
+
+
+def test_trigger_carries_its_here_documents() -> None:
+    found = only("ONBUILD RUN <<A <<B cat\na\nA\nb\nB")
+
+    assert isinstance(found, OnBuild)
+    trigger = parse_trigger(found.trigger, Lines(7, 7))
+    assert isinstance(trigger, Run)
+    assert (Heredoc("A", "a\n"), Heredoc("B", "b\n")) == trigger.heredocs
+    assert Lines(7, 7) == trigger.lines
+
+
+@pytest.mark.parametrize("trigger", ["FROM a", "ONBUILD RUN x", "", "RUN a\nRUN b", "RUNN x"])
+def test_trigger_that_no_dockerfile_can_leave_is_refused(trigger: str) -> None:
+    with pytest.raises(DockerfileError) as caught:
+        parse_trigger(trigger, Lines(3, 3))
+
+    assert (Lines(3, 3),) == caught.value.lines
+
+
+RESET = 'invalid FROM --reset value: "{}" (did you mean {}?)'
+NO_DESTINATION = (
+    "{} requires at least two arguments, but only one was provided. "
+    "Destination could not be determined"
+)
+NOT_STRINGS = "when using JSON array syntax, arrays must be comprised of strings only"
+
+
+@pytest.mark.parametrize(
+    ("text", "lines", "message"),
+    [
+        ("FROM a\nRUNN x", (2, 2), "unknown instruction: RUNN (did you mean RUN?)"),
+        ("from a\ncoppy x", (2, 2), "unknown instruction: coppy (did you mean copy?)"),
+        ("FROM a\nWHATEVER x", (2, 2), "unknown instruction: WHATEVER"),
+        ("RUN x", (1, 1), "no build stage in current context"),
+        ("FROM a b", (1, 1), "FROM requires either one or three arguments"),
+        ("FROM", (1, 1), "FROM requires either one or three arguments"),
+        (
+            "FROM a AS 1b",
+            (1, 1),
+            'invalid name for build stage: "1b", '
+            "name can't start with a number or contain symbols",
+        ),
+        ("FROM a\nENV", (2, 2), "ENV requires at least one argument"),
+        ("FROM a\nENV a", (2, 2), "ENV must have two arguments"),
+        ("FROM a\nENV =a", (2, 2), "ENV names can not be blank"),
+        (
+            "FROM a\nLABEL a=b \\\n c",
+            (2, 3),
+            'Syntax error - can\'t find = in "c". Must be of the form: name=value',
+        ),
+        ("FROM a\nCOPY a", (2, 2), NO_DESTINATION.format("COPY")),
+        ("FROM a\nONBUILD ADD b", (2, 2), NO_DESTINATION.format("ADD")),
+        ("FROM a\nCOPY a <<E\nE", (2, 3), "COPY cannot accept a heredoc as a destination"),
+        ("FROM a\nRUN <<E\na", (2, 3), "unterminated heredoc"),
+        ("FROM a\nCOPY --chwn=1 a b", (2, 2), "unknown flag: --chwn (did you mean chown?)"),
+        ("FROM a\nCOPY --from a b", (2, 2), "missing a value on flag: --from"),
+        ("FROM a\nCOPY --from=a --from=b a b", (2, 2), "duplicate flag specified: --from"),
+        (
+            "FROM a\nCOPY --link=yes a b",
+            (2, 2),
+            "expecting boolean value for flag --link, not: yes",
+        ),
+        ("FROM a\nADD --from=a b c", (2, 2), "unknown flag: --from"),
+        ("FROM --reset=volumes a", (1, 1), RESET.format("volumes", "volume")),
+        ("FROM --reset=env,ALL a", (1, 1), RESET.format("ALL", "all")),
+        ("FROM a\nENV --unset B=c", (2, 2), "ENV --unset does not accept values: B=c"),
+        ("FROM a\nLABEL --unset", (2, 2), "LABEL --unset requires at least one argument"),
+        ("FROM a\nARG --unset B", (2, 2), "unknown flag: --unset"),
+        ("FROM a\nUSER", (2, 2), "USER requires exactly one argument"),
+        ("FROM a\nSHELL a b", (2, 2), "SHELL requires the arguments to be in JSON form"),
+        ("FROM a\nCMD [1]", (2, 2), NOT_STRINGS),
+        ('FROM a\nVOLUME [" "]', (2, 2), "VOLUME specified can not be an empty string"),
+        ("FROM a\nONBUILD FROM b", (2, 2), "FROM isn't allowed as an ONBUILD trigger"),
+        ("FROM a\nHEALTHCHECK CMD", (2, 2), "Missing command after HEALTHCHECK CMD"),
+        ("FROM a\nRUN --network=x y", (2, 2), 'invalid network mode: "x"'),
+        ("# escape=x\nFROM a", (1, 1), "invalid escape token 'x' does not match ` or \\"),
+        ("# escape=`\n# escape=`\nFROM a", (2, 2), "only one escape parser directive can be used"),
+        (
+            "# syntax=example.com/my/frontend:1\nFROM a",
+            (1, 1),
+            'unsupported syntax "example.com/my/frontend:1": docker/dockerfile is built in, '
+            "and no other frontend can be used",
+        ),
+    ],
+)
+def test_errors_say_what_is_wrong_and_where(
+    text: str, lines: tuple[int, int], message: str
+) -> None:
+    """In BuildKit's words, which people search for."""
+    with pytest.raises(DockerfileError) as caught:
+        parse_dockerfile(text.encode(), "Dockerfile.dev")
+
+    error = caught.value
+    assert f"dockerfile parse error on line {lines[0]}: {message}" == error.message
+    assert (Lines(*lines),) == error.lines
+    assert ("Dockerfile.dev", text.encode()) == (error.filename, error.source)
+
+
+AT = "dockerfile parse error on line "
+
+
+@pytest.mark.parametrize(
+    ("source", "message"),
+    [
+        (b"", "the Dockerfile (Dockerfile) cannot be empty"),
+        (b"# only\n\n", "file with no instructions"),
+        (b"ARG A", "dockerfile contains no stages to build"),
+        ("FROM a".encode("utf-16"), "the Dockerfile is no UTF-8 text"),
+        (b"#" * (17 << 20), "Dockerfile exceeds maximum allowed size (16 MiB, 100000 lines)"),
+        (b"\n" * 200_000, "Dockerfile exceeds maximum allowed size (16 MiB, 100000 lines)"),
+        (b"FROM a\n" * 10_001, f"{AT}10001: more than 10000 instructions, or 2 MiB of them"),
+        (b"FROM " + b"a" * (3 << 20), f"{AT}1: more than 10000 instructions, or 2 MiB of them"),
+    ],
+)
+def test_files_that_are_no_dockerfiles_are_refused(source: bytes, message: str) -> None:
+    with pytest.raises(DockerfileError) as caught:
+        parse_dockerfile(source)
+
+    assert message == caught.value.message
+
+
+@pytest.mark.parametrize(
+    ("frontend", "expected"),
+    [
+        ("docker/dockerfile", True),
+        ("docker/dockerfile:1", True),
+        ("docker.io/docker/dockerfile:1.7-labs", True),
+        ("docker/dockerfile-upstream:master@sha256:00", True),
+        ("mirror.example.com:5000/hub/docker/dockerfile:1.4", True),
+        ("dockerfile.v0", True),
+        ("docker/dockerfile-other", False),
+        ("docker/dockerfile/x", False),
+        ("dockerfile", False),
+        ("tonistiigi/dockerfile:runmount", False),
+    ],
+)
+def test_frontends_of_docker_are_built_in(frontend: str, expected: bool) -> None:
+    assert expected is is_built_in(frontend)
+
+
+PIECES = ["FROM a\n", "RUN ", "COPY ", "ADD ", "ONBUILD ", "ENV ", "ARG ", "HEALTHCHECK CMD "]
+PIECES += ["--from=", "--mount=", "<<E", "<<-'E'", "\nE\n", "\\\n", "\n", "# escape=`\n", '["a"]']
+PIECES += [*"#`\"'\\[= \t\0\r\u00e9b", "$A", "AS "]
+
+
+@given(
+    st.lists(st.sampled_from(PIECES), max_size=30).map(lambda found: "".join(found).encode())
+    | st.binary(max_size=200)
+)
+@example(b"FROM a\nRUN <<E<\n")
+@example(b"FROM a\n\\")
+def test_any_bytes_are_read_or_refused(source: bytes) -> None:
+    """What is read lies within the file, in order."""
+    pieces: list[Stage | Instruction] = []
+    with contextlib.suppress(DockerfileError):
+        found = parse_dockerfile(source)
+        pieces += found.arguments
+        for stage in found.stages:
+            pieces += [stage, *stage.instructions]
+
+    end = 0
+    for piece in pieces:
+        assert end < piece.lines.first <= piece.lines.last <= source.count(b"\n") + 1
+        end = piece.lines.last

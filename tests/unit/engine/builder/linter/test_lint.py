@@ -1,0 +1,246 @@
+"""Build checks: their findings in the words that `docker build --check` shows.
+
+Source:  the build checks of the Dockerfile reference.
+"""
+
+from __future__ import annotations
+
+import base64
+
+import msgspec
+import pytest
+
+from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.dockerfile.instructions import Lines
+from engine.builder.dockerfile.parse import parse_dockerfile
+from engine.builder.linter.lint import check_dockerfile, open_findings
+from engine.builder.linter.plan_checks import (
+    check_base,
+    check_source,
+    check_variables,
+    check_workdir,
+)
+from engine.builder.linter.warnings import Findings, to_news, to_report
+
+
+def check(text: str, setting: str | None = None, built: list[int] | None = None) -> list[str]:
+    """Return the short texts of all findings."""
+    dockerfile = parse_dockerfile(text.encode())
+    findings = open_findings(dockerfile, setting)
+    check_dockerfile(dockerfile, findings, built)
+    return [finding.short for finding in findings.found]
+
+
+SIGNALS = "to prevent unintended behavior related to OS signals"
+ONCE = "instructions should not be used in the same stage because only the last one will be used"
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (
+            "FROM a AS Bad\nFROM a as b",
+            [
+                "StageNameCasing: Stage name 'Bad' should be lowercase (line 1)",
+                "FromAsCasing: 'as' and 'FROM' keywords' casing do not match (line 2)",
+            ],
+        ),
+        ("from a as b\nfrom a as c", []),
+        (
+            "FROM a\nCOPY x \\\n\n.",
+            ["NoEmptyContinuation: Empty continuation line (line 4)"],
+        ),
+        (
+            "FROM a\ncopy x /\nCOPY x /",
+            [
+                "ConsistentInstructionCasing: Command 'copy' should match the case of the command "
+                "majority (uppercase) (line 2)"
+            ],
+        ),
+        (
+            "From a\ncopy x /",
+            [
+                "ConsistentInstructionCasing: Command 'From' should match the case of the command "
+                "majority (lowercase) (line 1)"
+            ],
+        ),
+        (
+            "FROM a AS b\nFROM a AS b\nFROM a AS scratch",
+            [
+                'DuplicateStageName: Duplicate stage name "b", stage names should be unique '
+                "(line 2)",
+                "ReservedStageName: Stage name should not use the same name as reserved stage "
+                '"scratch" (line 3)',
+            ],
+        ),
+        (
+            'FROM a\nCMD x\nENTRYPOINT ["y"]',
+            [f"JSONArgsRecommended: JSON arguments recommended for CMD {SIGNALS} (line 2)"],
+        ),
+        ('FROM a AS b\nSHELL ["x"]\nCMD x\nFROM b\nCMD x', []),
+        (
+            "FROM a\nMAINTAINER x",
+            [
+                "MaintainerDeprecated: Maintainer instruction is deprecated in favor of using "
+                "label (line 2)"
+            ],
+        ),
+        (
+            "ARG MY_ARCH=amd64\nFROM --platform=linux/$MYARCH a${version}",
+            [
+                "UndefinedArgInFrom: FROM argument 'MYARCH' is not declared (did you mean "
+                "MY_ARCH?) (line 2)",
+                "UndefinedArgInFrom: FROM argument 'version' is not declared (line 2)",
+            ],
+        ),
+        (
+            "ARG V\nFROM a:$V",
+            [
+                "InvalidDefaultArgInFrom: Default value for ARG a:$V results in empty or invalid "
+                "base image name (line 2)"
+            ],
+        ),
+        ('ARG V=latest\nARG W=""\nARG X\nFROM a:$V$W$X', []),
+        (
+            "FROM --platform=${TARGETPLATFORM} a",
+            [
+                "RedundantTargetPlatform: Setting platform to predefined ${TARGETPLATFORM} in FROM "
+                "is redundant as this is the default behavior (line 1)"
+            ],
+        ),
+        ("FROM --platform=$BUILDPLATFORM a", []),
+        (
+            "FROM --platform=linux/amd64 a",
+            [
+                "FromPlatformFlagConstDisallowed: FROM --platform flag should not use constant "
+                'value "linux/amd64" (line 1)'
+            ],
+        ),
+        ("FROM --platform=linux/amd64 a AS my_amd64_stage", []),
+        (
+            "FROM a\nENV k v\nLABEL k v",
+            [
+                'LegacyKeyValueFormat: "ENV key=value" should be used instead of legacy '
+                '"ENV key value" format (line 2)',
+                'LegacyKeyValueFormat: "LABEL key=value" should be used instead of legacy '
+                '"LABEL key value" format (line 3)',
+            ],
+        ),
+        (
+            "FROM a\nARG GITHUB_TOKEN\nENV api_key=x KEYS=y PUBLIC_KEY=z TOKEN_FILE=u",
+            [
+                "SecretsUsedInArgOrEnv: Do not use ARG or ENV instructions for sensitive data "
+                '(ARG "GITHUB_TOKEN") (line 2)',
+                "SecretsUsedInArgOrEnv: Do not use ARG or ENV instructions for sensitive data "
+                '(ENV "api_key") (line 3)',
+            ],
+        ),
+        (
+            'FROM a AS b\nCMD ["x"]\nHEALTHCHECK NONE\nCMD ["y"]\nFROM b\nCMD ["z"]',
+            [f"MultipleInstructionsDisallowed: Multiple CMD {ONCE} (line 2)"],
+        ),
+        (
+            "FROM a\nEXPOSE 80/TcP 127.0.0.1:80:80",
+            [
+                "ExposeProtoCasing: Defined protocol '80/TcP' in EXPOSE instruction should be "
+                "lowercase (line 2)",
+                "ExposeInvalidFormat: EXPOSE instruction should not define an IP address or "
+                "host-port mapping, found '127.0.0.1:80:80' (line 2)",
+            ],
+        ),
+        ("# other words\nFROM a AS b", []),
+        (
+            "# check=experimental=all\n# other words\nFROM a AS b\n"
+            "# fine\n\nARG C\n# more\nARG D E",
+            [
+                "InvalidDefinitionDescription: Comment for FROM should follow the format: "
+                "`# b <description>` (line 3)",
+                "InvalidDefinitionDescription: Comment for ARG should follow the format: "
+                "`# <arg_key> <description>` (line 8)",
+            ],
+        ),
+    ],
+)
+def test_checks_find_what_they_are_for(text: str, expected: list[str]) -> None:
+    assert expected == check(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "setting", "names"),
+    [
+        ("# check=skip=JSONArgsRecommended\nFROM a\nCMD x\nENV a b", None, "LegacyKeyValueFormat"),
+        ("# check=skip=all\nFROM a\nCMD x\nENV a b", None, ""),
+        ("# check=skip=all\nFROM a\nCMD x", "error=true", "JSONArgsRecommended"),
+        ("FROM a\n# check=skip=JSONArgsRecommended\nCMD x\nENV a b", None, "LegacyKeyValueFormat"),
+    ],
+)
+def test_checks_are_left_out_by_file_client_or_comment(
+    text: str, setting: str | None, names: str
+) -> None:
+    assert names.split() == [each.partition(":")[0] for each in check(text, setting)]
+
+
+def test_instructions_of_stages_that_are_not_built_are_not_checked() -> None:
+    assert [] == check("FROM a\nENV a b\nFROM a", built=[1])
+
+
+def test_findings_fail_the_build_where_the_file_asks_for_it() -> None:
+    dockerfile = parse_dockerfile(b"# check=error=true\nFROM a\nCMD x\nENV a b")
+    findings = open_findings(dockerfile)
+    findings.refuse(dockerfile)
+    check_dockerfile(dockerfile, findings)
+
+    with pytest.raises(DockerfileError) as caught:
+        findings.refuse(dockerfile)
+
+    rules = "JSONArgsRecommended, LegacyKeyValueFormat"
+    assert f"lint violation found for rules: {rules}" == caught.value.message
+
+
+@pytest.mark.parametrize("setting", ["skip", "error=maybe", "sikp=all"])
+def test_malformed_setting_is_refused(setting: str) -> None:
+    with pytest.raises(DockerfileError) as caught:
+        check(f"# check={setting}\nFROM a")
+
+    assert f'invalid check option "{setting}"' == caught.value.message
+
+
+def test_plan_adds_what_it_knows() -> None:
+    findings = Findings()
+    at = Lines(2, 3)
+
+    check_variables(findings, at, {"PAHT", "x"}, ["PATH"])
+    check_workdir(findings, at, "app/")
+    check_workdir(findings, at, "/app")
+    check_source(findings, at, "COPY", "a.log")
+    check_base(findings, at, "a", "linux/amd64", "linux/arm64")
+    check_base(findings, at, "a", "linux/amd64", "linux/amd64")
+
+    assert [
+        "UndefinedVar: Usage of undefined variable '$PAHT' (did you mean $PATH?) (line 2)",
+        "UndefinedVar: Usage of undefined variable '$x' (line 2)",
+        'WorkdirRelativePath: Relative workdir "app/" can have unexpected results if the base '
+        "image changes (line 2)",
+        'CopyIgnoredFile: Attempting to Copy file "a.log" that is excluded by .dockerignore '
+        "(line 2)",
+        'InvalidBaseImagePlatform: Base image a was pulled with platform "linux/arm64", expected '
+        '"linux/amd64" for current build (line 2)',
+    ] == [each.short for each in findings.found]
+
+
+def test_findings_are_news_and_a_report() -> None:
+    """Source: BuildKit's `VertexWarning` and `result.json`."""
+    dockerfile = parse_dockerfile(b"FROM a\nENV a b")
+    findings = open_findings(dockerfile)
+    check_dockerfile(dockerfile, findings)
+    (finding,) = findings.found
+
+    news = to_news(finding, dockerfile, "sha256:1")
+    report = msgspec.json.decode(to_report([finding], "Dockerfile", dockerfile.source))
+
+    page = "https://docs.docker.com/go/dockerfile/rule/legacy-key-value-format/"
+    assert (page, ((2, 2),), dockerfile.source) == (news.url, news.lines, news.source)
+    (warning,) = report["warnings"]
+    assert "LegacyKeyValueFormat" == warning["ruleName"]
+    assert [{"start": {"line": 2}, "end": {"line": 2}}] == warning["location"]["ranges"]
+    assert dockerfile.source == base64.b64decode(report["sources"][0]["data"])

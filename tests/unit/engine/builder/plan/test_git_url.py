@@ -1,0 +1,85 @@
+"""Addresses of git repositories, as `ADD` and `docker build` take them."""
+
+from __future__ import annotations
+
+import pytest
+
+from engine.builder.plan.git_url import (
+    BadGitAddress,
+    GitAddress,
+    choose_commit,
+    parse_git_address,
+    without_password,
+)
+
+REPO = "https://host.test/repo.git"
+COMMIT = "a" * 40
+
+
+@pytest.mark.parametrize(
+    ("address", "expected"),
+    [
+        (REPO, GitAddress(remote=REPO)),
+        (f"{REPO}#v1", GitAddress(remote=REPO, ref="v1")),
+        (f"{REPO}#a/b:docs/", GitAddress(remote=REPO, ref="a/b", folder="docs")),
+        (f"{REPO}#:../docs", GitAddress(remote=REPO, folder="docs")),
+        (f"{REPO}?branch=b&subdir=d", GitAddress(remote=REPO, ref="refs/heads/b", folder="d")),
+        (f"{REPO}?tag=refs/tags/t", GitAddress(remote=REPO, ref="refs/tags/t")),
+        (f"{REPO}?commit={COMMIT}", GitAddress(remote=REPO, ref=COMMIT, checksum=COMMIT)),
+        (f"{REPO}?ref=v1&submodules=0", GitAddress(remote=REPO, ref="v1", has_submodules=False)),
+        (f"{REPO}?keep-git-dir", GitAddress(remote=REPO, keeps_git_dir=True)),
+        ("git@h.test:b.git#v1:d", GitAddress(remote="git@h.test:b.git", ref="v1", folder="d")),
+        ("ssh://git@host.test:22/b", GitAddress(remote="ssh://git@host.test:22/b")),
+        ("github.com/a/b", GitAddress(remote="https://github.com/a/b")),
+    ],
+)  # fmt: skip
+def test_address_says_where_and_what(address: str, expected: GitAddress) -> None:
+    assert expected == parse_git_address(address)
+
+
+@pytest.mark.parametrize(
+    ("address", "why"),
+    [
+        ("file:///etc", "must begin with"),
+        ("/etc", "must begin with"),
+        ("ext::sh -c x", "must begin with"),
+        ("https://-oProxy/x.git", "must begin with"),
+        (f"{REPO}#--upload-pack=x", "cannot be the name"),
+        (f"{REPO}#a..b", "cannot be the name"),
+        (f"{REPO}?branch=a&tag=b", "conflicts"),
+        (f"{REPO}?branch=a&branch=a", "multiple values"),
+        (f"{REPO}?what=a", "unexpected query"),
+        (f"{REPO}?subdir=", "has no value"),
+        (f"{REPO}?submodules=maybe", "invalid submodules"),
+        (f"{REPO}?checksum=nope", "is no commit"),
+    ],
+)
+def test_nonsense_is_refused(address: str, why: str) -> None:
+    with pytest.raises(BadGitAddress, match=why):
+        parse_git_address(address)
+
+
+def test_instruction_and_address_must_agree() -> None:
+    assert COMMIT == parse_git_address(REPO, checksum=COMMIT).commit
+    with pytest.raises(BadGitAddress, match="checksum conflicts"):
+        parse_git_address(f"{REPO}?checksum={'b' * 40}", checksum=COMMIT)
+
+
+@pytest.mark.parametrize(
+    ("ref", "commit"),
+    [
+        ("", "0"), ("both", "1"), ("refs/tags/both", "2"), ("tag", "4"), ("heads/both", "1"),
+        ("refs/pull/1/head", "5"), ("nope", ""),
+    ],
+)  # fmt: skip
+def test_branch_goes_before_a_tag(ref: str, commit: str) -> None:
+    listed = {
+        "HEAD": "0", "refs/heads/both": "1", "refs/tags/both": "2", "refs/tags/tag": "3",
+        "refs/tags/tag^{}": "4", "refs/pull/1/head": "5", "refs/heads/x/nope": "6",
+    }  # fmt: skip
+    assert commit == choose_commit(ref, listed)
+
+
+def test_passwords_are_not_shown() -> None:
+    assert "https://xxxxx@h/r.git" == without_password("https://me:secret@h/r.git")
+    assert "git@h:r" == without_password("git@h:r")

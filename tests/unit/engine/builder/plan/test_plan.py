@@ -1,0 +1,209 @@
+"""Plans of whole Dockerfiles. Names and histories are those that BuildKit gives the same files."""
+
+from __future__ import annotations
+
+import pytest
+
+from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.dockerfile.instructions import Lines
+from engine.builder.plan.steps import CopyFiles, MakeDirectory, RunCommand, UseImage
+from engine.core.images.manifest import Platform
+from tests.unit.engine.builder.plan.plans import history, image, names, planned, target
+
+TWO_STAGES = r"""ARG V=1
+FROM base:1 AS build
+ARG V
+ARG W=w$V
+ENV A=$V B="x y"
+WORKDIR sub//dir/../x
+RUN echo $A "$B"  &&   echo two \
+   three
+COPY --chown=app:app   f /f
+ADD f g/
+RUN <<EOF
+echo one
+echo two
+EOF
+RUN ["/bin/echo", "a b", "$A"]
+FROM base:1
+COPY --from=build /f /f2
+WORKDIR /
+COPY <<A <<"B" /h/
+a $PATH
+A
+b $PATH
+B
+SHELL ["/bin/sh", "-ec"]
+RUN cat <<X | wc -l
+q
+X
+"""
+
+
+def test_steps_have_the_names_that_people_know():
+    found = names(planned(TWO_STAGES))
+
+    assert found == [
+        "[build 1/7] FROM docker.io/library/base:1",
+        "[build 2/7] WORKDIR sub//dir/../x",
+        '[build 3/7] RUN echo 1 "x y"  &&   echo two    three',
+        "[build 4/7] COPY --chown=app:app   f /f",
+        "[build 5/7] ADD f g/",
+        "[build 6/7] RUN <<EOF (echo one...)",
+        '[build 7/7] RUN ["/bin/echo", "a b", "1"]',
+        "[stage-1 2/5] COPY --from=build /f /f2",
+        "[stage-1 3/5] COPY <<A <<B /h/",
+        "[stage-1 4/5] RUN cat <<X | wc -l",
+    ]
+
+
+def test_history_names_every_instruction_and_what_made_a_layer():
+    found = target(TWO_STAGES, target="build")
+
+    assert history(found) == [
+        "ARG V=1",
+        "ARG W=w1",
+        "ENV A=1 B=x y",
+        "WORKDIR /sub/x",
+        'RUN |2 V=1 W=w1 /bin/sh -c echo $A "$B"  &&   echo two    three # buildkit',
+        "COPY --chown=app:app f /f # buildkit",
+        "ADD f g/ # buildkit",
+        "RUN |2 V=1 W=w1 /bin/sh -c echo one\necho two\n # buildkit",
+        "RUN |2 V=1 W=w1 /bin/echo a b $A # buildkit",
+    ]
+    layers = [entry for entry in found.config.history if not entry.empty_layer]
+    assert len(layers) == 1 + len(found.layers) == 7
+
+
+def test_equal_steps_have_one_id_in_every_plan():
+    first = planned("FROM base\nRUN make\n# a comment\nLABEL a=b\nRUN test\n")
+    again = planned("FROM base\nRUN make\nRUN test\n")
+    other = planned("FROM base\nENV A=1\nRUN make\nRUN test\n")
+
+    assert [step.id for step in first.steps] == [step.id for step in again.steps]
+    assert not {step.id for step in first.steps[1:]} & {step.id for step in other.steps}
+
+
+def test_stages_that_do_the_same_share_their_steps():
+    plan = planned(
+        "FROM base AS a\nRUN make\nFROM base AS b\nRUN make\nFROM a\nCOPY --from=b /x /\n"
+    )
+
+    assert names(plan) == [
+        "[a 1/2] FROM docker.io/library/base:latest",
+        "[a 2/2] RUN make",
+        "[stage-2 1/1] COPY --from=b /x /",
+    ]
+
+
+def test_a_stage_that_the_target_does_not_need_is_left_out():
+    text = "FROM base AS a\nRUN a\nFROM missing AS b\nRUN b\nFROM a\nRUN c\n"
+
+    plan = planned(text)
+
+    assert [step.name.partition("] ")[2] for step in plan.steps[1:]] == ["RUN a", "RUN c"]
+    assert len(plan.targets[0].layers) == 2
+
+
+@pytest.mark.parametrize(("wanted", "last"), [("a", "RUN a"), ("A", "RUN a"), ("1", "RUN b")])
+def test_target_is_named_or_numbered(wanted: str, last: str):
+    plan = planned("FROM base AS a\nRUN a\nFROM base\nRUN b\nFROM base\nRUN c\n", target=wanted)
+
+    assert names(plan)[-1].endswith(last)
+
+
+def test_unknown_target_is_refused():
+    with pytest.raises(DockerfileError, match='target stage "zz" could not be found'):
+        planned("FROM base", target="zz")
+
+
+@pytest.mark.parametrize(
+    ("text", "name"),
+    [
+        ("RUN --mount=target=/x make", "[2/2] RUN --mount=target=/x make"),
+        ("RUN --mount=type=cache,target=/x a", "[stage-0 2/2] RUN --mount=type=cache,target=/x a"),
+        ("COPY --from=other /x /", "[stage-0 2/2] COPY --from=other /x /"),
+    ],
+)
+def test_a_single_stage_has_a_name_if_it_reads_others(text: str, name: str):
+    assert names(planned(f"FROM base\n{text}\n"))[-1] == name
+
+
+def test_scratch_has_no_tree_until_something_is_put_there():
+    empty = target('FROM scratch\nCMD ["/x"]\n')
+    plan = planned("FROM scratch\nCOPY x /\n")
+
+    assert (empty.tree, empty.layers) == (None, ())
+    assert empty.config.config.WorkingDir == "/"
+    assert [step.base for step in plan.steps] == [None]
+
+
+def test_errors_tell_the_lines():
+    with pytest.raises(DockerfileError, match="invalid signal: NONE") as caught:
+        planned("FROM base\nRUN a\nSTOPSIGNAL \\\n  NONE\n")
+
+    assert caught.value.lines == (Lines(3, 4),)
+
+
+def test_several_platforms_give_a_target_each():
+    plan = planned(
+        "FROM --platform=$BUILDPLATFORM base AS build\nARG TARGETARCH TARGETPLATFORM\n"
+        "RUN make $TARGETARCH\nFROM base\nCOPY --from=build /x /\n",
+        platforms=(
+            Platform(os="linux", architecture="amd64"),
+            Platform(os="linux", architecture="arm64"),
+        ),
+    )
+
+    assert names(plan) == [
+        "[linux/amd64 build 1/2] FROM docker.io/library/base:latest",
+        "[linux/amd64 build 2/2] RUN make amd64",
+        "[linux/amd64 stage-1 2/2] COPY --from=build /x /",
+        "[linux/amd64->arm64 build 2/2] RUN make arm64",
+        "[linux/arm64 stage-1 1/2] FROM docker.io/library/base:latest",
+        "[linux/arm64 stage-1 2/2] COPY --from=build /x /",
+    ]
+    assert [each.config.architecture for each in plan.targets] == ["amd64", "arm64"]
+
+
+@pytest.mark.parametrize(
+    ("no_cache", "anew"), [(None, ""), ((), "ab"), (("A",), "a"), (("b", "x"), "b")]
+)
+def test_cache_is_ignored_for_all_or_for_named_stages(no_cache, anew: str):
+    plan = planned(
+        "FROM base AS a\nRUN a\nFROM base AS b\nCOPY --from=a / /\nRUN b\n", no_cache=no_cache
+    )
+
+    ignoring = {step.stage for step in plan.steps if step.ignores_cache and step.base}
+    assert ignoring == set(anew)
+
+
+def test_only_the_needed_files_of_the_client_are_named():
+    plan = planned(
+        "FROM base AS unused\nCOPY big /\nFROM base\nCOPY ./a /b/*.c d/\n"
+        "RUN --mount=target=/m,source=src/x make\nADD https://example.com/f <<E /\nE\n"
+    )
+    everything = planned("FROM base\nCOPY a /\nRUN --mount=target=/m make\n")
+
+    assert plan.local_paths == {"context": ("a", "b/*.c", "src/x")}
+    assert everything.local_paths == {"context": ()}
+
+
+def test_a_step_says_what_it_does():
+    plan = planned("FROM base\nUSER app\nWORKDIR /w\nCOPY --chmod=755 a b c/\nRUN make\n")
+
+    image_step, directory, copy, run = (step.action for step in plan.steps)
+    assert isinstance(image_step, UseImage)
+    assert directory == MakeDirectory(path="/w", user="app")
+    assert isinstance(copy, CopyFiles)
+    assert (copy.parts[0].paths, copy.destination, copy.mode) == (("a", "b"), "/w/c/", "755")
+    assert isinstance(run, RunCommand)
+    assert (run.arguments, run.directory, run.user) == (("/bin/sh", "-c", "make"), "/w", "app")
+
+
+def test_labels_of_the_request_come_last():
+    found = target(
+        "FROM base\nLABEL a=1 b=2\n", {"base": image(Labels={"c": "3"})}, labels={"a": "9"}
+    )
+
+    assert found.config.config.Labels == {"a": "9", "b": "2", "c": "3"}

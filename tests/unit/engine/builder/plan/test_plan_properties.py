@@ -1,0 +1,100 @@
+"""What holds for the plan of any Dockerfile."""
+
+from __future__ import annotations
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from engine.builder.cache.core.keys import reads_of
+from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.plan.steps import Plan, StepFiles
+from tests.examples import scaled
+from tests.unit.engine.builder.plan.plans import image, planned
+
+WORD = st.sampled_from(
+    [
+        "a",
+        "/b/",
+        ".",
+        "..",
+        "$A",
+        "${B:-c}",
+        "${C:+d}",
+        "${D%x*}",
+        "'$A'",
+        '"e f"',
+        "\\$A",
+        "80",
+        "é",
+    ]
+)
+BASE = st.sampled_from(["base", "scratch", "one", "two", "$A", "trigger", "folder"])
+PLACE = st.sampled_from(["one", "two", "0", "1", "9", "other", "scratch", "folder"])
+INSTRUCTION = st.one_of(
+    st.builds("RUN {} {}".format, WORD, WORD),
+    st.builds("RUN --mount=from={},target=/m{} x".format, PLACE, WORD),
+    st.builds("RUN --mount=type=cache,target={} x".format, WORD),
+    st.builds("RUN <<E {}\n{}\nE".format, WORD, WORD),
+    st.builds("COPY {} {}".format, WORD, WORD),
+    st.builds("COPY --from={} {} {}".format, PLACE, WORD, WORD),
+    st.builds("COPY --link --chown={} <<E {}\n{}\nE".format, WORD, WORD, WORD),
+    st.builds("ADD https://x/{} {}".format, WORD, WORD),
+    st.builds("{} {}={}".format, st.sampled_from(["ENV", "ARG", "LABEL"]), WORD, WORD),
+    st.builds("ARG {}".format, st.sampled_from(["A", "B", "TARGETARCH"])),
+    st.builds("WORKDIR {}".format, WORD),
+    st.builds(
+        "{} {}".format,
+        st.sampled_from(
+            ["CMD", "ENTRYPOINT", "EXPOSE", "USER", "VOLUME", "STOPSIGNAL", "ONBUILD RUN"]
+        ),
+        WORD,
+    ),
+)
+STAGE = st.builds(
+    lambda base, name, lines: "\n".join([f"FROM {base}{name}", *lines]),
+    BASE,
+    st.sampled_from(["", " AS one", " AS two"]),
+    st.lists(INSTRUCTION, max_size=6),
+)
+FILE = st.builds("ARG A=base\n{}\n".format, st.lists(STAGE, min_size=1, max_size=4).map("\n".join))
+IMAGES = {"trigger": image(OnBuild=["COPY --from=one / /", "RUN $A"], WorkingDir="/w")}
+
+
+def attempt(text: str) -> Plan | None:
+    """Return the plan of a file, None for one that is refused."""
+    try:
+        return planned(text, IMAGES, named_contexts={"folder": "local:folder"})
+    except DockerfileError:
+        return None
+
+
+@settings(max_examples=scaled(300))
+@given(FILE)
+def test_steps_stand_on_steps_before_them(text: str):
+    plan = attempt(text)
+
+    seen: set[str] = set()
+    for step in plan.steps if plan else ():
+        needed = {
+            part.source.step for part in reads_of(step.action) if isinstance(part.source, StepFiles)
+        }
+        assert needed | ({step.base} if step.base else set()) <= seen
+        assert step.id not in seen
+        seen.add(step.id)
+
+
+@settings(max_examples=scaled(300))
+@given(FILE)
+def test_each_layer_has_an_entry_in_the_history(text: str):
+    plan = attempt(text)
+
+    for target in plan.targets if plan else ():
+        layered = [entry for entry in target.config.history if not entry.empty_layer]
+        assert len(target.layers) == len([entry for entry in layered if entry.comment])
+        assert target.tree == (target.layers[-1] if target.layers else target.tree)
+
+
+@settings(max_examples=scaled(100))
+@given(FILE)
+def test_a_file_has_one_plan(text: str):
+    assert attempt(text) == attempt(text)
