@@ -27,7 +27,6 @@ from api.types.nodes import NodeDescription
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import ContainerStatus, TaskState, TaskStatus
-from manager.collector import spared
 from manager.core.objects.config import Config
 from manager.core.objects.node import Node
 from manager.core.objects.secret import Secret
@@ -37,7 +36,8 @@ from manager.core.store.entry import Change
 from manager.core.store.tables import NODES, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.store import Store
+from manager.startup.gc_tuning import spared
+from manager.store.replicated_store import Store
 from process.times import to_api_time
 from tests.fakes.proposer import FakeProposer
 

@@ -21,14 +21,14 @@ import structlog
 import uvloop
 
 from api.errors import SkepError
-from manager.options import InitOrders, Options, parse, read_orders
+from manager.startup.options import InitOrders, Options, parse, read_orders
 from process.error_groups import single
 from process.lasting_imports import lasting_imports
 from process.logs import set_up_logs
 from process.manager_exit import REMOVED_CODE
 
 if TYPE_CHECKING:
-    from manager.manager import Ready
+    from manager.wiring import Ready
 
 log = structlog.get_logger(__name__)
 
@@ -61,8 +61,8 @@ def main() -> int:
 def _root() -> ModuleType:
     """Import and return the root module."""
     with lasting_imports():
-        from manager import manager  # noqa: PLC0415 - it is heavy; --help does without
-    return manager
+        from manager import wiring  # noqa: PLC0415 - it is heavy; --help does without
+    return wiring
 
 
 async def _run(root: ModuleType, options: Options, orders: InitOrders, teller: _Announcer) -> None:

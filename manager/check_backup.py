@@ -13,8 +13,8 @@ import msgspec
 from api.errors import SkepError
 from manager.adapters.backup_file import BackupFiles, BadBackup
 from manager.core.store.codec import Reader
-from manager.core.store.dump import load
 from manager.core.store.query import View
+from manager.core.store.snapshot import load
 
 
 def main() -> int:

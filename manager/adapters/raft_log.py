@@ -18,10 +18,10 @@ from typing import TypeVar
 import structlog
 from sqlalchemy.exc import SQLAlchemyError
 
-from manager.adapters.lane import Lane
 from manager.adapters.raft_file import RaftFile
 from manager.adapters.raft_open import create_file, has_file, open_file, reason
 from manager.adapters.raft_records import Damaged, Records
+from manager.adapters.serial_executor import Lane
 from manager.core.raft.messages import EntryId
 from manager.ports.cipher import CannotOpen, Cipher
 from manager.ports.log import Batch, LogDamaged, LogFailed, Stored, StoredSnapshot

@@ -10,14 +10,14 @@ import structlog
 from manager.consensus.applier import Applier
 from manager.consensus.barriers import Barriers
 from manager.consensus.driver import Driver
-from manager.consensus.dumps import Dumps
 from manager.consensus.inbound import Inbound
 from manager.consensus.leadership import Lead, LeadershipNews
+from manager.consensus.log_cache import Mirror
 from manager.consensus.membership import Membership
-from manager.consensus.mirror import Mirror
 from manager.consensus.proposals import Proposals
 from manager.consensus.roster import Roster, Seat, decode_roster
 from manager.consensus.settings import Settings
+from manager.consensus.snapshots import Dumps
 from manager.consensus.status import ConsensusStatus
 from manager.consensus.writer import Writer
 from manager.core.raft.config import Config

@@ -18,7 +18,7 @@ from manager.core.dispatcher.arrival import (
     is_paused,
     paused,
 )
-from manager.core.dispatcher.notice import Common, Notice, common_of, notice_for
+from manager.core.dispatcher.session_info import Common, Notice, common_of, notice_for
 from manager.core.dispatcher.sessions import Sessions
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node

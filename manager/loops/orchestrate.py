@@ -26,7 +26,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NODES, SERVICES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.agenda import Agenda
+from manager.loops.delay_queue import Agenda
 from manager.loops.feed import follow
 from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import aborted_ns, is_rebalanced, rebalancing, service_view

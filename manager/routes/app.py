@@ -13,7 +13,7 @@ from manager.core.store.additions import FIELDS
 from manager.ports.leadership import Leader, Leadership
 from manager.ports.store import Store
 from manager.routes.feature_gate import FeatureGate
-from manager.routes.leader_first import LeaderFirst
+from manager.routes.leader_proxy import LeaderFirst
 
 
 class ManagerApi(Api):

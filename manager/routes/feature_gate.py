@@ -18,7 +18,7 @@ from manager.core.features import FEATURES, FeatureUnavailable, Write, missing_f
 from manager.core.store.query import View
 from manager.ports.leadership import Leadership
 from manager.ports.store import Store
-from manager.routes.leader_first import READS, replay
+from manager.routes.leader_proxy import READS, replay
 
 _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
     "services": json_decoder(ServiceSpec),

@@ -7,7 +7,7 @@ import asyncio
 from starlette.types import ASGIApp, Message, Scope
 
 from manager.ports.leadership import Reply, Request
-from manager.routes.leader_first import FORWARDED, Forwarded
+from manager.routes.leader_proxy import FORWARDED, Forwarded
 
 
 async def serve_forwarded(app: ASGIApp, request: Request) -> Reply:

@@ -18,7 +18,7 @@ from manager.cluster.services.rollout import (
 )
 from manager.core.rollout.machine import Verb
 from manager.routes.envs import Cluster
-from manager.routes.leader_first import IS_STALE
+from manager.routes.leader_proxy import IS_STALE
 
 router = APIRouter()
 _RETRY = "retry"

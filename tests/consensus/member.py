@@ -27,7 +27,7 @@ from manager.adapters.membership_client import MembershipClient
 from manager.adapters.raft_log import RaftLog, create_log, has_log, open_log
 from manager.adapters.raft_transport import GrpcPeers
 from manager.adapters.tls import ServerTLS
-from manager.consensus.beginnings import begin_cluster, force_new_cluster
+from manager.consensus.bootstrap import begin_cluster, force_new_cluster
 from manager.consensus.consensus import Consensus
 from manager.consensus.roster import Seat
 from manager.consensus.settings import Settings

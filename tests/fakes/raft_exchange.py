@@ -7,7 +7,7 @@ import random
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 
-from manager.consensus.beginnings import begin_cluster
+from manager.consensus.bootstrap import begin_cluster
 from manager.consensus.consensus import Consensus
 from manager.consensus.roster import Seat
 from manager.consensus.settings import Settings

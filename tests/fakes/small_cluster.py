@@ -19,7 +19,7 @@ from manager.cluster.swarm.init import new_cluster
 from manager.core.objects.node import ManagerMember, Node
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.transaction import Transaction
-from manager.store import Store
+from manager.store.replicated_store import Store
 from tests.fakes.membership import FakeMembership, member
 from tests.fakes.proposer import FakeProposer
 

@@ -136,7 +136,7 @@ def test_containers_outlive_the_agents_pod() -> None:
 
 
 def test_options_of_managers_are_known_to_them() -> None:
-    from manager.options import parse  # noqa: PLC0415 - heavy, for one test
+    from manager.startup.options import parse  # noqa: PLC0415 - heavy, for one test
 
     pod = _render(_ALL)["StatefulSet", "hive-skep"]["spec"]["template"]["spec"]
     arguments = pod["containers"][0]["args"]

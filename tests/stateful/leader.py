@@ -11,11 +11,11 @@ from typing import Any
 from manager.core.rollout.results import CheckBoard
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
+from manager.leader.service_loops import services_loops
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.loops.overlays import OverlayLoop
-from manager.services_loops import services_loops
-from manager.store import Store
+from manager.store.replicated_store import Store
 from tests.fakes.measurements import FakeMeasurements
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import SmallCluster

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from manager.core.orchestrator.actions import DeleteService, Plan
-from manager.core.orchestrator.doubles import stop_doubles
 from manager.core.orchestrator.draft import Draft
+from manager.core.orchestrator.duplicates import stop_doubles
 from manager.core.orchestrator.global_ import clear, cover
 from manager.core.orchestrator.jobs import run_global, run_replicated, stop_old_runs
 from manager.core.orchestrator.rebalance import rebalance

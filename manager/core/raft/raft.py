@@ -19,8 +19,8 @@ from manager.core.raft.messages import (
     MessageKind,
     encode_change,
 )
-from manager.core.raft.outlet import Outlet
 from manager.core.raft.ready import Ready
+from manager.core.raft.ready_tracker import Outlet
 from manager.core.raft.state import State
 from manager.core.raft.status import Role, Status
 from manager.core.raft.storage import Storage

@@ -12,7 +12,7 @@ from api.types.secrets import SecretSpec
 from manager.cluster.contents import create_contents
 from manager.cluster.events import stream_events
 from manager.cluster.secrets import SECRET
-from manager.store import Store
+from manager.store.replicated_store import Store
 from tests.fakes.clock import FakeClock
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import NOW_NS, small_cluster

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest_asyncio
 
-from manager.consensus.mirror import Mirror
+from manager.consensus.log_cache import Mirror
 from manager.consensus.writer import Writer, merge
 from manager.core.raft.messages import (
     LOCAL_APPEND,

@@ -14,7 +14,7 @@ from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
 from manager.core.features import FEATURES, Feature, Write, missing_feature
-from manager.manager import _ROUTES
+from manager.wiring import _ROUTES
 
 CANARY = ServiceSpec(Name="web", Labels={"skep.rollout.strategy": "canary"})
 ROTATING = SecretSpec(Name="key", Labels={"skep.rotate": "auto"}, Data=b"old")

@@ -14,9 +14,9 @@ from api.types.tasks import TaskState
 from manager.core.store.apply import apply
 from manager.core.store.codec import Reader
 from manager.core.store.command import decode_command
-from manager.core.store.dump import dump, load
 from manager.core.store.entry import EntryBuilder, EntryLimits
 from manager.core.store.query import View
+from manager.core.store.snapshot import dump, load
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
 from tests.examples import scaled

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from api.cluster_errors import NoSuchNode
 from api.types.nodes import NodeDescription, NodeRole
 from manager.core.dispatcher.arrival import Arrival
-from manager.core.dispatcher.notice import Notice
+from manager.core.dispatcher.session_info import Notice
 from manager.core.objects.node import IssuanceState, ManagerMember, Node
 from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.ports.outcomes import NotLeader

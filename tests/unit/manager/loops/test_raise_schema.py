@@ -11,7 +11,7 @@ from api.errors import Unavailable
 from manager.core.store import command
 from manager.loops.raise_schema import SchemaLoop
 from manager.ports.statuses import OwnStatus
-from manager.store import Store
+from manager.store.replicated_store import Store
 from tests.fakes.clock import FakeClock
 from tests.fakes.membership import FakeMembership, member
 from tests.fakes.proposer import FakeProposer

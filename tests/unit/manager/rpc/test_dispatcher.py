@@ -13,7 +13,7 @@ from api.errors import InvalidArgument, Unsupported
 from api.swarm_errors import NoLeader
 from api.types.connections import ConnectionCount as Count
 from api.types.nodes import NodeDescription
-from manager.core.dispatcher.notice import Peer
+from manager.core.dispatcher.session_info import Peer
 from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.ports.outcomes import NotLeader
 from manager.rpc import guard

@@ -36,8 +36,8 @@ from manager.core.objects.rollout import Rollout, Step
 from manager.core.objects.secret import Secret
 from manager.core.objects.task import TaskNetwork
 from manager.core.objects.volume import Volume
-from manager.core.store.dump import dump
 from manager.core.store.migrate import SCHEMA
+from manager.core.store.snapshot import dump
 from manager.core.store.state import State
 from manager.core.store.transaction import Transaction
 from tests.unit.manager.core.store.builders import after, node, service, task

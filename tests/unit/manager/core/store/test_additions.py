@@ -12,10 +12,10 @@ from manager.core.objects.service import Service
 from manager.core.store import additions, command
 from manager.core.store.additions import schema_needed
 from manager.core.store.codec import Reader
-from manager.core.store.dump import dump, load
 from manager.core.store.entry import EntryBuilder, EntryLimits
 from manager.core.store.errors import NeedsNewerManagers, NewerSchema
 from manager.core.store.migrate import SCHEMA
+from manager.core.store.snapshot import dump, load
 from manager.core.store.state import empty_state
 from manager.core.store.tables import NODES, SERVICES
 from manager.core.store.transaction import Transaction

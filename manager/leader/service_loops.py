@@ -1,0 +1,50 @@
+"""The loops that bring services from their spec to assigned tasks, and keep them there."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from manager.gateway.core.monitor import RolloutMonitor
+from manager.gateway.judge_requests import RequestLoop
+from manager.gateway.record_results import ResultLoop
+from manager.leader.run_loops import Loop
+from manager.loops.allocate import AllocateLoop
+from manager.loops.analyse import AnalysisLoop
+from manager.loops.enforce import EnforceLoop
+from manager.loops.judge_connections import ConnectionLoop
+from manager.loops.orchestrate import OrchestrateLoop
+from manager.loops.orphans import OrphanLoop
+from manager.loops.reap import ReapLoop
+from manager.loops.roll_out import RolloutLoop
+from manager.loops.schedule import ScheduleLoop
+from manager.loops.timetables import TimetableLoop
+from manager.notifications.loop import NotificationLoop
+from manager.ports.measurements import Measurements
+from manager.ports.store import Store
+from process.clock import Clock
+
+
+def services_loops(
+    store: Store,
+    clock: Clock,
+    now_ns: Callable[[], int],
+    measurements: Measurements,
+    monitor: RolloutMonitor,
+) -> Mapping[str, Loop]:
+    """Return them by name, for one term of leadership; now_ns tells the time of day."""
+    reports, connections, board = monitor.reports, monitor.connections, monitor.board
+    return {
+        "orchestrate": OrchestrateLoop(store, clock, now_ns).run,
+        "allocate": AllocateLoop(store, clock).run,
+        "schedule": ScheduleLoop(store, clock, now_ns).run,
+        "reap": ReapLoop(store, clock).run,
+        "enforce": EnforceLoop(store, clock).run,
+        "orphans": OrphanLoop(store, clock, now_ns).run,
+        "timetables": TimetableLoop(store, clock, now_ns).run,
+        "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
+        "requests": RequestLoop(store, clock, reports).run,
+        "connections": ConnectionLoop(store, clock, now_ns, connections, board).run,
+        "results": ResultLoop(store, clock, monitor).run,
+        "analysis": AnalysisLoop(store, clock, measurements, connections, board).run,
+        "notifications": NotificationLoop(store, clock, measurements).run,
+    }

@@ -1,0 +1,88 @@
+"""The status of this manager, the others and the leader, from the consensus."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from api.errors import Unavailable
+from manager.adapters.manager_client import ManagerClient
+from manager.consensus.consensus import Consensus
+from manager.core.dispatcher.session_info import FOLLOWER_WEIGHT, Peer
+from manager.core.member import Member
+from manager.core.store.migrate import SCHEMA
+from manager.ports.statuses import OwnStatus
+from process.version import own_version
+
+
+class ManagerView:
+    """Fulfils `Members`, `Statuses` and `LeadershipTerms`."""
+
+    def __init__(self, node_id: str, consensus: Consensus, client: ManagerClient) -> None:
+        self._node_id = node_id
+        self._consensus = consensus
+        self._client = client
+
+    def known(self) -> Sequence[Member]:
+        """Return the members in this manager's log, including learners."""
+        return self._consensus.membership.known()
+
+    def silent_managers(self) -> Collection[str]:
+        """Return the nodes of members that this leading manager gets no answers from."""
+        return {each.node_id for each in self.known() if each.is_reachable is False}
+
+    async def seen(self) -> Sequence[Member]:
+        """Return the members as the leader sees them; as `known` if the leader does not answer."""
+        address = self._consensus.leader_address
+        if self._consensus.is_leader or address is None:
+            return self.known()
+        try:
+            return await self._client.members(address)
+        except Unavailable:
+            return self.known()
+
+    async def remove(self, raft_id: int) -> None:
+        """Remove a member."""
+        await self._consensus.membership.remove(raft_id)
+
+    async def transfer_leadership(self) -> None:
+        """Transfer leadership to another member."""
+        await self._consensus.membership.transfer_leadership()
+
+    def own(self) -> OwnStatus:
+        """Return this manager's status."""
+        status = self._consensus.status()
+        return OwnStatus(
+            node_id=self._node_id,
+            raft_id=status.raft_id,
+            term=status.term,
+            leader=status.lead.leader,
+            commit_index=status.commit_index,
+            applied_index=status.applied_index,
+            version=own_version(),
+            schema=SCHEMA,
+        )
+
+    async def of(self, address: str) -> OwnStatus:
+        """Return the status of the manager at this address."""
+        return await self._client.status(address)
+
+    def leader(self) -> Peer | None:
+        """Return the leader's address for agents; None if unknown."""
+        lead = self._consensus.status().lead.leader
+        for member in self.known():
+            if member.raft_id == lead:
+                return Peer(member.node_id, member.address, FOLLOWER_WEIGHT)
+        return None
+
+    async def gained(self) -> int:
+        """Wait until this manager leads; return the term."""
+        async for lead in self._consensus.leads():
+            if lead.is_own:
+                return lead.term
+        raise AssertionError
+
+    async def lost(self, term: int) -> None:
+        """Wait until this manager no longer leads in this term."""
+        async for lead in self._consensus.leads():
+            if not lead.is_own or lead.term != term:
+                return

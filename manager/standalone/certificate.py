@@ -1,0 +1,156 @@
+"""The certificate of a manager without an agent: got by a token, renewed in time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime, timedelta
+from random import SystemRandom
+
+import grpc.aio
+import structlog
+
+from api.errors import Conflict, SkepError, Unavailable
+from api.types.nodes import NodeAvailability
+from manager.startup.state_directory import State
+from process.cancelling import finish_in_thread
+from process.clock import Clock
+from process.racing import first_to_end
+from protos.errors import raised_here
+from protos.identity.admission import joining_channel
+from protos.identity.certificates import (
+    Role,
+    issuer_among,
+    load_certificate,
+    load_chain,
+    new_request,
+)
+from protos.identity.channels import Credentials
+from protos.identity.errors import BadCertificate
+from protos.identity.joining_request import forget_joining_request, joining_request
+from protos.identity.keys import key_from_pem, key_to_pem, new_key
+from protos.identity.renewal import renewal_time
+from protos.identity.tokens import parse_join_token
+from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
+from protos.skep.v1.ca_pb2_grpc import CAStub
+
+log = structlog.get_logger(__name__)
+
+_ANSWER_LIMIT_S = 15.0
+_LOOK_S = 30.0
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class WorkersToken(Conflict):
+    """A manager was given the token of workers."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the join token is one for workers: a manager needs that of "
+            "`docker swarm join-token manager`"
+        )
+
+
+async def get_certificate(state: State, address: str, text: str) -> None:
+    """Join the cluster of the manager at host:port as a node; store the node's certificate.
+
+    Errors:  MalformedJoinToken, InvalidJoinToken, FingerprintMismatch, Unavailable; WorkersToken.
+    """
+    token = parse_join_token(text)
+    key, request = await asyncio.to_thread(joining_request, state.directory)
+    message = IssueNodeCertificateRequest(
+        signing_request=request, token=text, availability=NodeAvailability.DRAIN.value
+    )
+    async with joining_channel(address, token) as channel:
+        issued = await _issue(channel, message)
+    if issued.role != Role.MANAGER:
+        raise WorkersToken
+    await finish_in_thread(state.certificates.replace, _checked(issued, key))
+    await finish_in_thread(forget_joining_request, state.directory)
+    log.info("certificate.issued", node_id=issued.node_id, through=address)
+
+
+class Renewal:
+    """Keeps the certificate valid, and its key sealed by the manager's own keys.
+
+    managers:  where to ask; the first one that answers is enough.
+    wanted:    set by the managers' request to renew now, as in a rotation of the root.
+    """
+
+    def __init__(
+        self,
+        state: State,
+        managers: Sequence[str],
+        open_to: Callable[[str], grpc.aio.Channel],
+        wanted: asyncio.Event,
+        clock: Clock,
+    ) -> None:
+        self._state = state
+        self._managers = managers
+        self._open_to = open_to
+        self._wanted = wanted
+        self._clock = clock
+        self._chance = SystemRandom().random()
+
+    async def run(self) -> None:
+        """Renew when it is due, until cancelled."""
+        if not await asyncio.to_thread(self._state.certificates.needs_passphrase):
+            await asyncio.to_thread(
+                self._state.certificates.seal, None, self._state.keys.ring.node_key
+            )
+        while True:
+            if self._wanted.is_set() or await self._is_due():
+                self._wanted.clear()
+                try:
+                    await self._renew()
+                except SkepError as error:
+                    log.warning("certificate.not_renewed", error=error.message)
+                    await self._clock.sleep(_LOOK_S)
+                    self._wanted.set()
+                    continue
+            await first_to_end(self._wanted.wait(), self._clock.sleep(_LOOK_S))
+
+    async def _is_due(self) -> bool:
+        _, chain = await asyncio.to_thread(self._state.certificates.read_public)
+        leaf = load_certificate(chain)
+        due = renewal_time(leaf.not_valid_before_utc, leaf.not_valid_after_utc, self._chance)
+        return _EPOCH + timedelta(microseconds=self._clock.now_ns() // 1000) >= due
+
+    async def _renew(self) -> None:
+        """Replace the certificate. Errors: what the last manager asked had to say."""
+        private = new_key()
+        request = IssueNodeCertificateRequest(signing_request=new_request(private))
+        failure: SkepError = Unavailable("no manager is known that could be asked")
+        for address in self._managers:
+            try:
+                async with self._open_to(address) as channel:
+                    issued = await _issue(channel, request)
+            except SkepError as error:
+                failure = error
+                continue
+            credentials = _checked(issued, key_to_pem(private))
+            node_key = self._state.keys.ring.node_key
+            await finish_in_thread(self._state.certificates.replace, credentials, node_key)
+            log.info("certificate.renewed", node_id=issued.node_id)
+            return
+        raise failure
+
+
+async def _issue(
+    channel: grpc.aio.Channel, request: IssueNodeCertificateRequest
+) -> IssueNodeCertificateResponse:
+    with raised_here():
+        issued: IssueNodeCertificateResponse = await CAStub(channel).IssueNodeCertificate(
+            request, timeout=_ANSWER_LIMIT_S
+        )
+    return issued
+
+
+def _checked(issued: IssueNodeCertificateResponse, key: bytes) -> Credentials:
+    """Return the credentials. Errors: BadCertificate for another key, or of a foreign root."""
+    leaf = load_certificate(issued.chain)
+    if leaf.public_key() != key_from_pem(key).public_key():
+        raise BadCertificate("the certificate that came is for another key")
+    if issuer_among(leaf, load_chain(issued.roots)) is None:
+        raise BadCertificate("the certificate that came is by none of the cluster's roots")
+    return Credentials(roots=issued.roots, chain=issued.chain, key=key)

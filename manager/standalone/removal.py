@@ -1,0 +1,25 @@
+"""What a manager without an agent does once it was removed from its cluster.
+
+Its state is of no use any more. The next start joins again by the token, as a new node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+import structlog
+
+from manager.standalone.bootstrap import read_token
+from manager.startup.options import Options
+from manager.startup.state_directory import State
+
+log = structlog.get_logger(__name__)
+
+
+async def let_next_start_join(options: Options, state: State) -> bool:
+    """Have the state cleared at the next start; False where there is no token to join by."""
+    if not await asyncio.to_thread(read_token, options.join_token_file):
+        return False
+    await asyncio.to_thread(state.mark_unfinished)
+    log.warning("manager.removed", next_start="joins the cluster as a new node")
+    return True

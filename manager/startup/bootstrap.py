@@ -1,0 +1,140 @@
+"""Create or open a manager's first state: a new cluster, a backup, a joined cluster, its own."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import structlog
+from msgspec.structs import replace
+
+from api.ids import new_object_id
+from api.swarm_errors import SwarmLocked
+from manager.adapters.backup_file import BackupFiles, BadBackup
+from manager.adapters.external_issuer import CfsslIssuer
+from manager.cluster.authority.sign import roots_pem, sign
+from manager.cluster.networks.create import add_network, ingress_network
+from manager.cluster.swarm.init import adopt, former_node, lost_managers, new_cluster, new_node
+from manager.consensus.roster import Seat
+from manager.core.objects.cluster import Cluster
+from manager.core.objects.node import Node
+from manager.core.store.codec import Reader
+from manager.core.store.errors import UnreadableState
+from manager.core.store.query import View
+from manager.core.store.snapshot import load
+from manager.core.store.transaction import Transaction
+from manager.ports.issuer import Issuer
+from manager.startup.join import fetch_unlock_key
+from manager.startup.options import InitOrders, Options
+from manager.startup.state_directory import Dump, OpenLog, State
+from process.clock import Clock
+from protos.identity.certificates import Identity, Role, new_request
+from protos.identity.channels import Credentials
+from protos.identity.keys import key_to_pem, new_key
+
+log = structlog.get_logger(__name__)
+
+FirstChange = Callable[[Transaction], None]
+
+
+@dataclass(frozen=True, slots=True)
+class Beginning:
+    """An opened state. `first_change` runs once this manager leads."""
+
+    identity: Identity
+    log: OpenLog
+    first_change: FirstChange | None = None
+
+
+async def begin(
+    state: State, options: Options, orders: InitOrders, issuer: Issuer, clock: Clock
+) -> Beginning:
+    """Create or open the state that the options ask for.
+
+    Errors:  invalid orders, after which nothing is left on disk; SwarmLocked while the keys are
+             locked; LogDamaged; Conflict if the directory has other content.
+    """
+    if options.init:
+        return await _begin_cluster(state, options, orders, issuer)
+    identity = await state.identity()
+    seat = Seat(identity.node_id, options.advertise)
+    if options.join:
+        unlock_key = None
+        if not state.keys.is_open:
+            unlock_key = await fetch_unlock_key(await state.open_credentials(), options.join, clock)
+        return Beginning(identity, await state.make_member(seat, unlock_key))
+    if not state.keys.is_open:
+        raise SwarmLocked
+    opened = await state.open(seat, force_new_cluster_=options.force_new_cluster)
+    return Beginning(identity, opened)
+
+
+async def _begin_cluster(
+    state: State, options: Options, orders: InitOrders, issuer: Issuer
+) -> Beginning:
+    node_id = new_object_id()
+    lost: Sequence[Node] = ()
+    if orders.Backup:
+        cluster, dump, lost = await asyncio.to_thread(_read_backup, orders)
+    else:
+        cluster, dump = new_cluster(new_object_id(), orders.Request, issuer), None
+    identity = Identity(node_id, Role.MANAGER, cluster.id)
+    credentials = await _first_credentials(cluster, identity, issuer)
+    node = new_node(node_id, orders.Request.Availability, orders.Description, credentials.chain)
+    node = _with_labels(node, lost, options.advertise)
+
+    def first_change(tx: Transaction) -> None:
+        if dump is None:
+            tx.clusters.create(cluster)
+            add_network(tx, ingress_network())
+        else:
+            adopt(tx)
+        tx.nodes.create(node)
+
+    seat = Seat(node_id, options.advertise)
+    opened = await state.make_cluster(seat, credentials, cluster.unlock_key or None, dump)
+    return Beginning(identity, opened, first_change)
+
+
+def _with_labels(node: Node, lost: Sequence[Node], address: str) -> Node:
+    """Return the node with the labels that this machine had; log the labels that are lost."""
+    former = former_node(lost, node.description.Hostname, address)
+    for each in lost:
+        if each is not former and each.spec.Labels:
+            log.warning(
+                "restore.labels_gone",
+                hostname=each.description.Hostname,
+                labels=" ".join(f"{key}={value}" for key, value in each.spec.Labels.items()),
+            )
+    return (
+        node
+        if former is None
+        else replace(node, spec=replace(node.spec, Labels=former.spec.Labels))
+    )
+
+
+def _read_backup(orders: InitOrders) -> tuple[Cluster, Dump, Sequence[Node]]:
+    """Return a backup's cluster, its whole state, and the nodes of its managers.
+
+    Errors:  BadBackup, BadBackupKey.
+    """
+    pieces = tuple(BackupFiles().open(Path(orders.Backup), orders.BackupKey))
+    try:
+        view = View(load(pieces, Reader()))
+    except UnreadableState as error:
+        raise BadBackup(error.message) from error
+    cluster = next(iter(view.clusters), None)
+    if cluster is None:
+        raise BadBackup("it holds no cluster")
+    return cluster, Dump(pieces, view.version), lost_managers(view.nodes)
+
+
+async def _first_credentials(cluster: Cluster, identity: Identity, issuer: Issuer) -> Credentials:
+    """Return the first manager's credentials, signed locally or by an external authority."""
+    key = new_key()
+    elsewhere = CfsslIssuer(lambda: None)
+    config = cluster.spec.CAConfig
+    chain = await sign(issuer, elsewhere, cluster.root, config, new_request(key), identity)
+    return Credentials(roots=roots_pem(cluster.root), chain=chain, key=key_to_pem(key))

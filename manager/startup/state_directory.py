@@ -1,0 +1,189 @@
+"""Create or open a manager's state on disk: its keys, certificate and log."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import structlog
+
+from api.errors import Conflict
+from manager.adapters.cipher import RingCipher
+from manager.adapters.keys import Keys
+from manager.adapters.raft_log import RaftLog, create_log, has_log, open_log
+from manager.consensus.bootstrap import begin_cluster, begin_with_dump, force_new_cluster
+from manager.consensus.roster import Seat
+from manager.ports.log import Stored
+from process.cancelling import finish_in_thread
+from protos.identity.certificate_files import CertificateFiles
+from protos.identity.certificates import Identity, identity_of, load_certificate
+from protos.identity.channels import Credentials
+from protos.identity.durable import replace_file, sync_directory
+from protos.identity.keyring import KEY_FILE
+
+log = structlog.get_logger(__name__)
+
+RAFT_FILE = "raft.db"
+# Marks an unfinished first state of a cluster, if there is no agent to remove it.
+_UNFINISHED_FILE = "cluster.unfinished"
+# Made by an operator where no agent takes a request to force a new cluster.
+_FORCED_FILE = "force-new-cluster"
+_RAFT_IDS = 1 << 63
+
+
+@dataclass(frozen=True, slots=True)
+class Dump:
+    """An initial state in pieces, and its version."""
+
+    pieces: tuple[bytes, ...]
+    index: int
+
+
+@dataclass(frozen=True, slots=True)
+class OpenLog:
+    """The log and its content. is_joining: this member has not joined a cluster yet."""
+
+    log: RaftLog
+    stored: Stored
+    seat: Seat
+    is_joining: bool = False
+
+
+class State:
+    """A manager's files in one directory. `keys` must be open before other calls."""
+
+    def __init__(self, directory: Path, keys: Keys) -> None:
+        self.directory = directory
+        self.keys = keys
+        self.certificates = CertificateFiles(directory)
+        self.cipher = RingCipher(lambda: keys.ring)
+        self._unfinished = directory / _UNFINISHED_FILE
+        self._is_fresh = False
+
+    async def is_locked(self) -> bool:
+        """Open the keys if they need no unlock key; return whether they need one."""
+        try:
+            return not await asyncio.to_thread(self.keys.open)
+        except FileNotFoundError:
+            return False
+
+    async def identity(self) -> Identity:
+        """Return this node's identity, which is readable while the keys are locked.
+
+        Errors:  Conflict if the node has no certificate.
+        """
+        try:
+            _, chain = await asyncio.to_thread(self.certificates.read_public)
+        except FileNotFoundError as error:
+            raise Conflict(
+                f"{self.directory} holds no certificate: this node is no manager of a cluster"
+            ) from error
+        return identity_of(load_certificate(chain))
+
+    async def credentials(self) -> Credentials:
+        """Return this node's certificate and trusted roots. Errors: UnusableKey, BadCertificate."""
+        return await asyncio.to_thread(self.certificates.load, self.keys.ring.node_key)
+
+    async def open_credentials(self) -> Credentials:
+        """Return the credentials of a node without a manager's keys. Errors: UnusableKey."""
+        return await asyncio.to_thread(self.certificates.load)
+
+    async def make_cluster(
+        self, seat: Seat, credentials: Credentials, unlock_key: bytes | None, dump: Dump | None
+    ) -> OpenLog:
+        """Create the state of a new cluster's first manager.
+
+        Errors:  Conflict if there is already a log.
+        """
+        await self._refuse_used()
+        self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._is_fresh = True
+        await finish_in_thread(self.keys.create, unlock_key)
+        node_key = self.keys.ring.node_key
+        await finish_in_thread(self.certificates.replace, credentials, node_key)
+        found, stored = await self._new_log()
+        if dump is None:
+            await begin_cluster(found, stored, seat)
+        else:
+            await begin_with_dump(found, stored, seat, dump.pieces, dump.index)
+        await found.close()
+        return await self.open(seat)
+
+    def mark_unfinished(self) -> None:
+        """Have the next start remove the state, unless `keep` is called before."""
+        self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        replace_file(self._unfinished, b"")
+
+    def clear_unfinished(self) -> None:
+        """Remove the state of a cluster whose creation was interrupted before it was reported."""
+        if self._unfinished.exists():
+            self._remove()
+
+    def is_forced(self) -> bool:
+        """Return whether the next start is to go on as the only manager."""
+        return self.directory.joinpath(_FORCED_FILE).exists()
+
+    def forget_forced(self) -> None:
+        """Have the order carried out once: each time, all other managers are removed."""
+        self.directory.joinpath(_FORCED_FILE).unlink(missing_ok=True)
+
+    def keep(self) -> None:
+        """Keep the state: its creation has been reported."""
+        self._is_fresh = False
+        if self._unfinished.exists():
+            self._unfinished.unlink()
+            sync_directory(self.directory)
+
+    def unmake(self) -> None:
+        """Undo `make_cluster`, unless the state must be kept."""
+        if self._is_fresh:
+            self._remove()
+
+    def _remove(self) -> None:
+        self.certificates.remove()
+        for name in (
+            RAFT_FILE,
+            f"{RAFT_FILE}-wal",
+            f"{RAFT_FILE}-shm",
+            f"{RAFT_FILE}-mark",
+            KEY_FILE,
+            _UNFINISHED_FILE,
+        ):
+            self.directory.joinpath(name).unlink(missing_ok=True)
+
+    async def make_member(self, seat: Seat, unlock_key: bytes | None) -> OpenLog:
+        """Create keys and an empty log for a joining manager, unless they exist."""
+        if not await has_log(self._path):
+            with suppress(FileExistsError):
+                await finish_in_thread(self.keys.create, unlock_key)
+            found, stored = await self._new_log()
+        else:
+            found, stored = await open_log(self._path, self.cipher)
+        return OpenLog(found, stored, seat, is_joining=stored.is_empty)
+
+    async def open(self, seat: Seat, *, force_new_cluster_: bool = False) -> OpenLog:
+        """Open the log of a former participant. Errors: LogDamaged."""
+        found, stored = await open_log(self._path, self.cipher)
+        if force_new_cluster_:
+            try:
+                await force_new_cluster(found, stored, seat)
+            finally:
+                await found.close()
+            await asyncio.to_thread(self.forget_forced)
+            found, stored = await open_log(self._path, self.cipher)
+        return OpenLog(found, stored, seat, is_joining=stored.is_empty)
+
+    @property
+    def _path(self) -> Path:
+        return self.directory / RAFT_FILE
+
+    async def _new_log(self) -> tuple[RaftLog, Stored]:
+        await create_log(self._path, self.cipher, random.SystemRandom().randrange(1, _RAFT_IDS))
+        return await open_log(self._path, self.cipher)
+
+    async def _refuse_used(self) -> None:
+        if await has_log(self._path) or self.directory.joinpath(KEY_FILE).exists():
+            raise Conflict(f"{self.directory} holds the state of a manager already")

@@ -1,0 +1,394 @@
+"""The replicated store: views, updates, batches and watches.
+
+Reads never wait: a view is an immutable state. Writes are functions of a transaction and run on the
+leader; while one log entry is being committed, waiting writes are collected into the next.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from types import TracebackType
+from typing import Any, Final, TypeVar
+
+from api.errors import SkepError, Unavailable
+from manager.core.leader_time import LeaderTime
+from manager.core.store.apply import Applied, Event, apply
+from manager.core.store.codec import Reader
+from manager.core.store.command import decode_command
+from manager.core.store.entry import Change, EntryBuilder, EntryLimits, NoRoom
+from manager.core.store.query import View
+from manager.core.store.snapshot import dump, load
+from manager.core.store.state import State, empty_state
+from manager.core.store.tables import T, Table
+from manager.core.store.transaction import Transaction
+from manager.core.store.watch import PENDING_EVENTS, Mailbox, Match, Watchers
+from manager.ports.outcomes import NotDone, OutcomeUnknown
+from manager.ports.proposer import Proposer
+
+R = TypeVar("R")
+
+MAX_WAITING: Final = 10_000
+MAX_ATTEMPTS: Final = 10
+
+
+class TooManyWaiting(Unavailable):
+    """The log cannot keep up with the writes."""
+
+    def __init__(self) -> None:
+        super().__init__(f"{MAX_WAITING} changes are waiting to be committed: try again later")
+
+
+class _Stopped(NotDone):
+    def __init__(self) -> None:
+        super().__init__("this manager is stopping")
+
+
+class _Overtaken(NotDone):
+    def __init__(self) -> None:
+        super().__init__("the state changed under this change again and again")
+
+
+class Store:
+    """The cluster's state on this manager, and the only way to change it.
+
+    Consensus applies committed entries to it. Updates complete only while `run` is running.
+    """
+
+    def __init__(self, now_ns: Callable[[], int], limits: EntryLimits | None = None) -> None:
+        self._clock_ns = now_ns
+        self._time = LeaderTime()
+        self._limits = limits or EntryLimits()
+        self._state = empty_state()
+        self._reader = Reader()
+        self._watchers = Watchers(self._state.version)
+        self._queue = _Queue()
+        self._voids: deque[int] = deque(maxlen=64)
+        self.changes = 0
+        """The number of objects changed since the start."""
+        self._under_way: EntryBuilder | None = None
+        self._gathered: list[_Batch] = []
+
+    def now_ns(self) -> int:
+        """Return the time to stamp changes with, which is never before any earlier stamp."""
+        return self._time.at(self._clock_ns())
+
+    # Reading
+
+    def view(self) -> View:
+        """Return the present state; later commits do not change it."""
+        return View(self._state)
+
+    def watch(
+        self, *matches: Match[Any], since: int | None = None, limit: int = PENDING_EVENTS
+    ) -> Subscription:
+        """Subscribe to changes from now on, or after the version `since`; close the subscription.
+
+        To miss nothing, pass the version of a view as `since`, or call `view` and `watch` without
+        an await between them. Errors: LaggedBehind if the history starts after `since`.
+        """
+        return Subscription(self._watchers, matches, since, limit)
+
+    def states_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
+        """Return an object's states from one of its recent versions until now; else []."""
+        present = self.view().rows(table).get(object_id)
+        if present is None:
+            return []
+        if present.meta.version_index == version:
+            return [present]
+        states = [*self._watchers.replaced_since(table, object_id, version), present]
+        return states if states[0].meta.version_index == version else []
+
+    # Writing
+
+    async def update(self, change: Change[R]) -> R:
+        """Run a change; return its result once its writes are committed and applied.
+
+        The change may run repeatedly, so it must only read and write its transaction. If it raises,
+        nothing is written, and the error is raised here. After a change without writes, this
+        returns only when its reads are known to be current.
+        Errors:  those of the change; ChangeTooLarge; NotDone (including NotLeader): the change was
+                 not made; OutcomeUnknown: it may have been made, or may still be; Unavailable.
+        """
+        one = _Batch(iter((change,)))
+        self._queue.add(one)
+        results: list[R] = await one.done
+        return results[0]
+
+    async def batch(self, changes: Iterable[Change[R]]) -> list[R]:
+        """Run many changes in order, in as few entries as possible; return their results.
+
+        Each change is atomic, the batch is not: if one raises, the changes before it are committed,
+        the others are not made, and its error is raised here.
+        Errors:  as `update`.
+        """
+        batch = _Batch(iter(changes))
+        self._queue.add(batch)
+        return await batch.done
+
+    async def run(self, proposer: Proposer) -> None:
+        """Commit waiting changes until cancelled; then fail the remaining ones."""
+        try:
+            while True:
+                await self._queue.wait()
+                await self._commit(proposer)
+        finally:
+            self._queue.close()
+
+    async def _commit(self, proposer: Proposer) -> None:
+        """Collect an entry, propose it, and report the outcome to its callers."""
+        base = self._state
+        builder = EntryBuilder(base, self.now_ns(), self._limits, self._reader)
+        self._gathered = gathered = self._queue.gather(builder)
+        if not gathered:
+            return
+        try:
+            is_valid = await self._is_committed(proposer, builder, base)
+        except SkepError as error:
+            for batch in gathered:
+                batch.fail(error)
+            return
+        except BaseException:
+            for batch in gathered:
+                batch.fail(OutcomeUnknown())
+            raise
+        for batch in gathered:
+            if is_valid:
+                batch.settle()
+            else:
+                batch.repeat()
+        self._queue.put_back([batch for batch in gathered if not batch.done.done()])
+
+    async def _is_committed(self, proposer: Proposer, builder: EntryBuilder, base: State) -> bool:
+        """Return whether the entry took effect; False if its state was outdated."""
+        if builder.is_empty:
+            await proposer.read_barrier()
+            return self._state is base
+        data = builder.encode()
+        self._under_way = builder
+        try:
+            index = await proposer.propose(data)
+        finally:
+            self._under_way = None
+        return index not in self._voids
+
+    # The state machine of consensus
+
+    def apply(self, index: int, data: bytes) -> None:
+        """Apply a committed command. Errors: UnreadableState; the manager must then stop."""
+        ours = self._under_way
+        adopted = None if ours is None else ours.adopt(self._state, index, data)
+        applied = adopted or self._apply(index, data)
+        if applied.is_void:
+            self._voids.append(index)
+        self._state = applied.state
+        if applied is adopted:
+            # The entry is applied, so the callers need not wait for the end of the proposal.
+            for batch in self._gathered:
+                batch.settle()
+        self._watchers.publish(index, applied.events)
+        self.changes += len(applied.events)
+
+    def _apply(self, index: int, data: bytes) -> Applied:
+        command = decode_command(data)
+        self._time.note(command.time_ns)
+        return apply(self._state, command, index, self._reader)
+
+    def dump(self) -> Iterator[bytes]:
+        """Return the present state in pieces, which another thread may read."""
+        return dump(self._state)
+
+    def load(self, pieces: Iterable[bytes]) -> Callable[[int], None]:
+        """Read a dump, in any thread; return a function that installs it at a log index.
+
+        Watchers must then read the state again.
+        Errors:  UnreadableState; the state has not changed then.
+        """
+        gc.disable()
+        try:
+            state = load(pieces, Reader())
+        finally:
+            gc.enable()
+        return partial(self._become, state)
+
+    def _become(self, state: State, index: int) -> None:
+        assert state.version <= index, "a dump holds nothing from after it was made"
+        self._state = state
+        self._watchers.restart(state.version)
+        gc.collect(1)
+        gc.freeze()  # as `manager.collector` does after ordinary changes
+
+
+class Subscription:
+    """Committed changes; each item is the list of one command's events.
+
+    `with store.watch(...) as changes: async for events in changes: ...`
+    Errors:  the iteration raises LaggedBehind: read the state and watch again.
+    """
+
+    def __init__(
+        self,
+        watchers: Watchers,
+        matches: tuple[Match[Any], ...],
+        since: int | None,
+        limit: int,
+    ) -> None:
+        self._watchers = watchers
+        self._news = asyncio.Event()
+        self._mailbox: Mailbox = watchers.add(matches, self._news.set, since=since, limit=limit)
+
+    def __enter__(self) -> Subscription:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self.close()
+
+    def __aiter__(self) -> Subscription:
+        return self
+
+    async def __anext__(self) -> list[Event]:
+        while not (events := self.take()):
+            self._news.clear()
+            await self._news.wait()
+        return events
+
+    def take(self) -> list[Event]:
+        """Return the next list without waiting; [] if there is none."""
+        return self._mailbox.take()
+
+    def close(self) -> None:
+        """End the subscription."""
+        self._watchers.remove(self._mailbox)
+
+
+class _Batch:
+    """Changes waiting in order, the ones in the present entry, and the results so far."""
+
+    def __init__(self, changes: Iterator[Change[Any]]) -> None:
+        self.done: asyncio.Future[list[Any]] = asyncio.get_running_loop().create_future()
+        self._changes = changes
+        self._next: deque[Change[Any]] = deque()
+        self._ran: list[Change[Any]] = []
+        self._results: list[Any] = []
+        self._committed: list[Any] = []
+        self._error: Exception | None = None
+        self._attempts = 0
+
+    def run_next(self, builder: EntryBuilder) -> bool:
+        """Run the next change; return whether more remain. Errors: NoRoom."""
+        change = self._peek()
+        if change is None:
+            return False
+        try:
+            result = builder.run(change)
+        except NoRoom:
+            raise
+        except Exception as error:
+            self._error = error
+            return False
+        self._ran.append(self._next.popleft())
+        self._results.append(result)
+        return self._peek() is not None
+
+    def settle(self) -> None:
+        """Mark the entry's changes as committed; finish if none remain. Idempotent."""
+        self._committed += self._results
+        self._ran, self._results, self._attempts = [], [], 0
+        if self.done.done():
+            return
+        if self._error is not None:
+            self.done.set_exception(self._error)
+        elif not self._next:
+            self.done.set_result(self._committed)
+
+    def repeat(self) -> None:
+        """Retry the changes on the current state."""
+        self._attempts += 1
+        if self._attempts >= MAX_ATTEMPTS:
+            self.fail(_Overtaken())
+        self._next.extendleft(reversed(self._ran))
+        self._ran, self._results, self._error = [], [], None
+
+    def fail(self, error: Exception) -> None:
+        """Finish with an error."""
+        if not self.done.done():
+            self.done.set_exception(error)
+
+    def _peek(self) -> Change[Any] | None:
+        """Return the next change.
+
+        If the caller's iterator raises, the returned change raises the same.
+        """
+        if not self._next:
+            try:
+                self._next.append(next(self._changes))
+            except StopIteration:
+                return None
+            except Exception as error:
+                self._next.append(_raising(error))
+        return self._next[0]
+
+
+def _raising(error: Exception) -> Change[Any]:
+    def change(_: Transaction) -> Any:
+        raise error
+
+    return change
+
+
+class _Queue:
+    """Batches waiting for a commit, in order of arrival; large ones take turns."""
+
+    def __init__(self) -> None:
+        self._waiting: deque[_Batch] = deque()
+        self._news = asyncio.Event()
+        self._is_closed = False
+
+    def add(self, batch: _Batch) -> None:
+        if self._is_closed:
+            raise _Stopped
+        if len(self._waiting) >= MAX_WAITING:
+            raise TooManyWaiting
+        self._waiting.append(batch)
+        self._news.set()
+
+    async def wait(self) -> None:
+        await self._news.wait()
+
+    def gather(self, builder: EntryBuilder) -> list[_Batch]:
+        """Run waiting changes until the entry is full; return the batches in it."""
+        gathered = []
+        while self._waiting and not builder.is_full:
+            batch = self._waiting.popleft()
+            if batch.done.done():
+                continue
+            gathered.append(batch)
+            try:
+                while batch.run_next(builder):
+                    if builder.is_full:
+                        break
+            except NoRoom:
+                break
+        if not self._waiting:
+            self._news.clear()
+        return gathered
+
+    def put_back(self, batches: list[_Batch]) -> None:
+        """Move unfinished batches to the end of the queue."""
+        self._waiting.extend(batches)
+        if self._waiting:
+            self._news.set()
+
+    def close(self) -> None:
+        self._is_closed = True
+        for batch in self._waiting:
+            batch.fail(_Stopped())
+        self._waiting.clear()

@@ -1,0 +1,40 @@
+"""A manager that lost its state retires the node that it was before."""
+
+import msgspec
+
+from api.types.nodes import ManagerStatus, Node, Reachability
+from manager.ports.leadership import Reply
+from manager.standalone.replacement import Replacement
+from tests.fakes.clock import FakeClock
+
+ADDRESS = "manager-0:2377"
+
+
+async def step(**managers):
+    """Take one step among managers at one address; return whether more follow, and its writes."""
+    nodes = [
+        Node(ID=name, ManagerStatus=ManagerStatus(Addr=ADDRESS, Reachability=reachability))
+        for name, reachability in managers.items()
+    ]
+    writes = []
+
+    async def ask(request):
+        if request.method != "GET":
+            writes.append(request.path)
+        return Reply(200, (), msgspec.json.encode(nodes))
+
+    return await Replacement("new", ADDRESS, "manager-0", ask, FakeClock()).step(), writes
+
+
+async def test_a_predecessor_that_still_counts_as_reachable_is_waited_for():
+    assert await step(new=Reachability.REACHABLE, old=Reachability.REACHABLE) == (True, [])
+
+
+async def test_an_unreachable_predecessor_is_demoted():
+    found = await step(new=Reachability.REACHABLE, old=Reachability.UNREACHABLE)
+
+    assert found == (True, ["/nodes/old/update"])
+
+
+async def test_nothing_is_left_to_do_without_a_predecessor():
+    assert await step(new=Reachability.REACHABLE) == (False, [])

@@ -1,0 +1,58 @@
+"""A manager joins through whoever is there."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from api.errors import Unavailable
+from manager.consensus.roster import Seat
+from manager.core.member import Member
+from manager.startup.join import join_cluster
+from tests.fakes.clock import FakeClock
+from tests.fakes.membership import member
+from tests.fakes.small_cluster import until
+
+SEAT = Seat("new", "10.0.0.9:2377")
+
+
+class Cluster:
+    """Managers by address; fulfils what joining asks of the client."""
+
+    def __init__(self, *members: Member) -> None:
+        self.members = {each.address: each for each in members}
+        self.asked: list[str] = []
+        self.joined: list[str] = []
+
+    async def list(self, address: str, _: float) -> Sequence[Member]:
+        self.asked.append(address)
+        if address not in self.members:
+            raise Unavailable("gone")
+        return [*self.members.values()]
+
+    async def join(self, leader: str, raft_id: int, address: str) -> None:
+        if not self.members[leader].is_leader:
+            raise Unavailable("it leads no more")
+        self.joined.append(f"{leader} {raft_id} {address}")
+
+
+async def test_a_manager_that_is_gone_is_left_for_the_next() -> None:
+    """The leader was demoted right after it had promoted this node."""
+    cluster = Cluster(member(2, "m2", is_leader=True))
+
+    await join_cluster(cluster, ["10.0.0.1:2377", "10.0.0.2:2377"], 7, SEAT, FakeClock())
+
+    assert ["10.0.0.1:2377", "10.0.0.2:2377"] == cluster.asked
+    assert ["10.0.0.2:2377 7 10.0.0.9:2377"] == cluster.joined
+
+
+async def test_managers_that_others_name_are_asked_too() -> None:
+    cluster, clock = Cluster(member(1, "m1"), member(2, "m2")), FakeClock()
+    joining = asyncio.ensure_future(join_cluster(cluster, ["10.0.0.1:2377"], 7, SEAT, clock))
+    await until(lambda: bool(clock._sleepers))
+    cluster.members = {"10.0.0.2:2377": member(2, "m2", is_leader=True)}
+
+    clock.advance(1)
+
+    await joining
+    assert ["10.0.0.2:2377 7 10.0.0.9:2377"] == cluster.joined
