@@ -13,7 +13,7 @@ from dataclasses import replace
 import structlog
 import uvloop
 
-from agent import swarm_root
+from agent import swarm_wiring
 from agent.startup.config import DaemonConfig, reloaded
 from agent.startup.notify import notify, notify_reloading
 from agent.startup.origin import write_origin
@@ -30,8 +30,8 @@ from engine.engine import Engine, start
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.reload import publish_reload
-from process.allocator_limits import share_heaps
 from process.logs import set_up_logs
+from process.malloc import share_heaps
 from process.version import own_version
 
 log = structlog.get_logger(__name__)
@@ -93,18 +93,18 @@ async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         loop.add_signal_handler(number, signals.put_nowait, number)
     live = LiveSettings(config.settings)
-    metrics_listeners = swarm_root.metrics_listeners(config)
-    swarm = swarm_root.prepare(config)
+    metrics_listeners = swarm_wiring.metrics_listeners(config)
+    swarm = swarm_wiring.prepare(config)
     engine = await start(live, swarm.view)
     app = Api()
-    swarm_root.install_networks(swarm, app, engine)
+    swarm_wiring.install_networks(swarm, app, engine)
     engine.install(app)
-    swarm_env = swarm_root.install(swarm, app, engine)
+    swarm_env = swarm_wiring.install(swarm, app, engine)
     await resume(swarm_env)
     app.prepare()
     headers = fixed_headers(own_version())
-    server = ApiServer(app, listeners, headers, swarm_root.shortcut(swarm))
-    metrics = swarm_root.metrics_server(swarm, engine, metrics_listeners)
+    server = ApiServer(app, listeners, headers, swarm_wiring.shortcut(swarm))
+    metrics = swarm_wiring.metrics_server(swarm, engine, metrics_listeners)
     # Objects from start-up live until the end, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()

@@ -20,7 +20,7 @@ from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
 
-from agent.cli.unix_http import ask
+from agent.adapters.unix_http import ask
 from bench.network_cluster import Bed
 from bench.store import Report
 from tests.cluster.gateway import (

@@ -20,7 +20,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from agent.adapters.engine_overlay import EngineOverlay
-from agent.swarm.overlay import NodeOverlays
+from agent.overlay.sync import NodeOverlays
 from api.types.cluster_networks import (
     ClusterIPAMConfig,
     Endpoint,

@@ -17,7 +17,7 @@ from typing import Any
 
 import msgspec
 
-from agent.cli.unix_http import ask
+from agent.adapters.unix_http import ask
 from bench.network_cluster import CLIENT, HEALTH, SERVER, WEB, Bed, swarm_bed
 from bench.store import Report
 from tests.cluster.steady_client import Account, asking

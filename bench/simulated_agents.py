@@ -24,11 +24,11 @@ from agent.adapters.assignments_wire import to_wire
 from api.types.nodes import EngineDescription, NodeDescription, Platform
 from api.types.resources import ResourceObject
 from api.types.tasks import TaskState, TaskStatus
-from protos.identity.admission import joining_channel
-from protos.identity.certificates import new_request
-from protos.identity.channels import Credentials, open_channel
-from protos.identity.keys import key_to_pem, new_key
-from protos.identity.tokens import parse_join_token
+from pki.admission import joining_channel
+from pki.certificates import new_request
+from pki.channels import Credentials, open_channel
+from pki.keys import key_to_pem, new_key
+from pki.tokens import parse_join_token
 from protos.skep.v1 import dispatcher_pb2 as wire
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub

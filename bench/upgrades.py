@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from agent.cli.unix_http import ask
+from agent.adapters.unix_http import ask
 from api.errors import SkepError
 from bench.store import Report
 from tests.cluster.host import Host

@@ -23,7 +23,7 @@ import uvloop
 from api.errors import SkepError
 from manager.startup.options import InitOrders, Options, parse, read_orders
 from process.error_groups import single
-from process.lasting_imports import lasting_imports
+from process.gc_tuning import lasting_imports
 from process.logs import set_up_logs
 from process.manager_exit import REMOVED_CODE
 

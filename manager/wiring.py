@@ -100,10 +100,10 @@ from manager.startup.options import InitOrders, Options
 from manager.startup.state_directory import State
 from manager.store.log_retention import follow_raft_spec
 from manager.store.replicated_store import Store
-from process.allocator_limits import share_heaps
+from pki.channels import Credentials
 from process.clock import Clock, SystemClock
+from process.malloc import share_heaps
 from process.racing import first_to_end
-from protos.identity.channels import Credentials
 
 log = structlog.get_logger(__name__)
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import grpc.aio
 
 from agent.ports.authority import Answer
+from pki.admission import joining_channel
+from pki.channels import Credentials, open_channel
+from pki.tokens import JoinToken
 from protos.errors import raised_here
-from protos.identity.admission import joining_channel
-from protos.identity.channels import Credentials, open_channel
-from protos.identity.tokens import JoinToken
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
 

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import TypeVar
 
 from api.errors import Internal
+from pki.certificate_files import CertificateFiles
+from pki.channels import Credentials
+from pki.joining_request import forget_joining_request, joining_request
+from pki.keyring import KEY_FILE, KeyFile, read_key_file
 from process.cancelling import finish_in_thread
-from protos.identity.certificate_files import CertificateFiles
-from protos.identity.channels import Credentials
-from protos.identity.joining_request import forget_joining_request, joining_request
-from protos.identity.keyring import KEY_FILE, KeyFile, read_key_file
 
 T = TypeVar("T")
 

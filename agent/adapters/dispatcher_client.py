@@ -37,10 +37,10 @@ from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import OverlayUpdate, Place, Settled
 from api.types.tasks import TaskStatus
+from pki.channels import Credentials, open_channel
+from pki.refusal import refusal
 from protos.connections import to_wire as connections_to_wire
 from protos.errors import raised_here
-from protos.identity.channels import Credentials, open_channel
-from protos.identity.refusal import refusal
 from protos.log_options import from_wire, positions_from_wire, positions_to_wire
 from protos.overlay import from_wire as update_from_wire
 from protos.overlay import place_from_wire, report_to_wire

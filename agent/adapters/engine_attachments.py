@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.swarm.overlay import NodeOverlays
+from agent.overlay.sync import NodeOverlays
 from api.errors import NotFound, Unsupported
 from engine.ports.attachments import Granted
 

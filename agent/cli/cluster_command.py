@@ -14,14 +14,14 @@ from typing import Any
 
 import msgspec
 
+from agent.adapters.unix_http import ask
 from agent.cli.backup_folder import name_at, surplus
 from agent.cli.backup_key import ask_key, keep_key, key_in
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.table import table
-from agent.cli.unix_http import ask
 from agent.own_program import command
 from api.errors import InvalidArgument, SkepError, Unavailable, Unsupported
-from protos.identity.durable import sync_directory
+from process.atomic_files import sync_directory
 
 KEY_HEADER = "Skep-Backup-Key"
 _CHUNK_BYTES = 1 << 20

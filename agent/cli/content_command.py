@@ -10,8 +10,8 @@ from urllib.parse import quote
 
 import msgspec
 
+from agent.adapters.unix_http import ask
 from agent.cli.host_flag import add_host_flag, socket_of
-from agent.cli.unix_http import ask
 from api.errors import InvalidArgument, SkepError
 from api.types.contents import Rotated
 

@@ -13,7 +13,7 @@ from agent.cli.version_flag import add_version_flag
 from agent.startup.config import DEFAULT_FILE, DaemonConfig, read_config
 from api.errors import SkepError
 from api.http.listeners import check_access
-from process.lasting_imports import lasting_imports
+from process.gc_tuning import lasting_imports
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -11,8 +11,8 @@ from typing import TypeVar
 
 import msgspec
 
+from agent.adapters.unix_http import Failed, ask
 from agent.cli.host_flag import add_host_flag, socket_of
-from agent.cli.unix_http import Failed, ask
 from agent.core.diagnosis import Info, Managers, of_certificate, of_disk, of_managers, of_node
 from api.errors import SkepError
 from api.types.gateway_status import GatewayStatus
@@ -66,7 +66,7 @@ def _of_certificate(file: Path) -> list[str]:
         return []
     except OSError as error:
         return [f"certificate: cannot read {file}: {error.strerror}"]
-    from protos.identity.certificates import load_certificate  # noqa: PLC0415 - it is heavy
+    from pki.certificates import load_certificate  # noqa: PLC0415 - it is heavy
 
     leaf = load_certificate(content)
     return of_certificate(leaf.not_valid_before_utc, leaf.not_valid_after_utc, datetime.now(UTC))

@@ -7,9 +7,9 @@ import sys
 
 import msgspec
 
+from agent.adapters.unix_http import ask
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.table import table
-from agent.cli.unix_http import ask
 from api.errors import SkepError
 from api.types.gateway_status import GatewayStatus, RouteStatus
 

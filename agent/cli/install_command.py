@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.cli.agreement import agreed
+from agent.cli.confirmation import agreed
 from agent.core.daemon_json import decode
 from agent.core.installation import (
     CONFIGURATION,

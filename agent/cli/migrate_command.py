@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from agent.cli.agreement import agreed
+from agent.cli.confirmation import agreed
 from agent.cli.host_flag import socket_of
 from agent.cli.progress_lines import ProgressLines
 from agent.core.migration.plan import KINDS, Plan, plan

@@ -6,8 +6,8 @@ import argparse
 import json
 import sys
 
+from agent.adapters.unix_http import ask
 from agent.cli.host_flag import add_host_flag, socket_of
-from agent.cli.unix_http import ask
 from api.errors import SkepError
 
 

@@ -10,12 +10,12 @@ from urllib.parse import quote
 
 import msgspec
 
+from agent.adapters.unix_http import ask
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.rollout_format import format_numbers, format_result, format_summary
 from agent.cli.rollout_watch import EXIT_CODES, NO_LEADER, Watch
 from agent.cli.service_command import show_history
 from agent.cli.table import table
-from agent.cli.unix_http import ask
 from api.errors import SkepError
 from api.types.rollouts import RolloutResult, RolloutStatus
 from process.durations import duration_ns

@@ -13,8 +13,8 @@ from urllib.parse import quote
 
 import msgspec
 
+from agent.adapters.unix_http import Failed, ask
 from agent.cli.rollout_format import format_numbers, format_summary
-from agent.cli.unix_http import Failed, ask
 from api.errors import SkepError, Unavailable
 from api.types.rollouts import RolloutStatus
 from api.types.services import Service, UpdateState, UpdateStatus

@@ -11,9 +11,9 @@ from urllib.parse import quote
 
 import msgspec
 
+from agent.adapters.unix_http import ask
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.table import table
-from agent.cli.unix_http import ask
 from agent.core.spec_changes import describe_changes
 from api.errors import SkepError
 from api.types.revisions import ServiceRevision

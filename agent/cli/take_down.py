@@ -13,8 +13,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from agent.adapters.unix_http import ask
 from agent.cli import take_over
-from agent.cli.unix_http import ask
 from agent.startup.config import read_file
 from agent.startup.system_stop import MARK
 from api.errors import SkepError

@@ -16,9 +16,9 @@ from typing import Any
 
 import msgspec
 
+from agent.adapters.unix_http import ask
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.take_over import is_listening
-from agent.cli.unix_http import ask
 from agent.cli.upgrade_start import (
     INSTALLED,
     CommandLine,

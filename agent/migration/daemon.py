@@ -12,7 +12,7 @@ from types import MappingProxyType
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from agent.cli.unix_http import Failed, ask
+from agent.adapters.unix_http import Failed, ask
 from agent.core.migration.side import Side, root_ids_of
 from api.errors import SkepError, Unavailable
 

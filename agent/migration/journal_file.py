@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from agent.core.migration.journal import Journal, Switch
 from api.errors import Conflict, InvalidArgument
-from protos.identity.durable import replace_file
+from process.atomic_files import replace_file
 
 
 class JournalFile:

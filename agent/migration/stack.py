@@ -8,7 +8,7 @@ from agent.core.migration.stack_file import stack_of, stack_text
 from agent.core.migration.stack_losses import stack_losses
 from agent.migration.daemon import Daemon
 from agent.migration.swarm import read_swarm
-from protos.identity.durable import replace_file
+from process.atomic_files import replace_file
 
 
 def write_stack(old: Daemon, file: Path) -> list[str]:

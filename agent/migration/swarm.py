@@ -26,7 +26,7 @@ from agent.core.migration.swarm import (
 )
 from agent.migration.daemon import Daemon, Refused, query
 from api.errors import InvalidArgument
-from protos.identity.durable import replace_file
+from process.atomic_files import replace_file
 
 _Step = Callable[[], str]
 """Creates one object, and returns the outcome in words. Errors: Missing, Refused."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from protos.identity.channels import Credentials
-from protos.identity.tokens import JoinToken
+from pki.channels import Credentials
+from pki.tokens import JoinToken
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from protos.identity.channels import Credentials
-from protos.identity.keyring import KeyFile
+from pki.channels import Credentials
+from pki.keyring import KeyFile
 
 
 class CertificateStore(Protocol):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 from api.types.nodes import NodeRole, TLSInfo
 
 if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
-    from protos.identity.channels import Credentials
+    from pki.channels import Credentials
 
 
 class Certificates(Protocol):

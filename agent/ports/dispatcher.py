@@ -15,7 +15,7 @@ from api.types.overlay import OverlayUpdate, Place, Settled
 from api.types.tasks import TaskStatus
 
 if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
-    from protos.identity.channels import Credentials
+    from pki.channels import Credentials
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

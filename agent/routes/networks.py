@@ -9,7 +9,7 @@ from fastapi import APIRouter, Depends, Request
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from agent.networks import (
+from agent.swarm.networks import (
     NodeNetworks,
     create_any,
     inspect_any,

@@ -13,7 +13,7 @@ import msgspec
 import structlog
 
 from agent.core.claim import REMAPPED_PART
-from protos.identity.durable import replace_file
+from process.atomic_files import replace_file
 
 log = structlog.get_logger(__name__)
 

@@ -20,14 +20,10 @@ from msgspec.structs import replace
 from agent.ports.authority import Answer, Authority
 from agent.ports.certificate_store import CertificateStore
 from agent.ports.certificates import Managers
-from agent.ports.chance import Chance
-from agent.signal import Signal
+from agent.ports.random_source import Chance
 from api.errors import Internal, SkepError, Unavailable
 from api.types.nodes import NodeRole, TLSInfo
-from process.backoff import Backoff
-from process.clock import Clock
-from process.racing import first_to_end
-from protos.identity.certificates import (
+from pki.certificates import (
     Identity,
     Role,
     identity_of,
@@ -37,13 +33,17 @@ from protos.identity.certificates import (
     new_request,
     to_pem,
 )
-from protos.identity.channels import Credentials
-from protos.identity.errors import BadCertificate, UnusableKey
-from protos.identity.keyring import KEY_FILE, unwrap
-from protos.identity.keys import key_from_pem, key_to_pem, new_key
-from protos.identity.renewal import renewal_time
-from protos.identity.tls_info import tls_info
-from protos.identity.tokens import parse_join_token, parse_unlock_key
+from pki.channels import Credentials
+from pki.errors import BadCertificate, UnusableKey
+from pki.keyring import KEY_FILE, unwrap
+from pki.keys import key_from_pem, key_to_pem, new_key
+from pki.renewal import renewal_time
+from pki.tls_info import tls_info
+from pki.tokens import parse_join_token, parse_unlock_key
+from process.backoff import Backoff
+from process.clock import Clock
+from process.notifier import Signal
+from process.racing import first_to_end
 
 log = structlog.get_logger(__name__)
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from agent.core.addresses import Machine
 from agent.core.node_state import NodeState
-from agent.core.standing import Standing
+from agent.core.swarm_status import Standing
 from agent.ports.manager_api import ManagerApi
 from agent.ports.node_file import NodeFile
 from agent.swarm.node import Node

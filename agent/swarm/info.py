@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import msgspec
 
 from agent.core.addresses import split
-from agent.core.standing import has_control, local_state, ping_header
+from agent.core.swarm_status import has_control, local_state, ping_header
 from agent.ports.manager_api import ManagerApi, Outgoing, fetch
 from agent.swarm.env import Membership
 from api.errors import SkepError

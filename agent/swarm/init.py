@@ -8,7 +8,7 @@ import msgspec
 
 from agent.core.addresses import Addresses, choose
 from agent.core.node_state import NodeState, first_state
-from agent.swarm.beginning import Create, Resume
+from agent.swarm.bootstrap import Create, Resume
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import forget
 from agent.swarm.node import Node

@@ -6,7 +6,7 @@ import asyncio
 
 from agent.core.addresses import choose, remote
 from agent.core.node_state import PendingJoin, first_state
-from agent.swarm.beginning import Join
+from agent.swarm.bootstrap import Join
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import forget
 from api.errors import InvalidArgument

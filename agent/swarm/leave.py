@@ -7,7 +7,7 @@ import asyncio
 import msgspec
 import structlog
 
-from agent.core.standing import ManagerPhase
+from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_api import Outgoing, fetch
 from agent.swarm.env import SwarmEnv
 from agent.swarm.node import Node

@@ -18,15 +18,14 @@ import structlog
 from agent.core.addresses import split
 from agent.core.node_state import KnownManager, NodeState
 from agent.core.peers import Peers
-from agent.core.standing import ManagerPhase, Standing
+from agent.core.swarm_status import ManagerPhase, Standing
+from agent.overlay.sync import NodeOverlays, combine_parts
 from agent.ports.certificates import Certificates
-from agent.ports.chance import Chance
 from agent.ports.dispatcher import Dispatchers, News, Registration
 from agent.ports.manager_process import Launcher, ManagerArguments
 from agent.ports.node_file import NodeFile
-from agent.signal import Signal
-from agent.swarm.beginning import Beginning, Create, Join, Resume
-from agent.swarm.overlay import NodeOverlays, combine_parts
+from agent.ports.random_source import Chance
+from agent.swarm.bootstrap import Beginning, Create, Join, Resume
 from agent.swarm.role import Role, Word
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
@@ -37,9 +36,10 @@ from api.types.nodes import NodeDescription
 from process.backoff import Backoff
 from process.clock import Clock
 from process.error_groups import first_error
+from process.notifier import Signal
 
 if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
-    from protos.identity.channels import Credentials
+    from pki.channels import Credentials
 
 log = structlog.get_logger(__name__)
 

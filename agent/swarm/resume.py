@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import structlog
 
-from agent.swarm.beginning import Resume
+from agent.swarm.bootstrap import Resume
 from agent.swarm.env import SwarmEnv
 from api.errors import SkepError
 

@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, Any, Never
 import structlog
 
 from agent.core.peers import Peers
-from agent.ports.chance import Chance
 from agent.ports.dispatcher import Dispatcher, Dispatchers, Elsewhere, News, Registration
+from agent.ports.random_source import Chance
 from api.errors import Forbidden, NotFound, SkepError, Unauthenticated, Unavailable
 from process.backoff import Backoff
 from process.clock import Clock
 from process.racing import first_to_end
 
 if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
-    from protos.identity.channels import Credentials
+    from pki.channels import Credentials
 
 log = structlog.get_logger(__name__)
 

@@ -8,8 +8,7 @@ from dataclasses import dataclass, replace
 
 import structlog
 
-from agent.core.standing import ManagerPhase
-from agent.ports.chance import Chance
+from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import (
     Child,
     Ended,
@@ -18,6 +17,7 @@ from agent.ports.manager_process import (
     ManagerFailed,
     Ready,
 )
+from agent.ports.random_source import Chance
 from process.backoff import Backoff
 from process.clock import Clock
 from process.manager_exit import REMOVED_CODE

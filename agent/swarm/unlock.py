@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import msgspec
 
-from agent.core.standing import ManagerPhase, refusal
+from agent.core.swarm_status import ManagerPhase, refusal
 from agent.ports.manager_api import Outgoing, fetch
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import Refused

@@ -8,9 +8,9 @@ import structlog
 
 from agent.ports.dispatcher import Dispatcher
 from agent.ports.task_records import TaskRecords
-from agent.signal import Signal
 from api.errors import SkepError
 from process.clock import Clock
+from process.notifier import Signal
 
 log = structlog.get_logger(__name__)
 

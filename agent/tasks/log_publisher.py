@@ -10,13 +10,13 @@ import structlog
 from agent.core.task_to_container import LABEL
 from agent.ports.dispatcher import Dispatcher, LogOrder, LogPiece
 from agent.ports.task_logs import TaskLogs
-from agent.signal import Signal
 from agent.swarm.session import NoNews
 from agent.tasks.runner import TaskRunner
 from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
 from api.types.logs import LogOptions
 from api.types.tasks import TaskState
+from process.notifier import Signal
 
 log = structlog.get_logger(__name__)
 

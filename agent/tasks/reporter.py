@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Mapping
 
 from agent.ports.dispatcher import Dispatcher
-from agent.signal import Signal
 from api.types.tasks import TaskStatus
+from process.notifier import Signal
 
 _BATCH = 1000
 # A message may have 4 MiB, and only a status' texts can be long.

@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from agent.core.step import Call, Step, Wish, failed, is_over, step, wish_of
 from agent.core.task_to_container import task_name
-from agent.signal import Signal
 from agent.tasks.controller import Controller, NonZeroExit
 from api.errors import SkepError
 from api.types.assignments import AssignedTask
 from api.types.tasks import UNHEALTHY, ContainerStatus, PortStatus, TaskState, TaskStatus
+from process.notifier import Signal
 from process.racing import race
 
 log = structlog.get_logger(__name__)

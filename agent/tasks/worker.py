@@ -19,14 +19,13 @@ from agent.core.assignments import Assignments, Piece
 from agent.core.step import is_over
 from agent.core.task_files import TaskFile, files_of
 from agent.core.task_to_container import NodeFacts, TaskContainer, container_of
-from agent.ports.chance import Chance
+from agent.overlay.sync import NodeOverlays
 from agent.ports.dispatcher import Dispatcher
 from agent.ports.executor import Executor
+from agent.ports.random_source import Chance
 from agent.ports.task_files import TaskFiles
 from agent.ports.task_logs import TaskLogs
 from agent.ports.task_records import TaskRecord, TaskRecords
-from agent.signal import Signal
-from agent.swarm.overlay import NodeOverlays
 from agent.swarm.session import NoNews
 from agent.tasks.controller import Controller, ControllerEnv, http_port
 from agent.tasks.disk_watch import DiskWatch
@@ -39,6 +38,7 @@ from api.types.cluster_networks import ClusterNetwork
 from api.types.tasks import TaskState, TaskStatus
 from process.backoff import Backoff
 from process.clock import Clock
+from process.notifier import Signal
 from process.racing import first_to_end
 from process.times import to_api_time
 

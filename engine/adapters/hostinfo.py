@@ -17,8 +17,8 @@ from api.errors import Internal
 from engine.core.runtime.tool_version import parse_version
 from engine.ports.host import Limits, Machine, ToolVersion
 from engine.settings import LiveSettings
+from process.atomic_files import replace_file
 from process.version import revision
-from protos.identity.durable import replace_file
 
 log = structlog.get_logger(__name__)
 

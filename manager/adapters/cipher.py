@@ -16,7 +16,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from manager.ports.cipher import CannotOpen
-from protos.identity.keyring import Keyring
+from pki.keyring import Keyring
 
 _VERSION = 1
 _HEAD = struct.Struct(">BI")

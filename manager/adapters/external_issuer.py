@@ -21,7 +21,7 @@ from api.errors import Unavailable
 from api.trust import trust_as_named
 from api.types.swarm import ExternalCA
 from manager.core.objects.cluster import RootCA
-from protos.identity.certificates import (
+from pki.certificates import (
     Identity,
     Role,
     identity_of,
@@ -31,9 +31,9 @@ from protos.identity.certificates import (
     load_certificate,
     to_pem,
 )
-from protos.identity.channels import Credentials
-from protos.identity.errors import BadCertificate
-from protos.identity.in_memory import load_into
+from pki.channels import Credentials
+from pki.errors import BadCertificate
+from pki.in_memory import load_into
 
 _CROSS_SIGN_PROFILE = "CA"
 _REASON_LIMIT = 500

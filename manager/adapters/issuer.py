@@ -14,7 +14,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from api.cluster_errors import InvalidSpec
 from manager.core.ca.signer import Signer
 from manager.ports.issuer import Root
-from protos.identity.certificates import (
+from pki.certificates import (
     Identity,
     Role,
     is_authority,
@@ -25,9 +25,9 @@ from protos.identity.certificates import (
     to_der,
     to_pem,
 )
-from protos.identity.errors import BadCertificate
-from protos.identity.keys import key_to_pem, new_key
-from protos.identity.tokens import new_join_token, root_digest
+from pki.errors import BadCertificate
+from pki.keys import key_to_pem, new_key
+from pki.tokens import new_join_token, root_digest
 
 ROOT_NAME = "swarm-ca"
 _BACKDATE = timedelta(hours=1)

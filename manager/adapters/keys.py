@@ -16,8 +16,7 @@ from pathlib import Path
 
 from api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
 from manager.core.ca.unlock_rate import FIRST_TRY, UnlockRate
-from protos.identity.durable import replace_file
-from protos.identity.keyring import (
+from pki.keyring import (
     KEY_FILE,
     KeyFile,
     Keyring,
@@ -27,6 +26,7 @@ from protos.identity.keyring import (
     unwrap,
     wrap,
 )
+from process.atomic_files import replace_file
 
 
 class Keys:

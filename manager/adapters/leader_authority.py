@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from pki.channels import Credentials, open_channel
 from protos.errors import raised_here
-from protos.identity.channels import Credentials, open_channel
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from protos.skep.v1.ca_pb2_grpc import CAStub
 

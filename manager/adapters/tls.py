@@ -6,8 +6,8 @@ from collections import deque
 
 import grpc
 
-from protos.identity.channels import Credentials
-from protos.identity.trust import Trust
+from pki.channels import Credentials
+from pki.trust import Trust
 
 
 class ServerTLS:

@@ -23,7 +23,7 @@ from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.ports.issuer import Issuer
 from manager.ports.store import Store
-from protos.identity.tls_info import tls_info
+from pki.tls_info import tls_info
 
 log = structlog.get_logger(__name__)
 

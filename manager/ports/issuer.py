@@ -9,7 +9,7 @@ from typing import Protocol
 from api.types.swarm import ExternalCA
 from manager.core.ca.signer import Signer
 from manager.core.objects.cluster import RootCA
-from protos.identity.certificates import Identity
+from pki.certificates import Identity
 
 
 @dataclass(frozen=True, slots=True)

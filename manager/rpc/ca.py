@@ -16,9 +16,9 @@ from manager.cluster.swarm.state import the_cluster
 from manager.ports.leader_authority import LeaderAuthority
 from manager.ports.leadership import Leadership
 from manager.rpc.guard import caller
-from protos.identity.certificates import Identity, Role
-from protos.identity.tokens import unlock_key_text
-from protos.identity.trust import JOINING
+from pki.certificates import Identity, Role
+from pki.tokens import unlock_key_text
+from pki.trust import JOINING
 from protos.skep.v1.ca_pb2 import (
     GetRootCertificateRequest,
     GetRootCertificateResponse,

@@ -20,10 +20,10 @@ import structlog
 from api.errors import Forbidden, SkepError
 from manager.ports.peers import NodeRemoved
 from manager.rpc.roles import METHODS
+from pki.certificates import Identity, Role
+from pki.errors import BadCertificate
+from pki.trust import Peer, Trust, peer_of
 from protos.errors import code_of, details_of, metadata_of
-from protos.identity.certificates import Identity, Role
-from protos.identity.errors import BadCertificate
-from protos.identity.trust import Peer, Trust, peer_of
 
 log = structlog.get_logger(__name__)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from protos.identity.certificates import Role
+from pki.certificates import Role
 
 _MANAGERS = frozenset({Role.MANAGER})
 _NODES = frozenset({Role.MANAGER, Role.WORKER})

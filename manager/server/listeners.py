@@ -28,8 +28,8 @@ from manager.rpc.membership import MembershipService
 from manager.rpc.overlay import Overlays
 from manager.rpc.raft import RaftService
 from manager.server.tls_identity import Standing
+from pki.channels import SERVER_OPTIONS
 from process.version import own_version
-from protos.identity.channels import SERVER_OPTIONS
 from protos.skep.v1.ca_pb2_grpc import add_CAServicer_to_server
 from protos.skep.v1.control_pb2_grpc import add_ControlServicer_to_server
 from protos.skep.v1.dispatcher_pb2_grpc import add_DispatcherServicer_to_server

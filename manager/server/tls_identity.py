@@ -20,11 +20,11 @@ from manager.core.store.watch import Match
 from manager.rpc.guard import Guard
 from manager.startup.state_directory import State
 from manager.store.replicated_store import Store
-from protos.identity.certificates import Identity, load_chain
-from protos.identity.channels import Credentials, open_channel
-from protos.identity.join import join_authority
-from protos.identity.tokens import parse_join_token
-from protos.identity.trust import Trust
+from pki.certificates import Identity, load_chain
+from pki.channels import Credentials, open_channel
+from pki.join import join_authority
+from pki.tokens import parse_join_token
+from pki.trust import Trust
 
 log = structlog.get_logger(__name__)
 

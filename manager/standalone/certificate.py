@@ -13,24 +13,24 @@ import structlog
 from api.errors import Conflict, SkepError, Unavailable
 from api.types.nodes import NodeAvailability
 from manager.startup.state_directory import State
-from process.cancelling import finish_in_thread
-from process.clock import Clock
-from process.racing import first_to_end
-from protos.errors import raised_here
-from protos.identity.admission import joining_channel
-from protos.identity.certificates import (
+from pki.admission import joining_channel
+from pki.certificates import (
     Role,
     issuer_among,
     load_certificate,
     load_chain,
     new_request,
 )
-from protos.identity.channels import Credentials
-from protos.identity.errors import BadCertificate
-from protos.identity.joining_request import forget_joining_request, joining_request
-from protos.identity.keys import key_from_pem, key_to_pem, new_key
-from protos.identity.renewal import renewal_time
-from protos.identity.tokens import parse_join_token
+from pki.channels import Credentials
+from pki.errors import BadCertificate
+from pki.joining_request import forget_joining_request, joining_request
+from pki.keys import key_from_pem, key_to_pem, new_key
+from pki.renewal import renewal_time
+from pki.tokens import parse_join_token
+from process.cancelling import finish_in_thread
+from process.clock import Clock
+from process.racing import first_to_end
+from protos.errors import raised_here
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from protos.skep.v1.ca_pb2_grpc import CAStub
 

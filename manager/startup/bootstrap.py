@@ -29,10 +29,10 @@ from manager.ports.issuer import Issuer
 from manager.startup.join import fetch_unlock_key
 from manager.startup.options import InitOrders, Options
 from manager.startup.state_directory import Dump, OpenLog, State
+from pki.certificates import Identity, Role, new_request
+from pki.channels import Credentials
+from pki.keys import key_to_pem, new_key
 from process.clock import Clock
-from protos.identity.certificates import Identity, Role, new_request
-from protos.identity.channels import Credentials
-from protos.identity.keys import key_to_pem, new_key
 
 log = structlog.get_logger(__name__)
 

@@ -11,11 +11,11 @@ from api.errors import Expired, Unavailable
 from manager.adapters.membership_client import MembershipClient
 from manager.consensus.roster import Seat
 from manager.ports.members import Member
+from pki.channels import Credentials, open_channel
+from pki.tokens import parse_unlock_key
 from process.backoff import Backoff
 from process.clock import Clock
 from protos.errors import raised_here
-from protos.identity.channels import Credentials, open_channel
-from protos.identity.tokens import parse_unlock_key
 from protos.skep.v1.ca_pb2 import GetUnlockKeyRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
 

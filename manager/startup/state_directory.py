@@ -17,12 +17,12 @@ from manager.adapters.raft_log import RaftLog, create_log, has_log, open_log
 from manager.consensus.bootstrap import begin_cluster, begin_with_dump, force_new_cluster
 from manager.consensus.roster import Seat
 from manager.ports.log import Stored
+from pki.certificate_files import CertificateFiles
+from pki.certificates import Identity, identity_of, load_certificate
+from pki.channels import Credentials
+from pki.keyring import KEY_FILE
+from process.atomic_files import replace_file, sync_directory
 from process.cancelling import finish_in_thread
-from protos.identity.certificate_files import CertificateFiles
-from protos.identity.certificates import Identity, identity_of, load_certificate
-from protos.identity.channels import Credentials
-from protos.identity.durable import replace_file, sync_directory
-from protos.identity.keyring import KEY_FILE
 
 log = structlog.get_logger(__name__)
 

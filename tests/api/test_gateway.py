@@ -14,8 +14,8 @@ from fastapi import Request
 from starlette.responses import JSONResponse, Response
 
 from agent.adapters.manager_http import ManagerHttp
-from agent.core.standing import ManagerPhase, Standing
-from agent.gateway import GatewayEnv, router
+from agent.core.swarm_status import ManagerPhase, Standing
+from agent.routes.manager_proxy import GatewayEnv, router
 from api.errors import Conflict
 from api.http.app import Api
 from api.http.bodies import StreamAnswer

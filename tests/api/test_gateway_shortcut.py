@@ -14,7 +14,7 @@ import pytest
 
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_shortcut import ManagerShortcut
-from agent.gateway import PLAIN
+from agent.routes.manager_proxy import PLAIN
 from api.http.app import Api, fixed_headers
 from api.http.author import with_author
 from api.http.listeners import Access, UnixAddress, listen

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from agent.cli.unix_http import ask
+from agent.adapters.unix_http import ask
 from tests.cluster.lan import Lan, descendants, kill_all, run
 from tests.root.node import Node
 

@@ -80,7 +80,7 @@ def _arm(path: str) -> None:
 def _count_calls(take: Callable[..., None]) -> None:
     from sqlalchemy import Engine, event  # noqa: PLC0415  (after the tests' own imports)
 
-    from agent.swarm.overlay import NodeOverlays  # noqa: PLC0415
+    from agent.overlay.sync import NodeOverlays  # noqa: PLC0415
     from engine.adapters.network import netns  # noqa: PLC0415
     from engine.adapters.network.netlink import NetlinkSocket  # noqa: PLC0415
     from engine.adapters.network.nftables import NftContext  # noqa: PLC0415

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.cli.unix_http import ask
+from agent.adapters.unix_http import ask
 from tests.cluster.host import Host
 from tests.cluster.hosts import Cluster
 from tests.cluster.services import serve, until_empty, until_running

@@ -16,8 +16,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from protos.identity.certificates import Identity, Role
-from protos.identity.channels import Credentials
+from pki.certificates import Identity, Role
+from pki.channels import Credentials
 from tests.authority import Authority
 from tests.cluster.lan import Lan
 from tests.consensus.member import CLUSTER

@@ -35,10 +35,10 @@ from manager.ports.log import Stored
 from manager.rpc.guard import Guard
 from manager.rpc.membership import MembershipService
 from manager.rpc.raft import RaftService
+from pki.certificates import load_certificate
+from pki.channels import SERVER_OPTIONS, Credentials, open_channel
+from pki.trust import Trust
 from process.clock import SystemClock
-from protos.identity.certificates import load_certificate
-from protos.identity.channels import SERVER_OPTIONS, Credentials, open_channel
-from protos.identity.trust import Trust
 from protos.skep.v1.membership_pb2_grpc import add_MembershipServicer_to_server
 from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server
 from tests.consensus.registers import Command, Registers

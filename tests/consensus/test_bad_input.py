@@ -20,9 +20,9 @@ from api.errors import (
     Unavailable,
 )
 from manager.ports.peers import MemberRemoved, WrongMember
+from pki.certificates import Identity, Role
+from pki.channels import Credentials, open_channel
 from protos.errors import raised_here
-from protos.identity.certificates import Identity, Role
-from protos.identity.channels import Credentials, open_channel
 from protos.skep.v1.raft_pb2 import Greeting, RaftMessage, SnapshotChunk, StepRequest
 from protos.skep.v1.raft_pb2_grpc import RaftStub
 from tests.authority import Authority

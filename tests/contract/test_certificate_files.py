@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from protos.identity.certificate_files import FOLDER, CertificateFiles
-from protos.identity.certificates import Identity, Role
-from protos.identity.channels import Credentials
-from protos.identity.errors import BadCertificate, UnusableKey
+from pki.certificate_files import FOLDER, CertificateFiles
+from pki.certificates import Identity, Role
+from pki.channels import Credentials
+from pki.errors import BadCertificate, UnusableKey
 from tests.authority import Authority
 from tests.kill import killed_at_every_stage
 

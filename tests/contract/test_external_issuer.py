@@ -20,7 +20,7 @@ from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import Signer
 from manager.core.objects.cluster import RootCA
 from manager.ports.issuer import Root
-from protos.identity.certificates import (
+from pki.certificates import (
     Identity,
     Role,
     identity_of,
@@ -28,9 +28,9 @@ from protos.identity.certificates import (
     load_certificate,
     new_request,
 )
-from protos.identity.channels import Credentials
-from protos.identity.in_memory import load_into
-from protos.identity.keys import key_to_pem, new_key
+from pki.channels import Credentials
+from pki.in_memory import load_into
+from pki.keys import key_to_pem, new_key
 
 MANAGER = Identity("node1", Role.MANAGER, "cluster1")
 LOCALHOST = Identity("localhost", Role.MANAGER, "cluster1")

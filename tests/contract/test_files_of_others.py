@@ -17,7 +17,7 @@ from api.ids import new_id
 from engine.adapters.images.blobs import FileBlobStore
 from engine.adapters.runtime.container_files import DiskContainerFiles
 from engine.adapters.volume_disk import LocalVolumeDisk
-from protos.identity.certificate_files import CertificateFiles
+from pki.certificate_files import CertificateFiles
 
 OURS = (
     "node.json",

@@ -14,7 +14,7 @@ from api.cluster_errors import InvalidSpec
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import Signer
 from manager.ports.issuer import Root
-from protos.identity.certificates import (
+from pki.certificates import (
     Identity,
     Role,
     identity_of,
@@ -24,8 +24,8 @@ from protos.identity.certificates import (
     new_request,
     to_der,
 )
-from protos.identity.keys import key_to_pem, new_key, public_bytes
-from protos.identity.tokens import parse_join_token, root_digest
+from pki.keys import key_to_pem, new_key, public_bytes
+from pki.tokens import parse_join_token, root_digest
 from tests.authority import DAY, Authority, name
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)

@@ -13,8 +13,8 @@ from manager.adapters.cipher import OVERHEAD_BYTES, RingCipher, key_number
 from manager.adapters.keys import Keys
 from manager.core.ca.unlock_rate import TooManyTries
 from manager.ports.cipher import CannotOpen
-from protos.identity.keyring import DamagedKeys
-from protos.identity.tokens import new_unlock_key
+from pki.keyring import DamagedKeys
+from pki.tokens import new_unlock_key
 from tests.kill import killed_at_every_stage
 
 

@@ -22,11 +22,11 @@ from api.swarm_errors import (
 )
 from api.types.nodes import NodeRole
 from manager.adapters.keys import Keys
-from protos.identity.certificate_files import CertificateFiles
-from protos.identity.certificates import Role, load_certificate
-from protos.identity.errors import BadCertificate
-from protos.identity.tls_info import tls_info
-from protos.identity.tokens import new_unlock_key, unlock_key_text
+from pki.certificate_files import CertificateFiles
+from pki.certificates import Role, load_certificate
+from pki.errors import BadCertificate
+from pki.tls_info import tls_info
+from pki.tokens import new_unlock_key, unlock_key_text
 from tests.fakes.authority import HOUR_NS, FakeAuthority
 from tests.fakes.clock import FakeClock
 

@@ -11,9 +11,9 @@ from api.errors import SkepError, Unavailable
 from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import Signer
-from protos.identity.certificates import Identity, Role, load_certificate, to_der
-from protos.identity.channels import Credentials
-from protos.identity.tokens import JoinToken, root_digest
+from pki.certificates import Identity, Role, load_certificate, to_der
+from pki.channels import Credentials
+from pki.tokens import JoinToken, root_digest
 
 HOUR_NS = 3600 * 10**9
 

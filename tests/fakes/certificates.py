@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 
 from agent.ports.certificates import Managers
-from agent.signal import Signal
 from api.errors import SkepError
 from api.swarm_errors import InvalidUnlockKey
 from api.types.nodes import NodeRole, TLSInfo
-from protos.identity.channels import Credentials
+from pki.channels import Credentials
+from process.notifier import Signal
 
 
 class FakeCertificates:

@@ -22,7 +22,7 @@ from api.types.gateway import GatewayReport
 from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import OverlayUpdate, Place, Settled
 from api.types.tasks import TaskStatus
-from protos.identity.channels import Credentials
+from pki.channels import Credentials
 
 End = None
 

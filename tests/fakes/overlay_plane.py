@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 
-from agent.swarm.overlay import NodeOverlays
+from agent.overlay.sync import NodeOverlays
 from api.errors import Internal
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts

@@ -31,7 +31,7 @@ from engine.volumes.record import VolumeRecord
 from manager.adapters.raft_records import SnapshotRecord, StateRecord
 from manager.consensus.roster import Roster
 from manager.core.store.tables import TABLES
-from protos.identity.keyring import KeyFile
+from pki.keyring import KeyFile
 
 FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
     "engine.db": (

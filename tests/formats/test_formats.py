@@ -19,7 +19,7 @@ from engine.adapters.migrate import STEPS as ENGINE_STEPS
 from manager.adapters.raft_tables import STEPS as RAFT_STEPS
 from manager.core.store import additions
 from manager.core.store.migrate import SCHEMA
-from protos.identity.keyring import KeyFile
+from pki.keyring import KeyFile
 from tests.formats.shapes import FORMATS, Shape, shape_of
 
 RELEASES = sorted((Path(__file__).parents[1] / "data" / "formats").glob("*.txt"))

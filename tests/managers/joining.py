@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
-from protos.identity.admission import joining_channel
-from protos.identity.certificate_files import CertificateFiles
-from protos.identity.certificates import new_request
-from protos.identity.channels import Credentials
-from protos.identity.keys import key_to_pem, new_key
-from protos.identity.tokens import parse_join_token
+from pki.admission import joining_channel
+from pki.certificate_files import CertificateFiles
+from pki.certificates import new_request
+from pki.channels import Credentials
+from pki.keys import key_to_pem, new_key
+from pki.tokens import parse_join_token
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
 from tests.managers.process import ManagerProcess

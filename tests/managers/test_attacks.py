@@ -19,13 +19,13 @@ import pytest
 from api.errors import Forbidden, InvalidArgument, SkepError, Unavailable
 from manager.adapters.keys import Keys
 from manager.rpc.roles import METHODS
+from pki.certificate_files import CertificateFiles
+from pki.certificates import Identity, Role
+from pki.channels import MESSAGE_LIMIT_BYTES, Credentials, open_channel
+from pki.in_memory import load_into
+from pki.join import join_credentials
+from pki.tokens import parse_join_token
 from protos.errors import raised_here
-from protos.identity.certificate_files import CertificateFiles
-from protos.identity.certificates import Identity, Role
-from protos.identity.channels import MESSAGE_LIMIT_BYTES, Credentials, open_channel
-from protos.identity.in_memory import load_into
-from protos.identity.join import join_credentials
-from protos.identity.tokens import parse_join_token
 from protos.skep.v1 import (
     ca_pb2,
     control_pb2,

@@ -15,8 +15,8 @@ from agent.ports.dispatcher import Dispatcher, News, Registration
 from api.errors import Forbidden, InvalidArgument, NotFound, SkepError
 from api.types.nodes import NodeDescription
 from api.types.tasks import TaskState, TaskStatus
-from protos.identity.certificate_files import CertificateFiles
-from protos.identity.channels import Credentials
+from pki.certificate_files import CertificateFiles
+from pki.channels import Credentials
 from tests.managers.joining import get_certificate
 from tests.managers.process import ManagerProcess, wait_until
 

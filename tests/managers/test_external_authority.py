@@ -12,8 +12,8 @@ import pytest
 
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import Signer
-from protos.identity.certificate_files import CertificateFiles
-from protos.identity.certificates import Identity, Role, is_issued_by, load_certificate
+from pki.certificate_files import CertificateFiles
+from pki.certificates import Identity, Role, is_issued_by, load_certificate
 from tests.managers.conftest import MakeManager
 from tests.managers.joining import get_certificate
 from tests.managers.process import ManagerProcess

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from agent.own_program import command
-from protos.identity.keyring import KEY_FILE, kek_digest, read_key_file
-from protos.identity.tokens import parse_unlock_key
+from pki.keyring import KEY_FILE, kek_digest, read_key_file
+from pki.tokens import parse_unlock_key
 from tests.managers.conftest import MakeManager
 from tests.managers.process import ManagerProcess, wait_until
 

@@ -33,12 +33,12 @@ from manager.core.store.watch import Match
 from manager.loops.rotate import RotationLoop
 from manager.rpc.ca import Authority
 from manager.rpc.guard import Guard
-from protos.identity.certificates import Identity, Role, load_certificate, new_request
-from protos.identity.channels import SERVER_OPTIONS, Credentials
-from protos.identity.join import join_authority
-from protos.identity.keys import key_to_pem, new_key
-from protos.identity.tokens import parse_join_token
-from protos.identity.trust import Trust
+from pki.certificates import Identity, Role, load_certificate, new_request
+from pki.channels import SERVER_OPTIONS, Credentials
+from pki.join import join_authority
+from pki.keys import key_to_pem, new_key
+from pki.tokens import parse_join_token
+from pki.trust import Trust
 from protos.skep.v1.ca_pb2_grpc import add_CAServicer_to_server
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster

@@ -14,12 +14,12 @@ import grpc.aio
 from api.cluster_errors import NoSuchNode
 from manager.adapters.tls import ServerTLS
 from manager.rpc.guard import Guard, caller
+from pki.certificates import Identity, Role, to_der
+from pki.channels import SERVER_OPTIONS, Credentials, open_channel
+from pki.join import join_authority
+from pki.tokens import JoinToken, new_join_token
+from pki.trust import Trust
 from protos.errors import raised_here
-from protos.identity.certificates import Identity, Role, to_der
-from protos.identity.channels import SERVER_OPTIONS, Credentials, open_channel
-from protos.identity.join import join_authority
-from protos.identity.tokens import JoinToken, new_join_token
-from protos.identity.trust import Trust
 from tests.authority import Authority
 from tests.fakes.members import FakeMembers
 

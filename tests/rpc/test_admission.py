@@ -4,9 +4,9 @@ import pytest
 
 from api.swarm_errors import InvalidJoinToken
 from manager.ports.outcomes import OutcomeUnknown
-from protos.identity.admission import joining_channel
-from protos.identity.certificates import Role
-from protos.identity.trust import Trust
+from pki.admission import joining_channel
+from pki.certificates import Role
+from pki.trust import Trust
 from tests.rpc.door import ask, opened
 
 

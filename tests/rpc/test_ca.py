@@ -20,13 +20,13 @@ from manager.cluster.authority.status import NotYours
 from manager.cluster.nodes.remove import remove_node
 from manager.core.objects.node import Node
 from manager.core.store.transaction import Transaction
+from pki.certificates import Identity, Role, identity_of, load_certificate, new_request
+from pki.channels import Credentials, open_channel
+from pki.errors import BadSigningRequest
+from pki.join import join_credentials
+from pki.keys import new_key
+from pki.tokens import new_join_token, parse_join_token, unlock_key_text
 from protos.errors import raised_here
-from protos.identity.certificates import Identity, Role, identity_of, load_certificate, new_request
-from protos.identity.channels import Credentials, open_channel
-from protos.identity.errors import BadSigningRequest
-from protos.identity.join import join_credentials
-from protos.identity.keys import new_key
-from protos.identity.tokens import new_join_token, parse_join_token, unlock_key_text
 from protos.skep.v1 import ca_pb2 as wire
 from protos.skep.v1.ca_pb2_grpc import CAStub
 from tests.authority import Authority

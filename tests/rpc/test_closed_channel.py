@@ -10,8 +10,8 @@ import pytest_asyncio
 from agent.adapters.dispatcher_client import GrpcDispatchers
 from api.errors import Unavailable
 from manager.adapters.tls import ServerTLS
-from protos.identity.certificates import Identity, Role
-from protos.identity.trust import Trust
+from pki.certificates import Identity, Role
+from pki.trust import Trust
 from protos.skep.v1.overlay_pb2_grpc import OverlayServicer, add_OverlayServicer_to_server
 from tests.authority import Authority
 

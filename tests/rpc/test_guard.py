@@ -14,11 +14,11 @@ import pytest_asyncio
 
 from api.cluster_errors import NoSuchNode
 from api.errors import Forbidden, Unauthenticated, Unavailable, Unsupported
-from protos.identity.certificates import Identity, Role, to_der, to_pem
-from protos.identity.channels import Credentials, open_channel
-from protos.identity.join import join_authority, join_credentials
-from protos.identity.tokens import new_join_token
-from protos.identity.trust import Trust
+from pki.certificates import Identity, Role, to_der, to_pem
+from pki.channels import Credentials, open_channel
+from pki.join import join_authority, join_credentials
+from pki.tokens import new_join_token
+from pki.trust import Trust
 from tests.authority import DAY, Authority, name
 from tests.rpc.door import CLUSTER, MANAGER, WORKER, Door, ask, ask_stream, opened
 

@@ -12,9 +12,9 @@ from socketserver import BaseRequestHandler, ThreadingTCPServer
 import pytest
 import uvloop
 
-from protos.identity.channels import Credentials
-from protos.identity.in_memory import load_into
-from protos.identity.refusal import refusal
+from pki.channels import Credentials
+from pki.in_memory import load_into
+from pki.refusal import refusal
 from tests.authority import Authority
 from tests.rpc.door import MANAGER, WORKER
 

@@ -10,12 +10,12 @@ import pytest
 import pytest_asyncio
 
 from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
-from protos.identity.certificates import to_der, to_pem
-from protos.identity.errors import BadCertificate, ManagerUnreachable
-from protos.identity.join import join_authority
-from protos.identity.root import fetch_root
-from protos.identity.tokens import new_join_token
-from protos.identity.trust import Trust
+from pki.certificates import to_der, to_pem
+from pki.errors import BadCertificate, ManagerUnreachable
+from pki.join import join_authority
+from pki.root import fetch_root
+from pki.tokens import new_join_token
+from pki.trust import Trust
 from tests.authority import DAY, Authority
 from tests.rpc.door import MANAGER, Door, opened
 

@@ -13,9 +13,9 @@ import pytest
 import pytest_asyncio
 
 from manager.adapters.tls import ServerTLS
-from protos.identity.certificates import Identity, Role
-from protos.identity.channels import SERVER_OPTIONS, open_channel
-from protos.identity.trust import Trust
+from pki.certificates import Identity, Role
+from pki.channels import SERVER_OPTIONS, open_channel
+from pki.trust import Trust
 from tests.authority import Authority
 
 # Pings of one or two seconds and their answer's two; and a machine that is busy.

@@ -39,9 +39,9 @@ from manager.rpc.dispatcher import Dispatcher as DispatcherService
 from manager.rpc.guard import Guard
 from manager.rpc.logs import Logs
 from manager.rpc.overlay import Overlays
-from protos.identity.certificates import Identity, Role
-from protos.identity.channels import SERVER_OPTIONS
-from protos.identity.trust import Trust
+from pki.certificates import Identity, Role
+from pki.channels import SERVER_OPTIONS
+from pki.trust import Trust
 from protos.skep.v1.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
 from protos.skep.v1.logs_pb2_grpc import add_LogsServicer_to_server
 from protos.skep.v1.overlay_pb2_grpc import add_OverlayServicer_to_server

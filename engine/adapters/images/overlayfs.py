@@ -43,8 +43,8 @@ from engine.core.errors import NoSpaceLeft
 from engine.core.images.chain import chain_id
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.storage import Layer
+from process.atomic_files import replace_file
 from process.cancelling import to_the_end
-from protos.identity.durable import replace_file
 
 log = structlog.get_logger(__name__)
 

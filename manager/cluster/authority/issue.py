@@ -18,7 +18,7 @@ from manager.core.objects.node import IssuanceState, Node, NodeCertificate
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.core.validate.nodes import check_availability
-from protos.identity.certificates import Identity, Role, key_of_request
+from pki.certificates import Identity, Role, key_of_request
 
 ROLES = {NodeRole.MANAGER: Role.MANAGER, NodeRole.WORKER: Role.WORKER}
 

@@ -7,7 +7,7 @@ from manager.core.ca.signer import authorities_of, signer_of, trusted_roots
 from manager.core.objects.cluster import RootCA
 from manager.core.swarm_spec import DEFAULT_CERTIFICATE_LIFE_NS
 from manager.ports.issuer import ExternalIssuer, Issuer
-from protos.identity.certificates import Identity
+from pki.certificates import Identity
 
 
 async def sign(

@@ -10,7 +10,7 @@ from manager.cluster.authority.sign import roots_pem
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.state import the_cluster
 from manager.core.objects.node import IssuanceState
-from protos.identity.certificates import Identity, Role
+from pki.certificates import Identity, Role
 
 
 class NotYours(Forbidden):

@@ -32,7 +32,7 @@ from manager.core.validate.swarm import (
 )
 from manager.notifications.core.labels import check_notify_labels
 from manager.ports.issuer import Issuer
-from protos.identity.tokens import new_unlock_key
+from pki.tokens import new_unlock_key
 
 DEFAULT_POOLS = ("10.0.0.0/8",)
 DEFAULT_DATA_PATH_PORT = 4789

@@ -10,8 +10,8 @@ from api.types.nodes import TLSInfo
 from api.types.objects import ObjectVersion
 from api.types.swarm import ClusterInfo, JoinTokens, Swarm, SwarmSpec
 from manager.core.objects.cluster import Cluster
+from pki.tls_info import tls_info
 from process.times import to_api_time
-from protos.identity.tls_info import tls_info
 
 
 def to_info(cluster: Cluster) -> ClusterInfo:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.types.swarm import UnlockKeyResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.state import the_cluster
-from protos.identity.tokens import unlock_key_text
+from pki.tokens import unlock_key_text
 
 
 async def show_unlock_key(env: ClusterEnv) -> UnlockKeyResponse:

@@ -20,7 +20,7 @@ from manager.core.swarm_spec import merged
 from manager.core.validate.swarm import check_swarm_spec
 from manager.gateway.core.acme_settings import check_acme_labels
 from manager.notifications.core import labels as notify_labels
-from protos.identity.tokens import new_unlock_key
+from pki.tokens import new_unlock_key
 
 
 class Rotations(Struct, frozen=True, kw_only=True):

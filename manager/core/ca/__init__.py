@@ -9,6 +9,6 @@ Laws:
 - Certificates from an external authority are checked for their key, subject and root.
 - No key appears in a `repr`, a log line or an error.
 
-To change the content of certificates: `adapters/issuer.py`, and `protos/identity/certificates.py`,
+To change the content of certificates: `adapters/issuer.py`, and `pki/certificates.py`,
 which reads them.
 """

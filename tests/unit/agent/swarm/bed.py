@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 from agent.core.addresses import Interface, Machine
 from agent.core.node_state import NodeState
-from agent.core.standing import Standing
+from agent.core.swarm_status import Standing
 from agent.ports.manager_process import Ready
 from agent.swarm.env import Membership, SwarmEnv
 from agent.swarm.node import Node, NodeEnv

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from agent.core.addresses import NoSystemAddress
-from agent.core.standing import ManagerPhase, Standing
+from agent.core.swarm_status import ManagerPhase, Standing
 from agent.ports.manager_process import ManagerFailed, Ready
 from agent.swarm.init import InitTimedOut, init
 from api.swarm_errors import AlreadyInSwarm

@@ -8,7 +8,7 @@ from ipaddress import ip_address
 import pytest
 
 from agent.core.addresses import Interface
-from agent.core.standing import ManagerPhase, Standing
+from agent.core.swarm_status import ManagerPhase, Standing
 from agent.swarm.join import join
 from api.errors import InvalidArgument
 from api.swarm_errors import InvalidJoinToken, JoinTimedOut

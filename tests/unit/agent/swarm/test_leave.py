@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.core.standing import ManagerPhase, Standing
+from agent.core.swarm_status import ManagerPhase, Standing
 from agent.swarm.init import init
 from agent.swarm.join import join
 from agent.swarm.leave import Refused, leave

@@ -10,9 +10,9 @@ import pytest
 
 from agent.core.addresses import Addresses
 from agent.core.node_state import NodeState, PendingJoin, first_state
-from agent.core.standing import ManagerPhase, has_control, local_state
+from agent.core.swarm_status import ManagerPhase, has_control, local_state
 from agent.ports.manager_process import ManagerFailed, Ready
-from agent.swarm.beginning import Beginning, Create, Join, Resume
+from agent.swarm.bootstrap import Beginning, Create, Join, Resume
 from agent.swarm.node import Node, NodeEnv
 from api.errors import NotFound, Unavailable
 from api.swarm_errors import InvalidJoinToken

@@ -9,11 +9,11 @@ import pytest
 
 from agent.core.peers import Peers
 from agent.ports.dispatcher import Elsewhere, News, Registration
-from agent.signal import Signal
 from agent.swarm.session import ManagerSession, SessionEnv
 from api.errors import NotFound, SkepError, Unavailable
 from api.types.nodes import NodeDescription
-from protos.identity.channels import Credentials
+from pki.channels import Credentials
+from process.notifier import Signal
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeDispatchers, FakeManager, news
 from tests.unit.agent.waiting import until

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.core.standing import ManagerPhase
+from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import ManagerArguments, ManagerFailed, Ready
 from agent.swarm.supervisor import ManagerStatus, Supervisor
 from process.manager_exit import REMOVED_CODE

@@ -6,9 +6,9 @@ import pytest
 
 from agent.core.addresses import Addresses
 from agent.core.node_state import first_state
-from agent.core.standing import ManagerPhase
+from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import Ready
-from agent.swarm.beginning import Resume
+from agent.swarm.bootstrap import Resume
 from agent.swarm.init import init
 from agent.swarm.leave import Refused, leave
 from agent.swarm.unlock import unlock

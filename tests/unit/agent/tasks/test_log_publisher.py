@@ -9,12 +9,12 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from agent.ports.dispatcher import LogOrder, LogPiece
-from agent.signal import Signal
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.runner import TaskRunner
 from api.types.assignments import AssignedTask
 from api.types.logs import LogOptions, LogPosition
 from api.types.tasks import TaskState, TaskStatus
+from process.notifier import Signal
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.small_cluster import until
 from tests.fakes.task_logs import FakeTaskLogs

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.adapters.engine_overlay import EngineOverlay
-from agent.swarm.overlay import NodeOverlays
+from agent.overlay.sync import NodeOverlays
 from api.errors import Internal, Unsupported
 from api.types.cluster_networks import (
     ClusterIPAMConfig,

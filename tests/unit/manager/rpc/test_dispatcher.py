@@ -18,7 +18,7 @@ from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.ports.outcomes import NotLeader
 from manager.rpc import guard
 from manager.rpc.dispatcher import Dispatcher
-from protos.identity.certificates import Identity, Role
+from pki.certificates import Identity, Role
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
     ConnectionCount,

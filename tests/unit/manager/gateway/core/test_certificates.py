@@ -16,7 +16,7 @@ from manager.core.store.tables import SECRETS
 from manager.core.store.watch import Match
 from manager.gateway.core.certificates import affected_services
 from manager.rpc.overlay import messages
-from protos.identity.channels import MESSAGE_LIMIT_BYTES
+from pki.channels import MESSAGE_LIMIT_BYTES
 from tests.fakes.acme import https_spec
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.loops.test_overlays import bed, on_net

@@ -11,10 +11,10 @@ from typing import Any
 import structlog
 
 from agent.core.overlay_updates import merge_updates
+from agent.overlay.connections import CountedConnections
+from agent.overlay.gateway import Confirmations, GatewayWatch
 from agent.ports.dispatcher import Dispatcher
 from agent.ports.overlay import OverlayPlane
-from agent.swarm.connections import CountedConnections
-from agent.swarm.gateway import Confirmations, GatewayWatch
 from agent.swarm.session import NoNews
 from api.errors import SkepError, Unavailable, Unsupported
 from api.types.cluster_networks import ClusterNetwork

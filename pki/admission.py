@@ -8,11 +8,11 @@ from contextlib import asynccontextmanager
 import grpc.aio
 
 from api.errors import Unauthenticated, Unavailable
+from pki.channels import open_channel
+from pki.join import join_credentials
+from pki.root import fetch_root
+from pki.tokens import JoinToken
 from protos.errors import raised_here
-from protos.identity.channels import open_channel
-from protos.identity.join import join_credentials
-from protos.identity.root import fetch_root
-from protos.identity.tokens import JoinToken
 
 
 @asynccontextmanager

@@ -24,13 +24,13 @@ from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.node_state import NodeState
 from agent.core.task_to_container import LABEL, NodeFacts
+from agent.overlay.sync import NodeOverlays
 from agent.ports.manager_api import ManagerApi
 from agent.ports.manager_process import Launcher
 from agent.ports.node_file import NodeFile
 from agent.swarm.certificates import NodeCertificates
 from agent.swarm.events import follow_events
 from agent.swarm.node import Node, NodeEnv
-from agent.swarm.overlay import NodeOverlays
 from agent.swarm.unlock_key import ask_unlock_key
 from agent.tasks.worker import Worker, WorkerEnv
 from api.errors import NotFound, SkepError

@@ -6,7 +6,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from protos.identity.errors import UnusableKey
+from pki.errors import UnusableKey
 
 _CURVE = ec.SECP256R1()
 

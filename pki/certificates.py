@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from protos.identity.errors import BadCertificate, BadSigningRequest
+from pki.errors import BadCertificate, BadSigningRequest
 
 MANAGER_NAME = "swarm-manager"  # a DNS name in every manager's certificate, and in no other
 _REQUEST_LIMIT_BYTES = 16 << 10

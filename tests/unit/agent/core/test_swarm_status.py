@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.core.standing import ManagerPhase, Standing, has_control, local_state, ping_header
+from agent.core.swarm_status import ManagerPhase, Standing, has_control, local_state, ping_header
 from api.types.nodes import NodeRole
 
 WORKER = Standing(in_swarm=True, role=NodeRole.WORKER, has_session=True)

@@ -15,12 +15,12 @@ from typing import Any
 from cryptography import x509
 
 from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
-from protos.identity.certificates import to_der, to_pem
-from protos.identity.channels import Credentials
-from protos.identity.errors import BadCertificate, ManagerUnreachable
-from protos.identity.in_memory import load_into
-from protos.identity.join import join_credentials
-from protos.identity.tokens import JoinToken, root_digest
+from pki.certificates import to_der, to_pem
+from pki.channels import Credentials
+from pki.errors import BadCertificate, ManagerUnreachable
+from pki.in_memory import load_into
+from pki.join import join_credentials
+from pki.tokens import JoinToken, root_digest
 
 _DER = 2  # ssl's own number for the form of a certificate's bytes
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.swarm.connections import CountedConnections
+from agent.overlay.connections import CountedConnections
 from api.types.connections import ConnectionCount
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager

@@ -17,10 +17,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from protos.identity.certificates import Role, to_pem
-from protos.identity.channels import Credentials
-from protos.identity.keys import key_to_pem, new_key
-from protos.identity.tokens import JoinToken
+from pki.certificates import Role, to_pem
+from pki.channels import Credentials
+from pki.keys import key_to_pem, new_key
+from pki.tokens import JoinToken
 
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 _SEED_BYTES = 48  # 128 bits more than the order, which removes the bias of the remainder

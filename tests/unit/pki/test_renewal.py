@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from protos.identity.renewal import renewal_time
+from pki.renewal import renewal_time
 
 MADE = datetime(2030, 1, 1, tzinfo=UTC)
 HOUR = timedelta(hours=1)

@@ -14,11 +14,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from protos.identity.certificates import load_chain
-from protos.identity.channels import Credentials
-from protos.identity.durable import TEMPORARY, replace_file, sync_directory, write_file
-from protos.identity.errors import UnusableKey
-from protos.identity.keys import is_sealed, key_from_pem, key_to_pem
+from pki.certificates import load_chain
+from pki.channels import Credentials
+from pki.errors import UnusableKey
+from pki.keys import is_sealed, key_from_pem, key_to_pem
+from process.atomic_files import TEMPORARY, replace_file, sync_directory, write_file
 
 FOLDER = "certificates"
 _ROOTS, _CHAIN, _KEY = "root.crt", "node.crt", "node.key"

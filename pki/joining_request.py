@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from protos.identity.certificates import new_request
-from protos.identity.durable import replace_file
-from protos.identity.keys import key_to_pem, new_key
+from pki.certificates import new_request
+from pki.keys import key_to_pem, new_key
+from process.atomic_files import replace_file
 
 _FILE = "joining.pem"
 _REQUEST_BEGIN = b"-----BEGIN CERTIFICATE REQUEST-----"

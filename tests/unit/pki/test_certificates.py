@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import NameOID
 
-from protos.identity.certificates import (
+from pki.certificates import (
     Identity,
     Role,
     identity_of,
@@ -18,8 +18,8 @@ from protos.identity.certificates import (
     new_request,
     to_pem,
 )
-from protos.identity.errors import BadCertificate, BadSigningRequest, UnusableKey
-from protos.identity.keys import is_sealed, key_from_pem, key_to_pem, new_key, public_bytes
+from pki.errors import BadCertificate, BadSigningRequest, UnusableKey
+from pki.keys import is_sealed, key_from_pem, key_to_pem, new_key, public_bytes
 from tests.authority import Authority, name
 
 WORKER = Identity("node1", Role.WORKER, "cluster1")

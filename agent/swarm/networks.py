@@ -12,7 +12,7 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from agent.core.standing import Standing, has_control, refusal
+from agent.core.swarm_status import Standing, has_control, refusal
 from agent.ports.manager_api import ManagerApi, Outgoing, fetch
 from api.errors import Forbidden, NoSuchNetwork, SkepError
 from api.filters import Filters, passes_label_filters

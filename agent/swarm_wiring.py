@@ -11,7 +11,6 @@ from types import ModuleType
 
 from fastapi import FastAPI
 
-from agent import gateway
 from agent.adapters.interfaces import list_interfaces, source_towards
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_process import ManagerProcesses
@@ -20,15 +19,16 @@ from agent.adapters.node_file import DiskNodeFile
 from agent.core.addresses import Machine
 from agent.core.description import describe
 from agent.core.node_state import NodeState
-from agent.core.standing import refusal
-from agent.gateway import GatewayEnv
-from agent.metrics import NodeMetrics
-from agent.networks import NodeNetworks
+from agent.core.swarm_status import refusal
+from agent.routes import manager_proxy
 from agent.routes import networks as network_routes
 from agent.routes import swarm as swarm_routes
+from agent.routes.manager_proxy import GatewayEnv
+from agent.routes.metrics import NodeMetrics
 from agent.startup.config import DaemonConfig
 from agent.swarm.env import Membership, SwarmEnv
 from agent.swarm.info import SwarmView
+from agent.swarm.networks import NodeNetworks
 from agent.swarm.node import Node
 from api.http.listeners import Access, Listener, listen
 from api.http.server import ApiServer
@@ -73,7 +73,7 @@ def prepare(config: DaemonConfig) -> SwarmPart:
 def shortcut(part: SwarmPart) -> ManagerShortcut:
     """Return the shortcut for requests that only the manager serves."""
     return ManagerShortcut(
-        part.manager, lambda: refusal(part.membership.standing) is None, gateway.PLAIN
+        part.manager, lambda: refusal(part.membership.standing) is None, manager_proxy.PLAIN
     )
 
 
@@ -143,7 +143,7 @@ def install(part: SwarmPart, app: FastAPI, engine: Engine) -> SwarmEnv:
         lambda: part.membership.standing, part.membership.known, part.manager, find_digest
     )
     app.include_router(swarm_routes.router)
-    app.include_router(gateway.router)
+    app.include_router(manager_proxy.router)
     return env
 
 

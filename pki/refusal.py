@@ -10,10 +10,10 @@ import socket
 import ssl
 
 from api.errors import SkepError
-from protos.identity.certificates import MANAGER_NAME
-from protos.identity.channels import Credentials
-from protos.identity.errors import BadCertificate
-from protos.identity.in_memory import load_into
+from pki.certificates import MANAGER_NAME
+from pki.channels import Credentials
+from pki.errors import BadCertificate
+from pki.in_memory import load_into
 
 
 class NotAccepted(BadCertificate):

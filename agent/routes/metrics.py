@@ -14,7 +14,7 @@ import structlog
 from starlette.types import Receive, Scope, Send
 
 from agent.core.metrics import MEDIA_TYPE, Measurement, render
-from agent.core.standing import has_control
+from agent.core.swarm_status import has_control
 from agent.ports.manager_api import ManagerApi, Outgoing, fetch
 from agent.swarm.env import Membership
 from api.errors import SkepError

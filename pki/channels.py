@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import grpc
 import grpc.aio
 
-from protos.identity.certificates import MANAGER_NAME
+from pki.certificates import MANAGER_NAME
 
 MESSAGE_LIMIT_BYTES = 4 << 20  # larger data is split
 # Pings detect connections to dead machines. gRPC answers them itself, however busy Python is.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from api.types.nodes import TLSInfo
-from protos.identity.certificates import load_certificate
+from pki.certificates import load_certificate
 
 
 def tls_info(root_pem: bytes) -> TLSInfo:

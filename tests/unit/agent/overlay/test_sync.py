@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from agent.swarm.overlay import NodeOverlays, NoManagers
+from agent.overlay.sync import NodeOverlays, NoManagers
 from agent.swarm.session import NoNews
 from api.errors import Unavailable
 from api.types.cluster_networks import ClusterNetwork, NetworkSpec

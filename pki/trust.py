@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from cryptography import x509
 
-from protos.identity.certificates import (
+from pki.certificates import (
     Identity,
     Role,
     identity_of,
@@ -18,7 +18,7 @@ from protos.identity.certificates import (
     load_chain,
     to_pem,
 )
-from protos.identity.errors import BadCertificate
+from pki.errors import BadCertificate
 
 _CHAIN_LIMIT = 4
 

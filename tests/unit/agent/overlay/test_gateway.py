@@ -4,7 +4,7 @@ import asyncio
 
 from api.errors import Unavailable, Unsupported
 from api.types.gateway import GatewayReport
-from tests.unit.agent.swarm.test_overlay import Bed, whole
+from tests.unit.agent.overlay.test_sync import Bed, whole
 from tests.unit.agent.waiting import until
 
 

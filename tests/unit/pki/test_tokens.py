@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api.swarm_errors import InvalidUnlockKey, MalformedJoinToken
-from protos.identity.tokens import (
+from pki.tokens import (
     new_join_token,
     new_unlock_key,
     parse_join_token,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import ssl
 
-from protos.identity.channels import Credentials
+from pki.channels import Credentials
 
 
 def load_into(context: ssl.SSLContext, credentials: Credentials) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.startup.config import make_config
-from agent.swarm_root import metrics_listeners
+from agent.swarm_wiring import metrics_listeners
 from api.http.listeners import CannotListen
 
 

@@ -14,9 +14,9 @@ from urllib.parse import quote
 from fastapi import APIRouter, Depends, Request
 from starlette.responses import Response
 
-from agent.core.standing import Standing, refusal
-from agent.image_pinning import FindDigest, needs_pinning, pin_image, with_warnings
+from agent.core.swarm_status import Standing, refusal
 from agent.ports.manager_api import Header, Incoming, ManagerApi, Outgoing
+from agent.routes.image_pinning import FindDigest, needs_pinning, pin_image, with_warnings
 from api.http.author import header
 from api.http.bodies import StreamAnswer, Whole, read_body, while_connected
 from api.http.head_spelling import canonical
