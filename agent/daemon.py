@@ -26,10 +26,10 @@ from api.errors import SkepError
 from api.http.app import Api, fixed_headers
 from api.http.listeners import Listener, listen, socket_paths
 from api.http.server import ApiServer
-from engine.engine import Engine, start
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.reload import publish_reload
+from engine.wiring import Engine, start
 from process.logs import set_up_logs
 from process.malloc import share_heaps
 from process.version import own_version

@@ -39,9 +39,9 @@ from api.types.nodes import NodeDescription
 from engine.containers.disconnect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
-from engine.engine import Engine
 from engine.overlay.gateway import close_gateway
 from engine.ports.attachments import NoAttachments
+from engine.wiring import Engine
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)

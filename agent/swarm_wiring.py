@@ -33,11 +33,11 @@ from agent.swarm.node import Node
 from api.http.listeners import Access, Listener, listen
 from api.http.server import ApiServer
 from api.types.nodes import NodeDescription
-from engine.engine import Engine
 from engine.images.credentials import credentials
 from engine.images.distribution import distribution
 from engine.ports.cluster import NoCluster
 from engine.system.info import info
+from engine.wiring import Engine
 from process.clock import SystemClock
 
 

@@ -11,7 +11,7 @@ import structlog
 
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
-from engine.containers.notify import notify
+from engine.containers.events import notify
 from engine.containers.process_spec import find_user
 from engine.containers.record import ContainerRecord
 from engine.containers.tree_view import LentChunks, lend, tree_view

@@ -13,9 +13,9 @@ from msgspec import Struct
 from api.errors import Conflict
 from api.http.hijack import Duplex
 from engine.containers.env import ContainersEnv
+from engine.containers.events import notify
 from engine.containers.live import Live, OpenStream
 from engine.containers.logs import check_readable, open_log
-from engine.containers.notify import notify
 from engine.containers.record import ContainerRecord
 from engine.containers.stdio import Choice, Ending, carry, output_of
 from engine.core.containers.container_state import Status

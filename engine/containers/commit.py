@@ -13,7 +13,7 @@ from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.changes import apply_changes
 from engine.containers.changes import layer_paths
 from engine.containers.env import ContainersEnv
-from engine.containers.notify import notify
+from engine.containers.events import notify
 from engine.containers.pause import pause
 from engine.containers.record import ContainerRecord
 from engine.containers.unpause import unpause

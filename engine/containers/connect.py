@@ -11,10 +11,10 @@ from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
 from engine.core.containers.create_checks import joined_container
-from engine.networks.bare import NoneNetwork
 from engine.networks.connect import connect as plug
 from engine.networks.connect import know_network
 from engine.networks.endpoint import check_wishes
+from engine.networks.host_and_none import NoneNetwork
 from process.cancelling import to_the_end
 
 

@@ -23,10 +23,10 @@ from api.types.containers import (
 from engine.containers.api_socket import redirect_docker_socket
 from engine.containers.endpoints import names_only_none, requested_endpoints
 from engine.containers.env import ContainersEnv
+from engine.containers.events import notify
 from engine.containers.host_checks import check_host, default_cgroupns_mode
 from engine.containers.links import check_links
 from engine.containers.log_source import render_tag
-from engine.containers.notify import notify
 from engine.containers.record import ContainerRecord
 from engine.containers.store import NameInUse
 from engine.core.containers import create_checks

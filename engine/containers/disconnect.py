@@ -11,8 +11,8 @@ from api.types.networks import EndpointSettings, NetworkDisconnectRequest
 from engine.containers.attachments import record_networks, record_sandbox
 from engine.containers.connect import check_changeable
 from engine.containers.env import ContainersEnv
-from engine.networks.bare import HostNetwork
 from engine.networks.disconnect import disconnect as unplug
+from engine.networks.host_and_none import HostNetwork
 from process.cancelling import to_the_end
 
 

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
+from engine.containers.events import notify
 from engine.containers.log_delivery import finish_delivery
-from engine.containers.notify import notify
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Event, moved
 from engine.volumes.release import release

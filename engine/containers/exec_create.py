@@ -6,9 +6,9 @@ from api.errors import Conflict, InvalidArgument
 from api.ids import new_id
 from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
+from engine.containers.events import notify
 from engine.containers.exec_instance import ExecInstance, put_instance
 from engine.containers.exec_process import find_exec_user
-from engine.containers.notify import notify
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import NotRunning, Status
 from engine.core.containers.detach_keys import parse_detach_keys

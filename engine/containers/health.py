@@ -11,10 +11,10 @@ from api.errors import SkepError
 from api.ids import new_id
 from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
+from engine.containers.events import notify
 from engine.containers.exec_create import publish
 from engine.containers.exec_instance import ExecInstance
 from engine.containers.exec_process import prepare_process
-from engine.containers.notify import notify
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
 from engine.core.containers.health import (

@@ -14,9 +14,9 @@ from api.errors import SkepError
 from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.etc import write_etc_files
+from engine.containers.events import notify
 from engine.containers.live import Live
 from engine.containers.mounts import ready_mounts
-from engine.containers.notify import notify
 from engine.containers.process_spec import Rooted, bundle_spec, look_inside
 from engine.containers.record import ContainerRecord
 from engine.containers.sandbox import open_network, static_endpoints

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument, SkepError
 from engine.containers.env import ContainersEnv
-from engine.containers.notify import notify
+from engine.containers.events import notify
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import with_renamed
 from engine.core.containers.names import check_name

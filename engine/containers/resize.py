@@ -6,7 +6,7 @@ import asyncio
 
 from api.errors import InvalidArgument
 from engine.containers.env import ContainersEnv
-from engine.containers.notify import notify
+from engine.containers.events import notify
 from engine.core.containers.container_state import NotRunning
 
 LARGEST = 0xFFFF

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.errors import NotModified
 from engine.containers.env import ContainersEnv
-from engine.containers.notify import notify
+from engine.containers.events import notify
 from engine.containers.start import start
 from engine.containers.stop import stop
 

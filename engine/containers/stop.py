@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from api.errors import Expired, NotModified
 from engine.containers.env import ContainersEnv
-from engine.containers.notify import notify
+from engine.containers.events import notify
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
 from engine.core.containers.container_state import Event, Status, moved

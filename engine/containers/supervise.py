@@ -12,12 +12,12 @@ from msgspec.structs import replace
 from api.errors import SkepError, Unavailable
 from engine.containers.dispose import auto_remove
 from engine.containers.env import ContainersEnv
+from engine.containers.events import notify
 from engine.containers.health import watch_health
 from engine.containers.inspect import show
 from engine.containers.launch import launch
 from engine.containers.log_delivery import deliver
 from engine.containers.log_rotation import rotating
-from engine.containers.notify import notify
 from engine.containers.recent_exits import RETENTION_S, RecentExit
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of, teardown

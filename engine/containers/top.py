@@ -6,7 +6,7 @@ import shlex
 
 from api.errors import Conflict, InvalidArgument
 from engine.containers.env import ContainersEnv
-from engine.containers.notify import notify
+from engine.containers.events import notify
 from engine.core.containers.container_state import NotRunning, Status
 from engine.core.containers.process_table import ProcessTable, check_ps_arguments, select_processes
 

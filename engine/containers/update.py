@@ -8,7 +8,7 @@ from api.errors import Conflict, Internal, InvalidArgument
 from api.types.containers import HostConfig
 from api.types.update import ContainerUpdateRequest
 from engine.containers.env import ContainersEnv
-from engine.containers.notify import notify
+from engine.containers.events import notify
 from engine.containers.process_spec import block_devices
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of

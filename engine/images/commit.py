@@ -21,10 +21,10 @@ from engine.core.images.image_config import (
 from engine.core.images.image_names import new_name
 from engine.core.images.manifest import MAX_LAYERS
 from engine.images.env import ImagesEnv
+from engine.images.events import tell
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, once, register_image, unpack_layer
 from engine.images.release import release
-from engine.images.tell import tell
 from engine.ports.storage import Layer
 from process.times import to_api_time
 

@@ -14,10 +14,10 @@ from engine.core.images.image_config import History, ImageConfigFile, RootFS, en
 from engine.core.images.image_names import new_name
 from engine.core.images.manifest import Platform
 from engine.images.env import ImagesEnv
+from engine.images.events import tell
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, once, register_image, unpack_layer
 from engine.images.release import release
-from engine.images.tell import tell
 from process.times import to_api_time
 
 _BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")

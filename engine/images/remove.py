@@ -12,9 +12,9 @@ from engine.core.images.image_removal import Use, plan_removal
 from engine.core.images.manifest import Platform
 from engine.images.choose import check_platform, entries_for, is_id
 from engine.images.env import ImagesEnv
+from engine.images.events import tell
 from engine.images.record import ImageRecord
 from engine.images.release import release
-from engine.images.tell import tell
 
 
 async def remove(

@@ -20,11 +20,11 @@ from engine.core.images.index_document import attested, describe, without_others
 from engine.core.images.manifest import OCI_INDEX, OCI_LAYER, Descriptor, Platform
 from engine.images.choose import choose_image, entries_for, is_id
 from engine.images.env import ImagesEnv
+from engine.images.events import tell
 from engine.images.layer_forms import layers_to_decompress
 from engine.images.manifests import new_manifest, stored_manifest
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.register import LayerBlob
-from engine.images.tell import tell
 
 _BLOCK = 512
 

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from engine.core.images.image_names import new_name
 from engine.images.env import ImagesEnv
-from engine.images.tell import tell
+from engine.images.events import tell
 
 
 async def tag(env: ImagesEnv, ref: str, repository: str, tag_name: str) -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from engine.networks.bare import BareDriver, HostNetwork, NoneNetwork
 from engine.networks.bridge import BridgeDriver
-from engine.networks.child import ChildDriver
 from engine.networks.env import NetworksEnv
+from engine.networks.host_and_none import BareDriver, HostNetwork, NoneNetwork
+from engine.networks.macvlan import ChildDriver
 from engine.ports.flows import TrackedFlows
 
 

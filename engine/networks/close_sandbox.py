@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from engine.networks.endpoint import release_endpoint
 from engine.networks.env import NetworksEnv
+from engine.networks.events import tell
 from engine.networks.publish import release_ports
 from engine.networks.record import SandboxRecord
-from engine.networks.tell import tell
 
 
 def leave_networks(env: NetworksEnv, container_id: str) -> None:

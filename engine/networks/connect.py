@@ -9,6 +9,7 @@ from api.types.networks import EndpointSettings
 from engine.core.networks.network_options import interface_names
 from engine.networks.endpoint import Guest, make_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
+from engine.networks.events import tell
 from engine.networks.open_sandbox import sandbox_of, without_state
 from engine.networks.overlap import check_apart
 from engine.networks.publish import release_ports
@@ -16,7 +17,6 @@ from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.reshape import enforce, reshaped
 from engine.networks.resolver import needs_resolver, open_resolver
 from engine.networks.sandbox import Sandbox
-from engine.networks.tell import tell
 
 
 class EndpointExists(Forbidden):

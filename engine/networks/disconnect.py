@@ -9,13 +9,13 @@ from engine.core.networks.firewall import Publication
 from engine.networks.connect import sandbox_or_refuse
 from engine.networks.endpoint import release_endpoint
 from engine.networks.env import NetworksEnv
+from engine.networks.events import tell
 from engine.networks.open_sandbox import sandbox_of
 from engine.networks.publish import release_ports
 from engine.networks.record import SandboxRecord
 from engine.networks.reshape import enforce, reshaped
 from engine.networks.resolver import needs_resolver
 from engine.networks.sandbox import Sandbox
-from engine.networks.tell import tell
 
 
 class NotConnected(Internal):

@@ -18,8 +18,9 @@ from engine.core.networks.network_options import interface_names
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.endpoint import Guest, make_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
+from engine.networks.events import tell
 from engine.networks.gateway import Gateways, gateways, publishing
-from engine.networks.outside import needs_outside, outside_endpoint, outside_network
+from engine.networks.gateway_bridge import needs_outside, outside_endpoint, outside_network
 from engine.networks.overlap import check_apart
 from engine.networks.publish import (
     PublishingFailed,
@@ -31,7 +32,6 @@ from engine.networks.publish import (
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.resolver import open_resolver
 from engine.networks.sandbox import Sandbox, SandboxRequest
-from engine.networks.tell import tell
 from engine.ports.network import UserNamespace
 from process.error_groups import single
 

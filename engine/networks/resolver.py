@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import count
 
 from engine.core.networks.dns import Forward
-from engine.core.networks.dns_memory import AnswerMemory
+from engine.core.networks.dns_cache import AnswerMemory
 from engine.networks.env import NetworksEnv
 from engine.networks.names import DEFAULT_BRIDGE
 from engine.networks.record import SandboxRecord

@@ -11,7 +11,7 @@ from engine.core.overlay.balance import Balance
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.env import OverlayEnv
-from engine.overlay.space import known_overlay, overlays
+from engine.overlay.namespace import known_overlay, overlays
 from engine.ports.overlay import Transaction
 
 log = structlog.get_logger(__name__)

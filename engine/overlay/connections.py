@@ -15,7 +15,7 @@ from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import outside_addresses
-from engine.overlay.space import overlays
+from engine.overlay.namespace import overlays
 from engine.overlay.state import KnownOverlay
 
 log = structlog.get_logger(__name__)

@@ -32,7 +32,7 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import delete_flows_to_endpoints
 from engine.overlay.gateway import close_gateway
 from engine.overlay.ingress import close_ingress
-from engine.overlay.space import adopt_space, close_unused_spaces, open_space, sweep_spaces
+from engine.overlay.namespace import adopt_space, close_unused_spaces, open_space, sweep_spaces
 from engine.overlay.tunnel_guard import tunnel_ports
 from engine.ports.network import LinkOrder
 

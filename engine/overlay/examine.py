@@ -16,8 +16,8 @@ from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.encryption import encryption_change, is_encrypted, wanted_encryption
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress_examine import examine_ingress, slot_lines
+from engine.overlay.namespace import known_overlay, overlays
 from engine.overlay.source_guard import examine_sources
-from engine.overlay.space import known_overlay, overlays
 from engine.overlay.state import KnownOverlay
 from engine.overlay.tunnel_guard import examine_guard
 

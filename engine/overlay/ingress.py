@@ -29,7 +29,7 @@ from engine.networks.sandbox import HOST, INGRESS_SANDBOX, SandboxRequest
 from engine.overlay.addresses import AddressMissing
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import retire_published
-from engine.overlay.space import known_overlay
+from engine.overlay.namespace import known_overlay
 
 log = structlog.get_logger(__name__)
 

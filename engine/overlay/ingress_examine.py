@@ -10,7 +10,7 @@ from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import HOST, INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import SANDBOX_TABLE, host_mesh, published_targets
-from engine.overlay.space import known_overlay
+from engine.overlay.namespace import known_overlay
 
 Slots = Mapping[str, Mapping[str, int]]
 """Targets and their weights, by virtual address or published port."""

@@ -24,7 +24,7 @@ from engine.overlay.balance import change_services
 from engine.overlay.encryption import is_encrypted, secure
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import delete_flows, retire_targets
-from engine.overlay.space import (
+from engine.overlay.namespace import (
     close_unused_space,
     known_overlay,
     reconcile_space,

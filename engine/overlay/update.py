@@ -5,8 +5,8 @@ from __future__ import annotations
 from api.types.overlay import Member, NetworkUpdate, OverlayService
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import open_ingress, set_published
+from engine.overlay.namespace import known_overlay
 from engine.overlay.networks import set_members, set_services, set_targets
-from engine.overlay.space import known_overlay
 
 
 async def apply_update(env: OverlayEnv, update: NetworkUpdate, node_id: str) -> None:

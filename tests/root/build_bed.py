@@ -34,10 +34,10 @@ from engine.builder.progress.journal import Journal
 from engine.builder.requests import BuildRequest, Built, Export
 from engine.builder.solver.job import Course, under_way
 from engine.builder.solver.solve import solve
-from engine.engine import Engine, start
 from engine.images.load import load
 from engine.images.record import ImageRecord
 from engine.settings import LiveSettings, Settings
+from engine.wiring import Engine, start
 from tests import lane
 from tests.fakes.build_client import FakeBuildClient
 from tests.root.image_store import pieces

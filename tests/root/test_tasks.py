@@ -29,10 +29,10 @@ from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from engine.containers.archive import get_archive
 from engine.containers.env import ContainersEnv
 from engine.containers.inspect import inspect
-from engine.engine import start
 from engine.images.load import load
 from engine.overlay.state import OverlayState
 from engine.settings import LiveSettings, Settings
+from engine.wiring import start
 from process.clock import SystemClock
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.overlay_plane import idle_overlays

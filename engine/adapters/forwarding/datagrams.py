@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from selectors import BaseSelector
     from typing import Any
 
-    from engine.adapters.forwarding.room import Room
+    from engine.adapters.forwarding.fd_budget import Room
 
 MOST_OF_A_PORT = 1024
 _QUIET_S = 90.0

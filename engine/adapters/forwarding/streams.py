@@ -18,7 +18,7 @@ TYPE_CHECKING = False  # the module typing costs milliseconds
 if TYPE_CHECKING:
     from selectors import BaseSelector
 
-    from engine.adapters.forwarding.room import Room
+    from engine.adapters.forwarding.fd_budget import Room
 
 MOST_OF_A_PORT = 4096
 _ENDS = 2

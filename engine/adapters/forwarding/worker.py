@@ -17,7 +17,7 @@ import socket
 import time
 
 from engine.adapters.forwarding.datagrams import DatagramPort
-from engine.adapters.forwarding.room import Room
+from engine.adapters.forwarding.fd_budget import Room
 from engine.adapters.forwarding.streams import StreamPort
 
 TYPE_CHECKING = False  # the module typing costs milliseconds

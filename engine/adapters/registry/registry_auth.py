@@ -11,7 +11,7 @@ from api.errors import InvalidArgument
 from api.types.registry import AuthConfig
 from engine.adapters.registry.registry_retry import with_retry_after
 from engine.adapters.registry.registry_session import RegistrySession, read_limited, translated
-from engine.adapters.short_memory import ShortMemory
+from engine.adapters.ttl_cache import ShortMemory
 from engine.core.images.auth import (
     Challenge,
     Token,

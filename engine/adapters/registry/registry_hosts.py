@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import structlog
 
 from api.references import DEFAULT_DOMAIN
-from engine.adapters.short_memory import ShortMemory
+from engine.adapters.ttl_cache import ShortMemory
 from engine.core.images.registry_endpoints import Endpoint, endpoints, hosts, is_insecure
 from engine.settings import LiveSettings
 

@@ -22,7 +22,7 @@ from engine.adapters.registry.registry_session import (
     read_head,
     translated,
 )
-from engine.adapters.short_memory import ShortMemory
+from engine.adapters.ttl_cache import ShortMemory
 from engine.core.images.auth import is_inward
 from engine.core.images.registry_endpoints import Endpoint
 from engine.core.images.registry_errors import (

@@ -15,7 +15,7 @@ import aiohttp
 from api.errors import InvalidArgument
 from api.exact_url import exact_url
 from engine.adapters.registry.registry_certificates import ROOTS, RegistryCertificates
-from engine.adapters.short_memory import ShortMemory
+from engine.adapters.ttl_cache import ShortMemory
 from engine.builder.plan.git_url import without_password
 from engine.core.images.proxies import proxy_for, read_proxies
 from engine.core.images.registry_endpoints import Endpoint

@@ -18,10 +18,10 @@ from engine.builder.solver.layers import image_layers
 from engine.core.images.digest import digest_of
 from engine.core.images.image_config import encode_config
 from engine.core.timestamps import format_utc
+from engine.images.events import tell
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, once, register_image
 from engine.images.release import release
-from engine.images.tell import tell
 
 _SECOND_NS = 10**9
 

@@ -17,12 +17,12 @@ from engine.builder.plan.export_options import index_annotations, manifest_annot
 from engine.builder.requests import Built
 from engine.core.images.platform import fits
 from engine.images.env import ImagesEnv
+from engine.images.events import tell
 from engine.images.make_index import IndexOrder, Part, make_index, store_document
 from engine.images.manifests import manifest_of
 from engine.images.name_index import all_or_none, name_index
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.release import release
-from engine.images.tell import tell
 from engine.images.upload import layer_kind
 
 

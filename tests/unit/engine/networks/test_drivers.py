@@ -10,7 +10,6 @@ from api.errors import Internal
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.network_options import NetworkOptions, NoSuchNetworkDriver
 from engine.networks.addresses import claim_addresses, with_mac
-from engine.networks.bare import HostNetwork, NoneNetwork
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect
 from engine.networks.create import create
@@ -18,6 +17,7 @@ from engine.networks.disconnect import disconnect
 from engine.networks.driver import NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.gateway import Gateways
+from engine.networks.host_and_none import HostNetwork, NoneNetwork
 from engine.networks.link import bridge_link
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord

@@ -17,9 +17,9 @@ from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayService, TargetsChange
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
+from engine.overlay.namespace import known_overlay
 from engine.overlay.networks import put_overlay
 from engine.overlay.record import BadNetwork, overlay_record
-from engine.overlay.space import known_overlay
 from engine.overlay.state import KnownOverlay
 from engine.overlay.update import apply_update
 from tests.fakes.node import Daemon, Machine

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.adapters.forwarding.room import Room
+from engine.adapters.forwarding.fd_budget import Room
 
 
 def test_a_crowd_leaves_descriptors_for_ports() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from engine.core.networks.dns import FORWARD, Directory, Entry, View, answer
-from engine.core.networks.dns_memory import LIMIT, AnswerMemory
+from engine.core.networks.dns_cache import LIMIT, AnswerMemory
 from engine.core.networks.dns_message import A
 from tests.unit.engine.core.networks.test_dns_message import ask
 

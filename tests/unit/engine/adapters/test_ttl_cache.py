@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.adapters.short_memory import ShortMemory
+from engine.adapters.ttl_cache import ShortMemory
 
 
 def test_a_value_lasts_for_its_time() -> None:
