@@ -167,4 +167,4 @@ def _node_root() -> ModuleType:
     """Import and return the module with a node's adapters; the first import takes 0.25 s."""
     # gRPC would otherwise prepare for every child process that the daemon starts.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
-    return importlib.import_module("agent.node_root")
+    return importlib.import_module("agent.node_wiring")

@@ -18,7 +18,7 @@ from bench.measure import Case, Result, measure, render
 from bench.network_cases import NetworkCases
 from bench.registry_cases import RegistryCases
 from bench.servers import Reference, Server, Skep
-from tests.root.images import busybox_archive
+from tests.integration.node.images import busybox_archive
 
 
 def main() -> int:

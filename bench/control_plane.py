@@ -21,7 +21,7 @@ from typing import IO
 from urllib.parse import quote
 
 from bench.store import Report
-from tests.managers.process import ManagerProcess
+from tests.integration.managers.process import ManagerProcess
 
 LIMIT_S = 60.0
 

@@ -14,11 +14,11 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.cluster.host import Host
-from tests.cluster.hosts import hosts_on_a_lan, start_all
-from tests.cluster.releases import UpgradedHost, unpack
-from tests.cluster.services import load_busybox
-from tests.root.images import ImageFile, ImageSpec, docker_archive, make_layer
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
+from tests.integration.cluster.releases import UpgradedHost, unpack
+from tests.integration.cluster.services import load_busybox
+from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 
 _UNSYNCED = "8131e9b", "0.2.0"
 _ROUNDS = 9

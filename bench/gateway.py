@@ -23,17 +23,17 @@ from pathlib import Path
 from agent.adapters.unix_http import ask
 from bench.network_cluster import Bed
 from bench.store import Report
-from tests.cluster.gateway import (
+from tests.integration.cluster.gateway import (
     Connection,
     load_web,
     steady_requests,
     until_routed,
     virtual_address,
 )
-from tests.cluster.hosts import hosts_on_a_lan
-from tests.cluster.proxies import TRAEFIK
-from tests.cluster.swarm import swarm_of
-from tests.root.node import wait_until
+from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.cluster.proxies import TRAEFIK
+from tests.integration.cluster.swarm import swarm_of
+from tests.integration.node.node import wait_until
 
 CASES = ("share", "judge", "force", "steady")
 _PORT = 8080

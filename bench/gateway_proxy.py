@@ -32,9 +32,9 @@ from engine.gateway.haproxy.process import find_program, inspect_machine
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from process.clock import SystemClock
-from tests.cluster.proxies import TRAEFIK
-from tests.root.gateway.proxy.bed import own_network
-from tests.root.node import wait_until
+from tests.integration.cluster.proxies import TRAEFIK
+from tests.integration.node.gateway.harness import own_network
+from tests.integration.node.node import wait_until
 
 CASES = ("throughput", "memory", "changes")
 _TASKS = {"old": "127.0.1.1", "new": "127.0.1.2"}

@@ -12,7 +12,7 @@ from threading import Event, Thread
 from bench.api import Connection
 from bench.measure import Case
 from bench.servers import Server
-from tests.root.images import ImageFile, ImageSpec, docker_archive, make_layer
+from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 
 TAG = "bench/load:latest"
 BIG_FILES = 12

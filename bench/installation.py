@@ -14,12 +14,12 @@ from pathlib import Path
 
 from bench.cases import seconds
 from bench.disk import copy_s
-from tests.cluster.docker_host import docker_beside_skep
-from tests.cluster.host import Host
-from tests.cluster.lan import run
 from tests.helm.kubernetes import kubernetes
-from tests.root.debian import RELEASES, booted
-from tests.root.images import (
+from tests.integration.cluster.docker_host import docker_beside_skep
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.lan import run
+from tests.integration.node.debian import RELEASES, booted
+from tests.integration.node.images import (
     ImageFile,
     ImageSpec,
     busybox_layer,

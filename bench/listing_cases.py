@@ -10,7 +10,7 @@ from bench.api import Connection
 from bench.cases import IMAGE, SLEEP, reads, seconds
 from bench.measure import Case
 from bench.servers import Server
-from tests.root.images import ImageFile, ImageSpec, docker_archive, make_layer
+from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 
 IMAGES = 100
 CONTAINERS = 1000

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.cluster.host import Host
-from tests.cluster.lan import run
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.lan import run
 
 _MTU = "1450"
 _PORT = "4790"

@@ -47,7 +47,7 @@ from manager.rpc.overlay import messages
 from process.clock import SystemClock
 from protos.overlay import from_wire
 from protos.skep.v1 import overlay_pb2 as wire
-from tests.root.overlay_bed import OverlayNode, overlay_nodes
+from tests.integration.node.overlay_harness import OverlayNode, overlay_nodes
 
 _TASKS_EACH = 10
 _SIZES = (5, 50, 500)

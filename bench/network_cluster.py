@@ -13,12 +13,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.host import Host
-from tests.cluster.hosts import hosts_on_a_lan
-from tests.cluster.services import running, until_running
-from tests.cluster.swarm import swarm_of
-from tests.root.images import ImageFile, ImageSpec, busybox_layer, docker_archive, make_layer
-from tests.root.node import wait_until
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.cluster.services import running, until_running
+from tests.integration.cluster.swarm import swarm_of
+from tests.integration.node.images import (
+    ImageFile,
+    ImageSpec,
+    busybox_layer,
+    docker_archive,
+    make_layer,
+)
+from tests.integration.node.node import wait_until
 
 WEB = "bench-web:latest"
 # A server gives way to nobody, for it is not what is measured.

@@ -18,9 +18,9 @@ from pathlib import Path
 from bench.api import Connection
 from bench.network_cluster import CLIENT, WEB, Bed
 from bench.store import Report
-from tests.root.name_client import RESOLVER, addresses_inside, question
-from tests.root.node import wait_until
-from tests.root.overlay_bed import in_namespace
+from tests.integration.node.name_client import RESOLVER, addresses_inside, question
+from tests.integration.node.node import wait_until
+from tests.integration.node.overlay_harness import in_namespace
 
 _SERVICES = 500
 _RATE = 400.0

@@ -13,9 +13,9 @@ from typing import Any
 
 from bench.network_cluster import HEALTH, WEB, Bed
 from bench.store import Report
-from tests.root.name_client import addresses_inside
-from tests.root.node import wait_until
-from tests.root.overlay_bed import in_namespace
+from tests.integration.node.name_client import addresses_inside
+from tests.integration.node.node import wait_until
+from tests.integration.node.overlay_harness import in_namespace
 
 _ROUNDS = 10
 _LIMIT_MS = 200.0

@@ -15,9 +15,9 @@ from typing import TypeAlias
 from bench.network_bare import bare_forwarding, bare_tunnel
 from bench.network_cluster import CLIENT, SERVER, Bed
 from bench.store import Report
-from tests.cluster.lan import run
-from tests.root.name_client import addresses_inside
-from tests.root.node import wait_until
+from tests.integration.cluster.lan import run
+from tests.integration.node.name_client import addresses_inside
+from tests.integration.node.node import wait_until
 
 _ROUNDS = 11
 _SECONDS = 1

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.cluster.hosts import Cluster
-from tests.root.node import wait_until
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.node.node import wait_until
 
 _TOP = Path("/sys/fs/cgroup")
 

@@ -10,8 +10,8 @@ from bench.cases import seconds
 from bench.image_cases import Pinger, image_layers
 from bench.measure import Case
 from bench.servers import Server
-from tests.root.images import ImageSpec, docker_archive
-from tests.root.registry import BINARY, RegistryServer, run_registry
+from tests.integration.node.images import ImageSpec, docker_archive
+from tests.integration.node.registry import BINARY, RegistryServer, run_registry
 
 NAME = "bench/pull"
 

@@ -20,10 +20,10 @@ import msgspec
 from agent.adapters.unix_http import ask
 from bench.network_cluster import CLIENT, HEALTH, SERVER, WEB, Bed, swarm_bed
 from bench.store import Report
-from tests.cluster.steady_client import Account, asking
-from tests.root.name_client import addresses_inside
-from tests.root.node import wait_until
-from tests.root.overlay_bed import in_namespace
+from tests.integration.cluster.steady_client import Account, asking
+from tests.integration.node.name_client import addresses_inside
+from tests.integration.node.node import wait_until
+from tests.integration.node.overlay_harness import in_namespace
 
 CASES = ("share", "force", "steady")
 _SHARES = (1, 5, 50)

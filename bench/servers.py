@@ -11,9 +11,9 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.cluster.docker_host import REFERENCE_DIRECTORY, path_with
-from tests.root.conftest import new_node
-from tests.root.node import Node, wait_until
+from tests.integration.cluster.docker_host import REFERENCE_DIRECTORY, path_with
+from tests.integration.node.conftest import new_node
+from tests.integration.node.node import Node, wait_until
 
 
 @dataclass

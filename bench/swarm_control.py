@@ -23,9 +23,9 @@ from itertools import count
 from pathlib import Path
 
 from bench.swarms import swarms
-from tests.managers.conftest import is_settled
-from tests.managers.joining import join
-from tests.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.conftest import is_settled
+from tests.integration.managers.joining import join
+from tests.integration.managers.process import ManagerProcess, wait_until
 
 _SECONDS = 5.0
 _TURNS = 5

@@ -10,7 +10,7 @@ from bench.swarm_cases import SCALE_ON_THREE
 from bench.swarm_measure import Case, Figure
 from bench.swarm_service import Service, service
 from bench.swarms import Swarm
-from tests.cluster.lan import kill_all
+from tests.integration.cluster.lan import kill_all
 
 _REPLICAS = 6
 _LIMIT_S = 6.0

@@ -10,12 +10,12 @@ from dataclasses import dataclass
 
 from bench.processor import Meter, meter
 from bench.servers import Reference
-from tests.cluster.docker_host import DockerHost
-from tests.cluster.host import Host
-from tests.cluster.hosts import Cluster, hosts_on_a_lan, start_all
-from tests.cluster.swarm import found, join
-from tests.root.images import busybox_archive
-from tests.root.node import wait_until
+from tests.integration.cluster.docker_host import DockerHost
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
+from tests.integration.cluster.swarm import found, join
+from tests.integration.node.images import busybox_archive
+from tests.integration.node.node import wait_until
 
 _LIMIT_S = 60.0
 

@@ -21,12 +21,12 @@ from pathlib import Path
 from agent.adapters.unix_http import ask
 from api.errors import SkepError
 from bench.store import Report
-from tests.cluster.host import Host
-from tests.cluster.hosts import hosts_on_a_lan
-from tests.cluster.releases import FIRST_RELEASE, UpgradedHost, unpack
-from tests.cluster.services import load_busybox, serve, until_running
-from tests.cluster.steady_client import asking
-from tests.cluster.swarm import configs, leader_of, swarm_of, until_managers
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.cluster.releases import FIRST_RELEASE, UpgradedHost, unpack
+from tests.integration.cluster.services import load_busybox, serve, until_running
+from tests.integration.cluster.steady_client import asking
+from tests.integration.cluster.swarm import configs, leader_of, swarm_of, until_managers
 
 _ANSWER = (
     "busybox", "sh", "-c", "mkdir /w; echo hello > /w/index.html; exec httpd -f -p 80 -h /w",

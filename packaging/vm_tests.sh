@@ -17,7 +17,7 @@ cache=$(realpath -m "${VM_CACHE:-build/vm}")
 cpus=${VM_CPUS:-2}
 memory=${VM_MEMORY:-3G}
 limit=${VM_LIMIT:-1800}
-default_tests=(tests/root/test_overlay_encryption.py tests/cluster/test_encrypted_networks.py)
+default_tests=(tests/integration/node/test_overlay_encryption.py tests/integration/cluster/test_encrypted_networks.py)
 
 complain() {
     echo "$*" >&2
@@ -194,7 +194,7 @@ fetch_qemu
 version=$(basename "$cache"/kernel/lib/modules/*)
 make_first_root
 # Here it takes seconds, there minutes.
-.venv/bin/python -m compileall -q process api protos engine manager agent tests || true
+.venv/bin/python -m compileall -q process api protos pki engine manager agent tests || true
 docker=$(packaging/docker_cli.sh || true)
 if [ "${1:-}" = --shell ]; then
     write_start <<<"cd '$repository'; $2"

@@ -28,7 +28,7 @@ JOINING = Identity("", Role.JOIN, "")
 
 @dataclass(frozen=True, slots=True)
 class Trust:
-    """The roots, and the authorities of the join tokens (`protos.identity.join`)."""
+    """The roots, and the authorities of the join tokens (`pki.join`)."""
 
     roots: tuple[x509.Certificate, ...]
     joins: tuple[x509.Certificate, ...] = ()

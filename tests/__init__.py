@@ -1,1 +1,1 @@
-"""Skep's tests: unit, contract, api in process, root on the real kernel."""
+"""Skep's tests; docs/development.md describes the folders."""

@@ -27,13 +27,13 @@ settings.load_profile("skep")
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
 _LONGEST_FIRST = (
-    "cluster",
-    "root/build",
+    "integration/cluster",
+    "integration/node/builder",
     "manual",
-    "root",
+    "integration/node",
     "stateful",
     "consensus",
-    "managers",
+    "integration/managers",
     "sim",
 )
 

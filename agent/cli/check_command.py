@@ -24,7 +24,7 @@ from engine.gateway.haproxy.process import find_program
 from process.version import DISTRIBUTION
 
 _MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
-_OURS = ("process", "api", "agent", "engine", "manager", "protos")
+_OURS = ("process", "api", "agent", "engine", "manager", "protos", "pki")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -23,7 +23,6 @@ from api.http.listeners import UnixAddress
 INSTALLED = Path(__file__).parents[2]
 _TIMEOUT_S = 120.0
 _WARNING = "warning: "
-_LOAD_MODULES = "import agent.daemon, manager.manager"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +54,10 @@ def check_start(release: Path, line: CommandLine) -> Iterator[Finding]:
     lines = validated.stderr.splitlines()
     for warning in (each for each in lines if each.startswith(_WARNING)):
         yield Finding(f"Configuration: {warning.removeprefix(_WARNING)}.")
-    outcome = validated if validated.returncode else _python(release, line, "-c", _LOAD_MODULES)
+    # Releases up to 0.2.0 have the manager's wiring in manager/manager.py.
+    wiring = "wiring" if (release / "manager/wiring.py").exists() else "manager"
+    imports = f"import agent.daemon, manager.{wiring}"
+    outcome = validated if validated.returncode else _python(release, line, "-c", imports)
     if outcome.returncode:
         reason = outcome.stderr.strip().rpartition("\n")[2]
         yield Finding(f"The daemon would not start: {reason}", is_obstacle=True)

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.root.images import (
+from tests.integration.node.images import (
     BUSYBOX,
     PASSWD,
     ImageFile,

@@ -19,7 +19,7 @@ from typing import NamedTuple, Protocol
 
 from bench.servers import Reference, Server, Skep
 from tests.docker_plugins import CONFIGS
-from tests.root.images import busybox_archive
+from tests.integration.node.images import busybox_archive
 
 BUILDERS = Path(__file__).parents[2] / "build/builders"
 _TICKS = os.sysconf("SC_CLK_TCK")

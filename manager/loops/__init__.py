@@ -27,7 +27,7 @@ Laws:
   last report and now.
 
 To add a loop for services: a class with `look`, `take`, `act` and `run`, its line in
-services_loops.py, its story in tests/unit/manager/leader/test_service_loops.py, where all loops run with simulated
+leader/service_loops.py, and a test in test_service_loops.py, where all loops run with simulated
 agents. To add another loop of the leader: a class with `run`, and its line in
 `Manager._begin_term`.
 """

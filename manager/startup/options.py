@@ -25,7 +25,7 @@ class Options:
 
     join:    managers of the cluster to join; none if the state is complete.
     peers:   addresses of all managers, including this one, if no agent manages this manager: it
-             then starts by itself, as manager/standalone/bootstrap.py describes. The first of them may
+             then starts by itself, as standalone/bootstrap.py describes. The first of them may
              create the cluster.
     hosts:   further addresses for the Docker API, besides the socket.
     health:  address for health and metrics without TLS.

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.clients.machine import IMAGE, REGISTRY, Machine
-from tests.root.images import ImageFile, make_layer
+from tests.integration.node.images import ImageFile, make_layer
 
 PACKAGES = "P:sample\nV:1.2-r0\nA:noarch\n\n"  # the database of Alpine's package manager
 

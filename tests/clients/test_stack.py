@@ -6,14 +6,20 @@ import re
 from pathlib import Path
 
 from tests.clients.machine import PROGRAMS
-from tests.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.cluster.lan import run
-from tests.cluster.services import running
-from tests.cluster.swarm import swarm_of
+from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
+from tests.integration.cluster.lan import run
+from tests.integration.cluster.services import running
+from tests.integration.cluster.swarm import swarm_of
+from tests.integration.node.images import (
+    ImageFile,
+    ImageSpec,
+    busybox_layer,
+    docker_archive,
+    make_layer,
+)
+from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.pages import example
-from tests.root.images import ImageFile, ImageSpec, busybox_layer, docker_archive, make_layer
-from tests.root.node import wait_until
 
 # The shop counts its visits in Redis, and is unhealthy with the key "bad".
 PAGE = rb"""#!/bin/sh

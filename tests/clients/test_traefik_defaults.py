@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.cluster.proxies import needs_traefik, run_updates, swarm_with_traefik
+from tests.integration.cluster.proxies import needs_traefik, run_updates, swarm_with_traefik
 
 
 @needs_traefik

@@ -19,8 +19,8 @@ from typing import Any
 from pki.certificates import Identity, Role
 from pki.channels import Credentials
 from tests.authority import Authority
-from tests.cluster.lan import Lan
 from tests.consensus.member import CLUSTER
+from tests.integration.cluster.lan import Lan
 from tests.ports import free_port
 
 _WAIT_S = 30.0

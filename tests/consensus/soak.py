@@ -20,10 +20,10 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 
-from tests.cluster.lan import Lan
 from tests.consensus.cluster import Cluster, Refused, running
 from tests.consensus.test_faults import hand_over, kill_everyone, loaded
 from tests.consensus.workload import Workload
+from tests.integration.cluster.lan import Lan
 
 _LONGEST_S = 3.0
 

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.lan import Lan
 from tests.consensus.cluster import Cluster, Node, Refused, running, until, write
 from tests.consensus.workload import Workload
+from tests.integration.cluster.lan import Lan
 from tests.sim.linearizability import check
 
 # Small, so that dumps and compaction happen all the time.

@@ -21,10 +21,17 @@ from engine.builder.sources.disk import BuildSourcesOnDisk
 from engine.builder.sources.http_download import Downloads, WrongChecksum
 from engine.builder.sources.source_cache import KeptSources
 from process.clock import SystemClock
-from tests.root.build_servers import CONTENT, GitServer, Site, listening, serving, serving_git
-from tests.root.build_tree import fill, listing
-from tests.root.node import wait_until
-from tests.root.test_images_unpack import entry, packed
+from tests.integration.node.build_servers import (
+    CONTENT,
+    GitServer,
+    Site,
+    listening,
+    serving,
+    serving_git,
+)
+from tests.integration.node.build_tree import fill, listing
+from tests.integration.node.node import wait_until
+from tests.integration.node.test_images_unpack import entry, packed
 
 DIGEST = f"sha256:{hashlib.sha256(CONTENT).hexdigest()}"
 

@@ -23,7 +23,7 @@ from engine.core.logs.log_lines import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.core.logs.log_source import LogSource
 from tests.certificates import make_certificates
-from tests.root.node import wait_until
+from tests.integration.node.node import wait_until
 
 JOURNALD = Path("/lib/systemd/systemd-journald")
 STAMP = b"2026-01-02T15:04:05.123456789+00:00"

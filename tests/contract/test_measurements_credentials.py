@@ -14,8 +14,8 @@ from aiohttp import web
 from api.errors import InvalidArgument, SkepError, Unavailable
 from manager.adapters.http_measurements import HttpMeasurements
 from manager.core.credentials import NO_CREDENTIALS, parse_credentials
-from tests.cluster.receiver import server_context, write_certificate
 from tests.contract.test_measurements import server, vector
+from tests.integration.cluster.receiver import server_context, write_certificate
 
 TOKEN = parse_credentials(b"s3cret\nX-Scope-OrgID: shop\n")
 

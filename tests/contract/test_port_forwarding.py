@@ -17,7 +17,7 @@ import pytest_asyncio
 from engine.adapters.network.host_ports import BoundPorts
 from engine.core.networks.bindings import PortInUse
 from engine.core.networks.firewall import Publication
-from tests.root.node import wait_until
+from tests.integration.node.node import wait_until
 
 _LIMIT_S = 20.0
 _BIG = 30 << 20

@@ -15,7 +15,7 @@ from api.errors import InvalidArgument
 from engine.adapters.runtime import processes
 from engine.adapters.runtime.processes import HostProcesses
 from engine.core.containers.process_table import PLAIN_TITLES, select_processes
-from tests.root.node import wait_until
+from tests.integration.node.node import wait_until
 
 
 @pytest.fixture

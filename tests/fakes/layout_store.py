@@ -21,7 +21,7 @@ from engine.core.images.manifest import (
 )
 from engine.core.images.push_plan import encode_manifest
 from engine.ports.registry import FetchedManifest, Upload
-from tests.root.images import ImageSpec, image_config
+from tests.integration.node.images import ImageSpec, image_config
 
 
 @dataclass

@@ -15,12 +15,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.cluster.lan import kill_all
-from tests.cluster.releases import FIRST_RELEASE, UpgradedHost, unpack
-from tests.cluster.services import load_busybox, until_running
-from tests.cluster.swarm import swarm_of
-from tests.root.node import wait_until
+from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
+from tests.integration.cluster.lan import kill_all
+from tests.integration.cluster.releases import FIRST_RELEASE, UpgradedHost, unpack
+from tests.integration.cluster.services import load_busybox, until_running
+from tests.integration.cluster.swarm import swarm_of
+from tests.integration.node.node import wait_until
 
 ARCHIVE = Path(__file__).parents[1] / "data" / "formats" / "0.1.0.tar.xz"
 HOSTS = 3

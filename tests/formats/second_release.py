@@ -15,13 +15,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.host import Host
-from tests.cluster.hosts import Cluster
-from tests.cluster.releases import SECOND_RELEASE, UpgradedHost, unpack
-from tests.cluster.services import until_running
 from tests.docker_plugins import CONFIGS
 from tests.formats.first_release import HERE, SLEEP, fill, hosts_of_the_archive, write_archive
-from tests.root.node import wait_until
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.releases import SECOND_RELEASE, UpgradedHost, unpack
+from tests.integration.cluster.services import until_running
+from tests.integration.node.node import wait_until
 
 ARCHIVE = Path(__file__).parents[1] / "data" / "formats" / "0.2.0.tar.xz"
 NAME = "f020"

@@ -12,12 +12,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.host import Host
-from tests.cluster.hosts import hosts_on_a_lan
-from tests.root.conftest import new_node, with_busybox
-from tests.root.debian import REPOSITORY, build, build_image
-from tests.root.images import ImageSpec, busybox_layer, docker_archive
-from tests.root.node import wait_until
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.node.conftest import new_node, with_busybox
+from tests.integration.node.debian import REPOSITORY, build, build_image
+from tests.integration.node.images import ImageSpec, busybox_layer, docker_archive
+from tests.integration.node.node import wait_until
 
 TOOLS = REPOSITORY / "build/kubernetes"
 CHART = str(REPOSITORY / "helm/skep")

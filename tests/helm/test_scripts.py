@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from tests.certificates import make_certificates
-from tests.managers.conftest import is_settled
-from tests.managers.process import ManagerProcess, wait_until
+from tests.integration.managers.conftest import is_settled
+from tests.integration.managers.process import ManagerProcess, wait_until
 from tests.manual.pages import example
 from tests.ports import free_port
 

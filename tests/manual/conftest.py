@@ -1,4 +1,4 @@
-"""The examples run on the hosts of tests/cluster."""
+"""The examples run on the hosts of tests/integration/cluster."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import shutil
 
 import pytest
 
-from tests.cluster.conftest import swarm
-from tests.root.images import BUSYBOX
+from tests.integration.cluster.conftest import swarm
+from tests.integration.node.images import BUSYBOX
 
 __all__ = ["needs_hosts", "swarm"]
 

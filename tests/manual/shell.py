@@ -7,8 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.cluster.host import Host
-from tests.root.node import PATIENCE
+from tests.integration.cluster.host import Host
+from tests.integration.node.node import PATIENCE
 
 # The manual names the default socket. A private /run makes that the socket of this host.
 _ENTER = """

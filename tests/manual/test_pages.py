@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.lan import run
+from tests.integration.cluster.lan import run
 from tests.manual.pages import PAGES, ROOT, example, read_blocks
 
 _CALL = re.compile(r'example\(\s*"([\w.]+)",\s*"([\w.-]+)"')

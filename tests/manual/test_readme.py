@@ -7,7 +7,7 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from tests.cluster.lan import descendants, kill_all
+from tests.integration.cluster.lan import descendants, kill_all
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import ROOT, example
 

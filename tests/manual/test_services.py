@@ -6,13 +6,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster.host import Host
-from tests.cluster.hosts import Cluster
-from tests.cluster.services import remove_services, running, serve, tasks, until_running
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.services import remove_services, running, serve, tasks, until_running
+from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
-from tests.root.node import wait_until
 
 pytestmark = needs_hosts
 

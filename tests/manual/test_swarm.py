@@ -9,14 +9,20 @@ from collections.abc import Iterator
 import pytest
 
 from process.version import own_version
-from tests.cluster.host import Host
-from tests.cluster.hosts import Cluster, hosts_on_a_lan, start_all
-from tests.cluster.services import load_busybox
-from tests.cluster.swarm import configs, is_leaderless, nodes, until_managers, until_state
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan, start_all
+from tests.integration.cluster.services import load_busybox
+from tests.integration.cluster.swarm import (
+    configs,
+    is_leaderless,
+    nodes,
+    until_managers,
+    until_state,
+)
+from tests.integration.node.node import wait_until
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
-from tests.root.node import wait_until
 
 pytestmark = needs_hosts
 

@@ -17,7 +17,7 @@ from manager.adapters.issuer import LocalIssuer
 from manager.cluster.nodes.remove import remove_node
 from pki.refusal import NotAccepted, NotTrusted, refusal
 from tests.fakes.small_cluster import until
-from tests.rpc.authority_bed import Joiner, Managers, joiners, managers
+from tests.rpc.authority_harness import Joiner, Managers, joiners, managers
 
 
 @pytest_asyncio.fixture

@@ -12,9 +12,9 @@ import random
 import sys
 import time
 
+from tests.integration.node.conftest import new_node, with_busybox
+from tests.integration.node.node import wait_until
 from tests.lane import PORT
-from tests.root.conftest import new_node, with_busybox
-from tests.root.node import wait_until
 from tests.streams.soak import Soak
 
 

@@ -7,7 +7,7 @@ import os
 from contextlib import suppress
 from dataclasses import dataclass
 
-from tests.root.node import PATIENCE, Node
+from tests.integration.node.node import PATIENCE, Node
 
 _LIMIT_S = 90.0
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from engine.adapters.runtime.pidfd import start_time
-from tests.root.node import Node
+from tests.integration.node.node import Node
 
 _LONGEST_DOWN_S = 1.0
 

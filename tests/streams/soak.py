@@ -10,7 +10,7 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-from tests.root.node import Node, wait_until
+from tests.integration.node.node import Node, wait_until
 from tests.streams import verdict
 from tests.streams.client import End, docker
 from tests.streams.command import Command, draw

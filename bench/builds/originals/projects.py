@@ -13,7 +13,7 @@ import msgspec
 
 from bench.builds.comparison import Project, build
 from bench.servers import Server
-from tests.root.debian import REPOSITORY, minimal_system
+from tests.integration.node.debian import REPOSITORY, minimal_system
 
 _HERE = Path(__file__).parent
 _DOWNLOADS = REPOSITORY / "build/originals"

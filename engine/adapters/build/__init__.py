@@ -1,1 +1,1 @@
-"""Files of a build: copied, compared and fetched."""
+"""Keeps the path by which a running daemon of release 0.2.0 starts its build worker."""

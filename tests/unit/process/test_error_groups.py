@@ -27,7 +27,7 @@ def test_an_error_that_is_no_answer_hides_behind_none() -> None:
 
 
 @pytest.mark.parametrize(
-    "package", ["agent", "api", "bench", "engine", "manager", "process", "protos"]
+    "package", ["agent", "api", "bench", "engine", "manager", "pki", "process", "protos"]
 )
 def test_nothing_is_raised_in_except_star(package: str) -> None:
     """Python before 3.11.4 wraps it into a group (cpython issue 103590)."""

@@ -136,7 +136,7 @@ async def test_node_without_routes_loads_no_gateway(node):
 
 def test_daemon_imports_nothing_of_the_gateway():
     script = (
-        "import sys, agent.daemon, agent.node_root;"
+        "import sys, agent.daemon, agent.node_wiring;"
         "print([name for name in sys.modules if name.startswith('engine.gateway')])"
     )
 

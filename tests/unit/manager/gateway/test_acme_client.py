@@ -18,9 +18,9 @@ from manager.gateway.acme_client import AcmeClient
 from manager.gateway.acme_session import connect_authority, new_account
 from manager.gateway.core.acme_settings import CA, DIRECTORY, EMAIL, AcmeSettings
 from manager.gateway.core.orders import AcmeError, RenewalAdvice
-from tests.cluster.pebble import needs_pebble, pebble_on_loopback
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.web_certificates import make_certificate
+from tests.integration.cluster.pebble import needs_pebble, pebble_on_loopback
 
 HOST = "shop.example.com"
 Answer = tuple[int, dict[str, str], str]

@@ -129,6 +129,6 @@ async def test_previous_secret_serves_until_the_first_order_is_done(cluster):
 
 
 def test_manager_does_not_import_the_acme_library_at_its_start():
-    code = "import sys, manager.manager; print({'acme', 'josepy', 'requests'} & set(sys.modules))"
+    code = "import sys, manager.wiring; print({'acme', 'josepy', 'requests'} & set(sys.modules))"
 
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"

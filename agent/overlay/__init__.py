@@ -1,0 +1,1 @@
+"""Apply the managers' overlay updates on this node, and report on its traffic."""

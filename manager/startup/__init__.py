@@ -1,0 +1,1 @@
+"""Start of a manager: options, state directory, bootstrap, join and autolock."""

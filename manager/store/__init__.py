@@ -1,0 +1,1 @@
+"""The replicated store, and the retention of its Raft log."""

@@ -1,0 +1,71 @@
+"""A host whose daemon is Debian's dockerd, in a network namespace as ours are."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
+
+_BUILD = Path(__file__).parents[3] / "build"
+REFERENCE_DIRECTORY = _BUILD / "reference"
+DOCKER_26 = _BUILD / "builders/docker-26.1"  # from packaging/other_builders.sh
+
+
+def path_with(directory: Path) -> str:
+    """Return PATH with unpacked packages in front."""
+    return f"{directory}/usr/bin:{directory}/usr/sbin:{os.environ['PATH']}"
+
+
+@dataclass
+class DockerHost(Host):
+    """One dockerd, with a containerd, a bridge and rules of its own."""
+
+    packages: Path = REFERENCE_DIRECTORY
+    configuration: str = "{}"
+
+    @property
+    def daemon(self) -> list[str]:
+        """The daemon's command line, as it is in the host."""
+        path = path_with(self.packages)
+        dockerd = shutil.which("dockerd", path=path)
+        assert dockerd is not None
+        return [
+            # containerd leaves its stacks in TMPDIR when it is slow to start.
+            "env", f"PATH={path}", f"TMPDIR={self.root}", dockerd,
+            "--config-file", str(self.root / "daemon.json"),
+            "-H", self.url,
+            "--data-root", str(self.root / "data"),
+            "--exec-root", str(self.root / "exec"),
+            "--pidfile", str(self.root / "docker.pid"),
+            "--init-path", "/usr/bin/tini-static",
+            *self.flags,
+        ]  # fmt: skip
+
+    def start(self) -> None:
+        """Start the daemon and return when it answers a ping."""
+        self.root.mkdir(parents=True, exist_ok=True)
+        (self.root / "daemon.json").write_text(self.configuration)
+        super().start()
+
+
+@contextmanager
+def docker_beside_skep(configuration: str = "{}") -> Iterator[tuple[DockerHost, Host]]:
+    """Lend both daemons on one host, as a user has them before a migration."""
+    with hosts_on_a_lan(1) as (skep,):
+        docker = DockerHost(
+            skep.root / "d", skep.name, (*skep.flags, "--exec-opt=native.cgroupdriver=cgroupfs"),
+            lan=skep.lan, packages=DOCKER_26, configuration=configuration,
+        )  # fmt: skip
+        try:
+            start_all([docker, skep])
+            yield docker, skep
+            # Its shims have sockets outside of its directories.
+            docker.remove_containers()
+        finally:
+            docker.destroy()

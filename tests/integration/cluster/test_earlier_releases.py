@@ -1,0 +1,120 @@
+"""Data roots that earlier releases wrote open whole."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+from tests.docker_plugins import needs_plugins
+from tests.formats import second_release
+from tests.formats.first_release import ARCHIVE, KEPT, hosts_of_the_archive, seen
+from tests.integration.cluster.hosts import Cluster, start_all
+from tests.integration.cluster.lan import run
+from tests.integration.cluster.releases import UpgradedHost
+from tests.integration.cluster.services import until_running
+from tests.integration.cluster.swarm import until_managers, until_state
+from tests.integration.node.node import wait_until
+
+
+def filled(found: Any) -> Any:
+    """Leave out what is empty: some releases name a field that has nothing, and some do not."""
+    if isinstance(found, dict):
+        return {k: v for k, each in found.items() if (v := filled(each)) not in (None, "", {}, [])}
+    return [filled(each) for each in found] if isinstance(found, list) else found
+
+
+def open_archive(hosts: Cluster, archive: Path) -> None:
+    """Start three managers after a power cut: with a dump, and a log behind it."""
+    first = hosts[0]
+    run("tar", "-C", str(first.root.parent), "--xattrs", "-xJf", str(archive))
+    for host in hosts:
+        # A reboot empties /run. The archived process id may now belong to another test's daemon.
+        (host.root / "skep.pid").unlink(missing_ok=True)
+    start_all(hosts)
+    until_managers(first, 3)
+    for host in hosts:
+        until_state(first, host, "Ready")
+
+
+def read_in_task(host: UpgradedHost, service: str, *paths: str) -> str:
+    """Return files of a task once one runs on the host.
+
+    Ask the engine: managers show the tasks of before the power cut as running until agents report.
+    """
+    listing = ("ps", "-q", "--filter", f"label=com.docker.swarm.service.name={service}")
+    wait_until(lambda: bool(host.docker(*listing).stdout), f"a task of {service}", 60)
+    return host.docker("exec", host.docker(*listing).stdout.split()[0], "cat", *paths).stdout
+
+
+def check_objects(first: UpgradedHost, except_service: str = "") -> None:
+    """Compare all objects with the archive's list, and use some of them."""
+    expected = json.loads((first.root / "seen.json").read_text())
+    found = seen(first)
+    for kind, fields in KEPT.items():
+        before = {
+            name: {key: each[key] for key in fields}
+            for name, each in expected[kind].items()
+            if kind != "service" or each["Spec"]["Name"] != except_service
+        }
+        now = {name: found[kind].get(name) for name in before}
+        assert filled(now) == filled(before), kind
+    docker = first.docker
+    assert "3" == docker("inspect", "-f", "{{.State.ExitCode}}", "ended").stdout.strip()
+    assert "out\n" == docker("logs", "ended").stdout
+    wait_until(lambda: first.inspect("running")["State"]["Running"], "the restart at boot", 60)
+    assert "kept\n" == docker("exec", "running", "cat", "/rows/file").stdout
+    docker("run", "--rm", "committed:1", "ls", "/own")
+    for service, count in (("web", 2), ("everywhere", 1)):
+        until_running(first, service, count)
+    files = read_in_task(first, "web", "/run/secrets/password", "/settings")
+    assert "hush\ncolour = blue\n" == files
+
+
+def is_part(before: Any, now: Any) -> bool:
+    """Return whether an answer still has all keys and values of an earlier one."""
+    if isinstance(before, dict) and isinstance(now, dict):
+        return all(is_part(value, now.get(key)) for key, value in before.items())
+    return bool(before == now)
+
+
+def test_what_the_first_release_stored_opens_whole() -> None:
+    with hosts_of_the_archive(UpgradedHost) as hosts:
+        open_archive(hosts, ARCHIVE)
+
+        check_objects(hosts[0])
+        assert "1 (current)" in hosts[0].skep("service", "history", "web")
+
+
+@needs_plugins
+def test_data_of_the_second_release_opens_with_histories_caches_and_journal() -> None:
+    with hosts_of_the_archive(UpgradedHost, second_release.NAME) as hosts:
+        first = hosts[0]
+        open_archive(hosts, second_release.ARCHIVE)
+
+        # The power cut ended the paused rollout's tasks, which may abort it.
+        check_objects(first, except_service="paused")
+        before = json.loads((first.root / "histories.json").read_text())
+        now = second_release.histories(first)
+        for name in (*second_release.ROLLOUTS, "rotated"):
+            route = f"/services/{name}/revisions"
+            for old, new in zip(reversed(before[route]), reversed(now[route]), strict=False):
+                assert is_part(filled({**old, "IsCurrent": None}), filled(new)), name
+            assert len(now[route]) >= len(before[route])
+        for name in second_release.ROLLOUTS:
+            route = f"/services/{name}/rollout"
+            keys = ["Strategy", "Steps", "StableRevision", "NewRevision"]
+            keys += [] if name == "paused" else ["State", "Since"]
+            assert [now[route][key] for key in keys] == [before[route][key] for key in keys]
+
+        assert read_in_task(first, "rotated", "/run/secrets/token") == "second"
+        until_running(first, "dependent", 1)
+
+        assert "Completed" in second_release.buildx(first, "history", "ls")
+        build = ("build", "--network=none", "-t", "built:2", "-")
+        second_release.buildx(first, *build, stdin=second_release.DOCKERFILE)
+        stamps = [first.docker("run", "--rm", f"built:{n}", "cat", "/stamp").stdout for n in "12"]
+        assert stamps[1] == stamps[0]
+
+        repeated = second_release.migrate(Path(__file__).parents[3], hosts[1], first)
+        assert repeated == "Everything has been transferred already.\n"

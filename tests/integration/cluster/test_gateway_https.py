@@ -1,0 +1,222 @@
+"""HTTPS on three managers, with pebble as the authority and curl as the client."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.web_certificates import make_certificate
+from tests.integration.cluster.gateway import (
+    Connection,
+    Tally,
+    get,
+    host_space,
+    load_web,
+    needs_haproxy,
+    steady_requests,
+    until_routed,
+)
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.pebble import Pebble, needs_pebble, pebble_on, use_pebble
+from tests.integration.cluster.services import remove_services, running
+from tests.integration.cluster.swarm import leader_of, until_managers, until_state
+from tests.integration.node.node import wait_until
+from tests.manual import shell
+from tests.manual.pages import example
+
+MANAGERS = 3
+pytestmark = [needs_haproxy, needs_pebble, pytest.mark.timeout(300)]
+
+HOST = "shop.example.com"
+TIMEOUT_S = 90
+
+
+@pytest.fixture(scope="module", autouse=True)
+def pebble(swarm: Cluster) -> Iterator[Pebble]:
+    load_web(swarm)
+    with pebble_on(swarm[0]) as authority:
+        use_pebble(swarm[0], authority)
+        yield authority
+
+
+@pytest.fixture
+def manager(swarm: Cluster) -> Iterator[Host]:
+    yield swarm[0]
+    for host in swarm:
+        host.revive()
+    until_managers(swarm[0], MANAGERS)
+    remove_services(swarm)
+
+
+def create(manager: Host, names: list[str]) -> None:
+    manager.docker(
+        *("service", "create", "-d", "--name", "web", "--label", "skep.http.port=80"),
+        *("--label", f"skep.http.host={','.join(names)}"),
+        *("--label", "skep.http.certificate=acme", "web:1"),
+    )
+
+
+def fetch(client: Host, node: Host, name: str, root: Path) -> dict | None:
+    """Return the request as the task saw it; None unless curl verifies the node's certificate."""
+    body = client.run(
+        *("curl", "-fs", "--noproxy", "*", "--max-time", "10", "--cacert", str(root)),
+        *("--resolve", f"{name}:443:{node.address}", f"https://{name}/"),
+        check=False,
+    )
+    return json.loads(body) if body else None
+
+
+def until_verified(nodes: Cluster, name: str, root: Path) -> None:
+    for node in nodes:
+        wait_until(
+            lambda node=node: fetch(nodes[0], node, name, root),
+            f"HTTPS for {name} on {node.hostname}",
+            TIMEOUT_S,
+        )
+
+
+def until_problems(hosts: Cluster, count: int) -> None:
+    for host in hosts:
+        wait_until(
+            lambda host=host: len(host.get("/cluster/gateway")["Problems"]) == count,
+            f"{count} problems at {host.hostname}",
+            TIMEOUT_S,
+        )
+
+
+def test_judge_aborts_a_bad_canary_and_a_follower_shows_its_numbers(swarm, manager):
+    manager.docker(
+        *("service", "create", "-d", "--name", "web", "-p", "8080:80"),
+        *("--label", "skep.http.port=80", "--label", "skep.rollout.strategy=canary"),
+        *("--label", "skep.rollout.steps=20:pause,100", "web:1"),
+    )
+    entrance = host_space(manager), swarm[2].address, 8080
+    until_routed(*entrance, "1")
+    leader = leader_of(swarm)
+    follower = next(host for host in swarm if host is not leader)
+
+    def sides() -> list[dict]:
+        return follower.get("/services/web/rollout")["Sides"]
+
+    follower.docker("service", "update", "-d", "--image", "web:2", "web")
+    with closing(Connection(*entrance)) as client:
+        tally = Tally()
+        wait_until(lambda: client.count(50, tally=tally).versions["2"] >= 20, "the canary", 60)
+        wait_until(
+            lambda: [side["Requests"] for side in sides()[1:]] == [tally.versions["2"]],
+            "the canary's requests in the status",
+        )
+    assert (sides()[1]["WantedShare"], sides()[1]["Errors"]) == (20, 0)
+
+    follower.docker("service", "update", "-d", "--image", "web:bad", "web")
+    with steady_requests(Connection(*entrance)):
+        watched = follower.skep("rollout", "status", "-w", "--timeout", "90s", "web", check=False)
+
+    assert "rollout aborted: errors: " in watched
+    bad, replaced = json.loads(follower.skep("rollout", "history", "--json", "web"))
+    assert (bad["NewImage"], bad["Checks"][0]["State"]) == ("web:bad", "failing")
+    assert bad["Sides"][1]["Errors"] == bad["Sides"][1]["Requests"] >= 5
+    assert replaced["Reason"] == "another update replaced it"
+    assert replaced["Sides"][1]["Requests"] == tally.versions["2"]
+    assert "(web:1) to 3 (web:bad)" in follower.skep("rollout", "history", "web")
+
+
+def test_opening_example_catches_a_bad_canary_behind_https(swarm, manager, pebble):
+    options = f'resolve="{HOST}:443:{swarm[1].address}"\ncacert="{pebble.root}"\nnoproxy="*"\n'
+    (shell.home(manager) / ".curlrc").write_text(options)
+    commands = example("rollouts.md", "opening")
+    assert len(commands.splitlines()) <= 10
+    # The swarm exists. The client in the background ends with the commands.
+    prelude = "export CURL_HOME=$PWD; trap 'kill $(jobs -p) || :' EXIT"
+
+    output = shell.run(manager, commands.replace("docker swarm init", prelude), 1, 200)
+
+    assert '"version":"1"' in output
+    assert "aborted" in output
+    assert manager.get("/services/web")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "web:1"
+    until_verified(swarm, HOST, pebble.root)
+
+
+def test_every_node_answers_challenges_and_a_new_leader_does_not_order_again(
+    swarm, manager, pebble
+):
+    names = [f"{host.hostname}.example.com" for host in swarm]
+    for name, host in zip(names, swarm, strict=True):
+        pebble.resolve(name, host.address)
+    before = pebble.orders()
+
+    create(manager, names)
+
+    for name in names:
+        until_verified(swarm, name, pebble.root)
+    assert pebble.orders() == before + 3
+    plain = get(host_space(manager), swarm[1].address, 80, "/a?b", {"Host": names[0]})
+    assert plain.headers["location"] == f"https://{names[0]}/a?b"
+
+    leader = leader_of(swarm)
+    others = [host for host in swarm if host is not leader]
+    leader.crash()
+    leader_of(others)
+    leader.revive()
+    until_managers(others[0], MANAGERS)
+    for host in swarm:
+        until_state(others[0], host, "Ready")
+    # The new name's certificate shows that the new leader has looked at all names.
+    pebble.resolve("new.example.com", others[0].address)
+    hosts = ",".join([*names, "new.example.com"])
+    others[0].docker("service", "update", "-d", "--label-add", f"skep.http.host={hosts}", "web")
+
+    until_verified(swarm, "new.example.com", pebble.root)
+    assert pebble.orders() == before + 4
+    for host in swarm:
+        routes = host.get("/cluster/gateway")["Routes"]
+        assert [(r["Certificate"], bool(r["ExpiresAt"])) for r in routes] == [("acme", True)] * 4
+
+
+def test_certificate_from_a_secret_is_rotated_without_touching_tasks(swarm, manager):
+    home = shell.home(manager)
+    first, second = make_certificate(HOST), make_certificate(HOST)
+    (home / "fullchain.pem").write_bytes(first.chain)
+    (home / "privkey.pem").write_bytes(first.key)
+    shell.run(manager, example("gateway.md", "certificate-secret"))
+    until_verified(swarm, HOST, home / "fullchain.pem")
+    tasks = [task["ID"] for task in running(manager, "web")]
+
+    (home / "privkey.pem").write_bytes(second.key)
+    refusal = shell.run(manager, example("gateway.md", "certificate-rotation"), 1)
+    assert "does not match the certificate" in refusal
+    (home / "fullchain.pem").write_bytes(second.chain)
+    rotation = shell.run(manager, example("gateway.md", "certificate-rotation"))
+
+    assert "it goes to web" in rotation
+    until_verified(swarm, HOST, home / "fullchain.pem")
+    assert [task["ID"] for task in running(manager, "web")] == tasks
+    assert "in use" in manager.docker("secret", "rm", "shop-tls", check=False).stderr
+    shown = manager.skep("gateway", "status", check=False).splitlines()[1].split()
+    assert shown[:5] == [HOST, "web", "80", "secret", "shop-tls"]
+
+
+def test_old_certificate_serves_on_and_doctor_warns_while_the_authority_is_down(
+    swarm, manager, pebble
+):
+    """The last test: it ends the authority."""
+    create(manager, [HOST])
+    until_verified(swarm, HOST, pebble.root)
+    until_problems(swarm, 0)
+
+    pebble.stop()
+    # Another directory makes a renewal due at once.
+    manager.skep("cluster", "label", f"skep.acme.directory={pebble.directory}?again")
+
+    until_problems(swarm, 1)
+    warnings = swarm[1].skep("doctor", check=False)
+    assert f"gateway: the certificate of {HOST} expires at" in warnings
+    assert "its renewal failed: cannot reach" in warnings
+    for host in swarm:
+        assert fetch(manager, host, HOST, pebble.root)["headers"]["x-forwarded-proto"] == "https"
+        assert "PRIVATE KEY" not in host.log.read_text()

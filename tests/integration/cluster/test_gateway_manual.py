@@ -1,0 +1,120 @@
+"""Host names, and who meets a new version, by the manual's examples; draining past a leader."""
+
+from contextlib import closing
+
+import pytest
+
+from tests.integration.cluster.gateway import (
+    Connection,
+    get,
+    host_space,
+    load_web,
+    needs_haproxy,
+    steady_requests,
+    until_routed,
+)
+from tests.integration.cluster.services import remove_services
+from tests.integration.cluster.swarm import leader_of, until_managers
+from tests.integration.node.node import wait_until
+from tests.manual import shell
+from tests.manual.pages import example
+
+pytestmark = [needs_haproxy, pytest.mark.timeout(600)]
+
+MANAGERS = 3
+CANARY = {"X-Canary": "always"}
+PREVIEW = {"Host": "next.example.com"}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _images(swarm):
+    load_web(swarm)
+
+
+@pytest.fixture(autouse=True)
+def _no_services_afterwards(swarm):
+    yield
+    until_managers(swarm[0], 3)
+    remove_services(swarm)
+
+
+def until_version(swarm, version, headers, port=8082, path="/"):
+    """Wait until a version answers such requests on every node."""
+    for host in swarm:
+        wait_until(
+            lambda at=host: get(host_space(at), at.address, port, path, headers).version == version,
+            f"version {version} for {headers} on {host.hostname}",
+        )
+
+
+def test_services_share_a_host_name_by_paths(swarm):
+    output = shell.run(swarm[0], example("gateway.md", "hosts"))
+
+    assert '"version":"2"' in output
+    for host in swarm:
+        until_routed(host_space(swarm[0]), host.address, 80, "1", {"Host": "www.example.com"})
+    until_version(swarm, "2", {"Host": "example.com"}, 80, "/orders")
+    until_version(swarm, "1", {"Host": "example.com"}, 80, "/orders.html")
+    thief = "--label=skep.http.port=80", "--label=skep.http.host=example.com", "web:3"
+    refusal = swarm[1].docker("service", "create", "-d", *thief, check=False).stderr
+    assert "host example.com is already in use by service 'site'" in refusal
+
+
+def test_header_preview_and_sticky_users_meet_the_new_version_until_an_abort(swarm):
+    shell.run(swarm[0], example("rollouts.md", "audience"))
+    until_version(swarm, "2", CANARY)
+    until_version(swarm, "2", PREVIEW, 80)
+    space = host_space(swarm[0])
+    with closing(Connection(space, swarm[1].address, 8082)) as connection:
+        assert connection.count(50).versions == {"1": 50}
+
+        swarm[0].skep("rollout", "promote", "app")
+
+        answers = []
+        wait_until(lambda: answers.append(connection.get()) or answers[-1].version == "2", "10 %")
+    user = {"Cookie": answers[-1].headers["set-cookie"].partition(";")[0]}
+    until_version(swarm, "2", user)
+    with closing(Connection(space, swarm[2].address, 8082)) as connection:
+        assert connection.count(50, headers=user).versions == {"2": 50}
+
+    swarm[0].skep("rollout", "abort", "app")
+
+    until_version(swarm, "1", user)
+    until_version(swarm, "1", CANARY)
+    until_version(swarm, "1", PREVIEW, 80)
+
+
+def test_old_task_finishes_its_request_although_the_leader_is_killed(swarm):
+    """The task dies by its stop signal, so only the drain lets it answer."""
+    leader = leader_of(swarm)
+    other = next(host for host in swarm if host is not leader)
+    shell.run(
+        other,
+        "docker service create -q --name web -p 8083:80 --stop-signal KILL "
+        f"--constraint node.hostname=={other.hostname} "
+        "--label skep.rollout.strategy=blue-green --label skep.rollout.steps=0:pause,100 web:1\n"
+        # The old task does not get this label: its node knows only the service's route.
+        "docker service update -d --label-add skep.http.port=80 web\n"
+        "docker service update -d --image web:2 web\n"
+        "skep rollout status --until-paused web",
+    )
+    space = host_space(other)
+    for host in swarm:
+        until_routed(space, host.address, 8083, "1")
+    with (
+        closing(Connection(space, other.address, 8083, timeout_s=60)) as slow,
+        steady_requests(Connection(space, leader.address, 8083)) as tally,
+    ):
+        slow.request("GET", "/?delay_ms=8000")
+        other.skep("rollout", "promote", "web")
+        wait_until(lambda: other.get("/services/web/rollout")["State"] == "baking", "the switch")
+        other.skep("rollout", "complete", "web")
+        until_version(swarm, "2", {}, 8083)
+
+        leader.kill_manager()
+
+        answer = slow.getresponse()
+        assert (answer.status, answer.getheader("x-version")) == (200, "1")
+        containers = "ps", "-q", "--filter=label=com.docker.swarm.service.name=web"
+        wait_until(lambda: len(other.docker(*containers).stdout.split()) == 1, "the old task", 60)
+    assert tally.failures == []

@@ -1,0 +1,93 @@
+"""A stack behind the gateway, in a cluster with a worker of release 0.2."""
+
+from contextlib import closing
+
+import pytest
+
+from tests.integration.cluster.gateway import (
+    VERSIONS,
+    Connection,
+    get,
+    host_space,
+    load_web,
+    needs_haproxy,
+    steady_requests,
+    until_routed,
+)
+from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.cluster.releases import SECOND_RELEASE, UpgradedHost, unpack
+from tests.integration.cluster.services import until_running
+from tests.integration.cluster.swarm import swarm_of, until_state
+from tests.integration.node.node import wait_until
+from tests.manual import shell
+
+pytestmark = [needs_haproxy, pytest.mark.soak, pytest.mark.timeout(900)]
+
+STACK = """
+services:
+  web:
+    image: web:${TAG}
+    ports: ["8080:80"]
+    secrets: [token]
+    deploy:
+      replicas: 3
+      labels:
+        - skep.http.port=80
+        - skep.http.host=shop.test
+        - skep.rollout.strategy=canary
+        - skep.rollout.steps=25:pause,100
+secrets:
+  token: {external: true}
+"""
+SHOP = {"Host": "shop.test"}
+
+
+def deploy(manager, tag):
+    return shell.run(manager, f"TAG={tag} docker stack deploy -d -c stack.yml shop")
+
+
+def state(manager):
+    return manager.get("/services/shop_web/rollout")["State"]
+
+
+def test_old_worker_balances_by_connection_until_it_is_upgraded(tmp_path):
+    with hosts_on_a_lan(3, UpgradedHost) as hosts:
+        manager, new, old = hosts
+        old.program = unpack(SECOND_RELEASE, "0.2.0", tmp_path)
+        swarm_of(hosts, managers=1, heartbeat="5s")
+        load_web(hosts, {**VERSIONS, "hang": {"DELAY_MS": "600000"}})
+        manager.docker("secret", "create", "token", "-", stdin=b"first")
+        (shell.home(manager) / "stack.yml").write_text(STACK)
+        space = host_space(manager)
+        deploy(manager, "1")
+        until_running(manager, "shop_web", 3)
+        until_routed(space, new.address, 80, "1", SHOP)
+        until_routed(space, new.address, 8080, "1")
+        assert "x-forwarded-for" not in get(space, old.address, 8080).echo["headers"]
+
+        assert old.hostname in deploy(manager, "hang")
+        wait_until(lambda: state(manager) == "paused", "the gate", 60)
+        with closing(Connection(space, new.address, 80, timeout_s=0.5)) as impatient:
+            wait_until(
+                lambda: impatient.count(4, headers=SHOP) and state(manager) == "aborted",
+                "the abort of a version that hangs",
+                60,
+            )
+
+        with steady_requests(Connection(space, new.address, 80), headers=SHOP) as tally:
+            deploy(manager, "2")
+            wait_until(lambda: state(manager) == "paused", "the gate", 60)
+            shell.run(manager, "echo second | skep secret rotate token -")
+            old.change_release(None)
+            until_state(manager, old, "Ready")
+            until_routed(space, old.address, 80, "2", SHOP)
+            with closing(Connection(space, old.address, 8080)) as kept:
+                wait_until(lambda: 23 <= kept.count(200).percent("2") <= 27, "the exact share", 60)
+            shell.run(manager, "docker service rollback -q shop_web")
+        assert tally.failures == []
+
+        shell.run(manager, "docker stack rm shop")
+        for host in hosts:
+            wait_until(
+                lambda at=host: "gateway" not in at.run("nft", "list", "tables"), "the end", 90
+            )

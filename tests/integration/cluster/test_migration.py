@@ -1,0 +1,334 @@
+"""`skep migrate` from a real dockerd on the same host."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from agent.core.migration.swarm import lost_settings
+from tests.docker_plugins import CONFIGS, needs_plugins
+from tests.integration.cluster.docker_host import DOCKER_26, docker_beside_skep
+from tests.integration.node.images import busybox_archive
+from tests.integration.node.node import wait_until
+from tests.manual import shell as manual
+from tests.manual.pages import example
+
+pytestmark = pytest.mark.skipif(
+    not DOCKER_26.exists(), reason="needs dockerd: packaging/other_builders.sh"
+)
+
+PROJECT = """
+name: shop
+services:
+  db:
+    image: busybox
+    command: httpd -f -h /data
+    stop_signal: KILL
+    restart: unless-stopped
+    volumes: [data:/data, /anonymous]
+  web:
+    image: busybox
+    command: httpd -f -h /data
+    init: true
+    depends_on: [db]
+    ports: ["8080:80"]
+    volumes: ["data:/data:ro", "./compose.yaml:/etc/shop/compose.yaml:ro"]
+    healthcheck: {test: "wget -qO- http://db/rows", interval: 200ms, retries: 100}
+  sidecar:
+    image: busybox
+    command: sleep 999
+    stop_signal: KILL
+    read_only: true
+    network_mode: service:web
+    volumes_from: [db]
+volumes:
+  data:
+"""
+STACK = """
+version: "3.9"
+services:
+  web:
+    image: busybox
+    command: sleep 999
+    stop_signal: KILL
+    environment: {PRICE: "5$$ 🐝", ODD: "a\\x7f\\x85\\u2028b"}
+    secrets: [key]
+    configs: [site]
+    volumes: [data:/data]
+  idle:
+    image: busybox
+    networks: [host]
+    deploy: {replicas: 0}
+networks: {host: {external: true}}
+secrets: {key: {external: true}}
+configs: {site: {external: true}}
+volumes: {data: {}}
+"""
+
+
+@pytest.fixture
+def sides(request):
+    """Lend a Docker with busybox and an empty Skep; the parameter chooses containerd's store."""
+    features = {"containerd-snapshotter": getattr(request, "param", False)}
+    with docker_beside_skep(json.dumps({"features": features})) as (docker, skep):
+        docker.docker("load", stdin=busybox_archive())
+        yield docker, skep
+
+
+def command(docker, skep):
+    return [sys.executable, "-m", "agent", "migrate", "-y", "--from", docker.url, "-H", skep.url]
+
+
+def migrate(docker, skep, *flags, code=0):
+    done = subprocess.run(
+        [*command(docker, skep), *flags], capture_output=True, text=True, check=False
+    )
+    assert code == done.returncode, done.stdout + done.stderr
+    return done.stdout
+
+
+def follow(docker, skep, commands, code=0):
+    """Run commands of the manual, with both daemons at their usual sockets."""
+    return manual.run(skep, f"ln -s {docker.socket} /run/docker.sock\n{commands}", code)
+
+
+def start(host, name, *flags, image="busybox"):
+    host.docker("run", "-d", "--stop-signal=KILL", f"--name={name}", *flags, image, "sleep", "999")
+
+
+def shell(host, container, script):
+    return host.docker("exec", container, "sh", "-ec", script).stdout
+
+
+def running(host):
+    return sorted(host.docker("ps", "--format={{.Names}}").stdout.split())
+
+
+def folder(host, volume):
+    return Path(host.get(f"/volumes/{volume}")["Mountpoint"])
+
+
+@needs_plugins
+def test_compose_project_moves_whole_and_compose_goes_on_with_it(sides, tmp_path):
+    docker, skep = sides
+    (tmp_path / "compose.yaml").write_text(PROJECT)
+    compose = ("compose", "--project-directory", str(tmp_path))
+    plugins = {"DOCKER_CONFIG": str(CONFIGS[-1])}
+    docker.docker(*compose, "up", "-d", environment=plugins)
+    shell(docker, "shop-db-1", "echo rows >/data/rows; echo kept >/anonymous/file")
+    shell(docker, "shop-web-1", "echo own >/etc/shop/own; chown 7:8 /etc/shop/own")
+
+    said = migrate(docker, skep)
+
+    assert 'restart policy becomes "no" for: shop-db-1\n' in said
+    assert ([], ["shop-db-1", "shop-sidecar-1", "shop-web-1"]) == (running(docker), running(skep))
+    assert "rows\n" == skep.run("curl", "-s", "--noproxy", "*", "http://127.0.0.1:8080/rows")
+    assert "kept\n" == shell(skep, "shop-sidecar-1", "cat /anonymous/file")
+    assert "7:8\n" == shell(skep, "shop-web-1", "stat -c %u:%g /etc/shop/own")
+    before = skep.inspect("shop-db-1")["Id"]
+    skep.docker(*compose, "up", "-d", environment=plugins)
+    assert before == skep.inspect("shop-db-1")["Id"]
+
+
+@pytest.mark.parametrize("sides", [False, True], ids=["overlay2", "containerd"], indirect=True)
+def test_container_keeps_its_image_when_the_name_has_moved_on(sides):
+    docker, skep = sides
+    start(docker, "maker")
+    for version in "12":
+        shell(docker, "maker", f"echo {version} >/version")
+        docker.docker("commit", "maker", "db:latest")
+        start(docker, f"db{version}", image="db")
+
+    follow(docker, skep, example("install.md", "migrate"))
+
+    assert ["1\n", "2\n"] == [shell(skep, name, "cat /version") for name in ("db1", "db2")]
+    assert "db" == skep.inspect("db2")["Config"]["Image"]
+    assert "Everything has been transferred already.\n" == migrate(docker, skep)
+
+
+def test_volume_keeps_owners_attributes_and_holes_and_is_never_copied_over_new_data(sides):
+    docker, skep = sides
+    docker.docker("volume", "create", "data")
+    file = folder(docker, "data") / "disk"
+    file.write_text("head")
+    os.truncate(file, 1 << 30)
+    os.chown(file, 7, 8)
+    os.setxattr(file, "user.kind", b"sparse")
+
+    migrate(docker, skep)
+
+    copy = folder(skep, "data") / "disk"
+    found = copy.stat()
+    assert (7, 8, 1 << 30) == (found.st_uid, found.st_gid, found.st_size)
+    assert found.st_blocks < 1000
+    assert b"sparse" == os.getxattr(copy, "user.kind")
+    copy.write_text("newer")
+    migrate(docker, skep)
+    assert "newer" == copy.read_text()
+
+
+def test_links_lan_addresses_pauses_and_mounts_behind_links_come_along(sides, tmp_path):
+    docker, skep = sides
+    lan = ("-d=macvlan", "-o=parent=eth0", "--subnet=10.231.0.0/24", "lan")
+    docker.docker("network", "create", *lan)
+    start(docker, "dns", "--network=lan", "--ip=10.231.0.53")
+    start(docker, "db", "--mount=type=volume,target=/data")
+    shell(docker, "db", "echo rows >/data/rows; ln -s /tmp /var/run")
+    docker.docker("commit", "db", "linked")
+    (tmp_path / "file").write_text("host")
+    start(docker, "web", "--link=db:sql", f"-v={tmp_path}:/var/run/host:ro", image="linked")
+    start(docker, "passing", "--rm")
+    docker.docker("pause", "dns")
+    hostname = shell(docker, "db", "hostname")
+
+    migrate(docker, skep)
+
+    dns = skep.inspect("dns")
+    assert "10.231.0.53" == dns["NetworkSettings"]["Networks"]["lan"]["IPAddress"]
+    assert dns["State"]["Paused"]
+    assert shell(skep, "db", "hostname") == hostname
+    assert "rows\n" == shell(skep, "db", "cat /data/rows")
+    assert "host" == shell(skep, "web", "ping -c1 sql >/dev/null; cat /tmp/host/file")
+    assert ["passing"] == running(docker)
+    skep.remove_containers()
+
+
+def test_group_goes_back_whole_when_one_fails_and_moves_at_the_next_attempt(sides, tmp_path):
+    docker, skep = sides
+    start(docker, "db", "-v=data:/data", "--restart=always")
+    check = ("--health-cmd=test -e /data/well", "--health-interval=100ms", "--health-retries=1")
+    start(docker, "web", "-v=data:/data", *check)
+    shell(docker, "db", "touch /data/stale")
+
+    migrate(docker, skep, code=1)
+
+    assert (["db", "web"], []) == (running(docker), skep.get("/containers/json?all=1"))
+    assert "always" == docker.inspect("db")["HostConfig"]["RestartPolicy"]["Name"]
+    shell(docker, "db", "mv /data/stale /data/well")
+    migrate(docker, skep)
+    assert "well\n" == shell(skep, "db", "ls /data")
+
+
+@pytest.mark.parametrize("ending", [signal.SIGKILL, signal.SIGTERM])
+def test_run_that_ends_before_the_start_is_undone_and_repeated(sides, ending):
+    docker, skep = sides
+    start(docker, "db", "-v=data:/data")
+    slow = "trap 'touch /data/asked; until [ -e /data/go ]; do sleep .1; done; exit' TERM"
+    script = f"{slow}; touch /data/ready; while :; do sleep .1; done"
+    docker.docker("run", "-d", "--name=slow", "-v=data:/data", "busybox", "sh", "-c", script)
+    data = folder(docker, "data")
+    wait_until((data / "ready").exists, "the trap")
+    with subprocess.Popen(command(docker, skep)) as first:
+        wait_until((data / "asked").exists, "the stop")
+        first.send_signal(ending)
+        (data / "go").touch()
+
+    migrate(docker, skep)
+
+    assert ([], ["db", "slow"]) == (running(docker), running(skep))
+    assert "asked\ngo\nready\n" == shell(skep, "db", "ls /data")
+
+
+def test_run_that_is_killed_after_the_start_keeps_the_new_data(sides):
+    docker, skep = sides
+    start(docker, "db", "-v=data:/data", "--health-cmd=true", "--health-interval=1h")
+    with subprocess.Popen(command(docker, skep)) as first:
+        wait_until(lambda: ["db"] == running(skep), "the successor")
+        first.kill()
+    shell(skep, "db", "echo acknowledged >/data/row")
+
+    said = migrate(docker, skep)
+
+    assert "db: now on Skep" in said
+    assert ([], "acknowledged\n") == (running(docker), shell(skep, "db", "cat /data/row"))
+
+
+def test_stack_comes_over_with_its_secret_config_and_volume(sides, tmp_path):
+    docker, skep = sides
+    deploy, file = ("stack", "deploy", "--resolve-image=never", "shop", "-c"), tmp_path / "s.json"
+    docker.docker("swarm", "init", "--advertise-addr", docker.address)
+    docker.docker("secret", "create", "key", "-", stdin=b"secret ")
+    docker.docker("config", "create", "site", "-", stdin=b"config ")
+    docker.docker(*deploy, "-", stdin=STACK.encode())
+    wait_until(lambda: "1/1" in docker.docker("service", "ls").stdout, "the old task", 60)
+    (folder(docker, "shop_data") / "rows").write_text("rows ")
+
+    notes = migrate(docker, skep, "--stack-file", str(file))
+    assert "loses" not in notes
+    docker.docker("swarm", "leave", "--force")
+    wait_until(lambda: not docker.get("/containers/json?all=1"), "the old task's end")
+    migrate(docker, skep)
+    skep.docker("swarm", "init", "--advertise-addr", skep.address)
+    skep.docker(*deploy, str(file))
+
+    wait_until(lambda: bool(running(skep)), "the new task")
+    script = "cat /run/secrets/key /site /data/rows; echo $PRICE"
+    assert "secret config rows 5$ 🐝\n" == shell(skep, running(skep)[0], script)
+    assert shell(skep, running(skep)[0], 'printf %s "$ODD"') == "a\x7f\x85\u2028b"
+    assert 0 == skep.get("/services/shop_idle")["Spec"]["Mode"]["Replicated"]["Replicas"]
+    assert 0o600 == (tmp_path / "s.json.files/secret-key").stat().st_mode & 0o777
+
+
+def test_saved_swarm_is_loaded_with_unchanged_specs(sides):
+    docker, skep = sides
+    file = manual.home(skep) / "swarm.json"
+    create = ("service", "create", "-d", "--no-resolve-image")
+    docker.docker("swarm", "init", "--advertise-addr", docker.address)
+    node = docker.info()["NodeID"]
+    docker.docker("node", "update", "--label-add=disk=ssd", node)
+    docker.docker("network", "create", "-d=overlay", "--subnet=10.56.0.0/24", "spare")
+    docker.docker("secret", "create", "--label=a=b", "key", "-", stdin=b"secret")
+    docker.docker("secret", "create", "unused", "-", stdin=b"other")
+    docker.docker("config", "create", "site", "-", stdin=b"config")
+    docker.docker("volume", "create", "shared")
+    (folder(docker, "shared") / "public").mkdir()
+    (folder(docker, "shared") / "public/page").touch()
+    docker.docker(
+        *create, "--name=web", "--secret=key", "--config=site", "--stop-signal=KILL",
+        "--mount=type=volume,src=shared,dst=/v,volume-subpath=public", "--group=7",
+        "--dns-option=ndots:2", "--restart-delay=0s", "--constraint=node.labels.disk==ssd",
+        f"--constraint=node.id=={node}", "busybox", "sleep", "999",
+    )  # fmt: skip
+    pinned = f"app:1@sha256:{'a' * 64}"
+    docker.docker(*create, "--name=idle", "--replicas=0", "--network=spare", pinned)
+    docker.docker(*create, "--name=near", "--replicas=0", "--network=host", "busybox")
+    docker.docker(*create, "--name=once", "--mode=replicated-job", "busybox", "true")
+
+    def states():
+        return sorted(task["Status"]["State"] for task in docker.get("/tasks"))
+
+    wait_until(lambda: states() == ["complete", "running"], "the old tasks", 60)
+    before = docker.get("/services/web")["Spec"]
+    saving = follow(docker, skep, example("install.md", "save-swarm"))
+    assert "secret unused cannot be read" in saving
+    wait_until(lambda: not docker.get("/containers/json?all=1"), "the old tasks' end")
+
+    address = {"swarm init": f"swarm init --advertise-addr {skep.address}"}
+    first = follow(docker, skep, example("install.md", "load-swarm", address), code=1)
+    skep.docker("secret", "create", "unused", "-", stdin=b"other")
+    migrate(docker, skep, "--load-swarm", str(file))
+
+    assert "failed: secret unused: its content was not saved" in first
+    assert "service once: not created" in first
+    assert "without" not in first
+    services = {each["Spec"]["Name"]: each["Spec"] for each in skep.get("/services")}
+    assert sorted(services) == ["idle", "near", "web"]
+    changed = [each.partition("=")[0] for each in lost_settings(before, services["web"])]
+    assert sorted(path.rpartition(".")[2] for path in changed) == [
+        "ConfigID",
+        "Constraints",
+        "SecretID",
+    ]
+    assert services["idle"]["TaskTemplate"]["ContainerSpec"]["Image"] == pinned
+    assert skep.get("/networks/spare")["IPAM"]["Config"][0]["Subnet"] == "10.56.0.0/24"
+    assert skep.get("/secrets/key")["Spec"]["Labels"] == {"a": "b"}
+    wait_until(lambda: bool(running(skep)), "the new task")
+    script = "cat /run/secrets/key /site; ls /v"
+    assert shell(skep, running(skep)[0], script) == "secretconfigpage\n"
+    assert file.stat().st_mode & 0o777 == 0o600

@@ -1,0 +1,241 @@
+"""The examples of docs/rollouts.md on three nodes, with the docker command and Prometheus."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import Cluster
+from tests.integration.cluster.lan import kill_all
+from tests.integration.cluster.services import remove_services, running, until_running
+from tests.integration.cluster.steady_client import asking
+from tests.integration.cluster.test_overlay import answered, host_space
+from tests.integration.node.images import (
+    ImageFile,
+    ImageSpec,
+    busybox_layer,
+    docker_archive,
+    make_layer,
+)
+from tests.integration.node.node import wait_until
+from tests.manual import shell
+from tests.manual.pages import example
+
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("prometheus"), reason="needs prometheus"),
+    pytest.mark.timeout(600),
+]
+
+# Answers with its version, and counts requests. The version `bad` answers with status 500.
+ANSWER = rb"""#!/bin/sh
+read -r _ path _
+while read -r line && [ ${#line} -gt 1 ]; do :; done
+status="200 OK" body=$VERSION errors=0
+if [ "$path" = /metrics ]; then
+    requests=$(wc -c < /requests)
+    [ $VERSION != bad ] || errors=$requests
+    body="requests_total $requests\nerrors_total $errors"
+else
+    printf x >> /requests
+    [ $VERSION != bad ] || status="500 Broken"
+fi
+printf "HTTP/1.0 $status\r\nContent-Type: text/plain\r\n\r\n$body\n"
+"""
+# The version `crash` ends at once. The version `slow` listens once a file exists.
+SERVE = b"""#!/bin/sh
+[ $VERSION != crash ] || exit 1
+while [ $VERSION = slow ] && [ ! -e /go ]; do sleep 0.1; done
+: > /requests
+exec nc -ll -p 80 -e /answer
+"""
+VERSIONS = ("1", "2", "3", "4", "bad", "crash", "slow")
+PASSING_GATE = "paused (waits to be promoted)"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _images(swarm: Cluster) -> None:
+    layers = [busybox_layer(), make_layer([ImageFile("answer", ANSWER), ImageFile("serve", SERVE)])]
+    config = {"Cmd": ["/serve"], "StopSignal": "SIGKILL"}
+    archive = docker_archive(
+        [
+            ImageSpec([f"web:{name}"], layers, {**config, "Env": ["PATH=/bin", f"VERSION={name}"]})
+            for name in VERSIONS
+        ]
+    )
+    for host in swarm:
+        host.docker("load", stdin=archive)
+
+
+@pytest.fixture
+def manager(swarm: Cluster) -> Iterator[Host]:
+    yield swarm[0]
+    swarm[0].revive()
+    remove_services(swarm)
+    swarm[0].docker("network", "rm", "shop", check=False)
+
+
+def prometheus_archive() -> bytes:
+    """Return an image with this machine's Prometheus, under the name of the official one."""
+    program = shutil.which("prometheus")
+    linked = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
+    paths = [program, *re.findall(r"/\S+", linked)]
+    layer = make_layer([ImageFile(path.lstrip("/"), Path(path).read_bytes()) for path in paths])
+    command = [
+        program, "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/tmp/data",
+        "--scrape.discovery-reload-interval=200ms",
+    ]  # fmt: skip
+    image = ImageSpec(["prom/prometheus:latest"], [busybox_layer(), layer], {"Cmd": command})
+    return docker_archive([image])
+
+
+def status(manager: Host, service: str) -> dict[str, Any]:
+    return manager.get(f"/services/{service}/rollout")
+
+
+def until_served(swarm: Cluster, port: int, versions: set[str]) -> None:
+    """Wait until exactly these versions answer at a published port."""
+    mesh = host_space(swarm[2]), swarm[1].address, port
+    wait_until(
+        lambda: {answered(*mesh).strip() for _ in range(12)} == versions, f"versions {versions}"
+    )
+
+
+@contextmanager
+def started(manager: Host, commands: str) -> Iterator[subprocess.Popen[str]]:
+    with shell.start(manager, commands) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def promote_until_end(manager: Host, process: subprocess.Popen[str], exit_code: int) -> str:
+    """Promote whenever the checks pass at a gate, until the commands end; return their output."""
+
+    def has_ended() -> bool:
+        rollouts = manager.get("/cluster/rollouts")
+        if any(rollout["Message"].endswith(PASSING_GATE) for rollout in rollouts):
+            manager.skep("rollout", "promote", "store_api")
+        try:
+            process.wait(0.2)
+        except subprocess.TimeoutExpired:
+            return False
+        return True
+
+    wait_until(has_ended, "the end of the deployment", 200)
+    return shell.finish(process, exit_code)
+
+
+def deploy(manager: Host, commands: str, exit_code: int) -> str:
+    with started(manager, commands) as process:
+        return promote_until_end(manager, process, exit_code)
+
+
+def test_canary_blue_green_switch_and_smoke_test(swarm: Cluster, manager: Host) -> None:
+    shell.run(manager, example("rollouts.md", "canary", {"10:5m": "10:1s"}))
+    assert status(manager, "web")["Share"] == 50
+    until_served(swarm, 8080, {"1", "2"})
+    shell.run(manager, "skep rollout status --watch --timeout 100ms web", exit_code=4)
+
+    assert "aborted by hand" in shell.run(manager, example("rollouts.md", "abort"))
+    assert status(manager, "web")["Share"] == 50
+    shell.run(manager, example("rollouts.md", "promote"))
+    until_served(swarm, 8080, {"2"})
+
+    shell.run(manager, example("rollouts.md", "blue-green"))
+    assert [status(manager, "web")[key] for key in ("Share", "NewTasks")] == [0, 4]
+    until_served(swarm, 8080, {"2"})
+
+    shell.run(manager, example("rollouts.md", "smoke"))
+    shell.run(manager, "skep rollout promote web")
+    until_served(swarm, 8080, {"4"})
+
+
+def test_task_without_health_check_is_ready_when_it_listens(swarm: Cluster, manager: Host) -> None:
+    manager.docker(
+        "service", "create", "-d", "--name", "web", "-p", "8080:80",
+        "--constraint", "node.role==manager", "--label", "skep.rollout.strategy=blue-green",
+        "--label", "skep.rollout.interval=1h", "web:1",
+    )  # fmt: skip
+    until_served(swarm, 8080, {"1"})
+    manager.docker("service", "update", "-d", "--image", "web:slow", "web")
+
+    def find_container() -> str:
+        lines = manager.docker("ps", "--format", "{{.Image}} {{.ID}}").stdout.splitlines()
+        return next((line.split()[1] for line in lines if line.startswith("web:slow")), "")
+
+    wait_until(lambda: bool(find_container()), "the new container")
+    until_served(swarm, 8080, {"1"})
+    assert len(running(manager, "web")) == 1
+    manager.docker("exec", find_container(), "touch", "/go")
+
+    until_served(swarm, 8080, {"slow"})
+
+
+def test_restart_of_a_node_does_not_abort_a_rollout(swarm: Cluster, manager: Host) -> None:
+    worker = swarm[1]
+    manager.docker(
+        "service", "create", "-d", "--name", "web", "--restart-delay", "0s",
+        "--constraint", f"node.hostname=={worker.hostname}",
+        "--label", "skep.rollout.strategy=canary", "--label", "skep.rollout.steps=50:pause",
+        "web:1",
+    )  # fmt: skip
+    manager.docker("service", "update", "-d", "--image", "web:2", "web")
+    shell.run(manager, "skep rollout status --until-paused web")
+    lost = until_running(manager, "web", 2)
+
+    worker.crash()
+    kill_all([task["Status"]["ContainerStatus"]["PID"] for task in lost])
+    worker.start()
+
+    def are_replaced() -> bool:
+        ids = {task["ID"] for task in running(manager, "web")}
+        return len(ids - {task["ID"] for task in lost}) == 2
+
+    wait_until(are_replaced, "new tasks on both sides", 60)
+    assert status(manager, "web")["State"] == "paused"
+
+
+def test_ci_job_gets_the_verdict_of_prometheus(swarm: Cluster, manager: Host) -> None:
+    # A gate replaces the step's time, so that the test waits for data instead of the clock.
+    waits = {"50:5m": "50:pause", "bake: 10m": "bake: 1s", "interval: 30s": "interval: 1s"}
+    home = shell.home(manager)
+    (home / "stack.yml").write_text(example("rollouts.md", "stack.yml", waits))
+    (home / "prometheus.yml").write_text(example("rollouts.md", "prometheus.yml", {"5s": "1s"}))
+    (home / "deploy.sh").write_text(example("rollouts.md", "deploy.sh"))
+    manager.docker("load", stdin=prometheus_archive())
+    manager.docker("network", "create", "-d", "overlay", "shop")
+    shell.run(manager, example("rollouts.md", "prometheus"))
+
+    assert "2 of 2 tasks are up to date" in shell.run(manager, "sh deploy.sh 1")
+    with asking(host_space(swarm[2]), swarm[1].address, 8081, 8):
+        assert "check errors failed: 1 is not < 0.01" in deploy(manager, "sh deploy.sh bad", 1)
+        until_served(swarm, 8081, {"1"})
+        assert "no rollout" in deploy(manager, "sh deploy.sh 1", 0)
+
+        with started(manager, "sh deploy.sh 4") as job:
+            assert job.stdout is not None
+            assert any("waits to be promoted" in line for line in job.stdout)
+            manager.stop()
+            assert any("trying again" in line for line in job.stdout)
+            manager.start()
+            assert any("of traffic" in line for line in job.stdout)
+            assert "rollout completed" in promote_until_end(manager, job, 0)
+        until_served(swarm, 8081, {"4"})
+
+        deploy(manager, example("rollouts.md", "attached"), 0)
+        assert status(manager, "store_api")["State"] == "completed"
+        until_served(swarm, 8081, {"3"})
+
+        update, stack = example("rollouts.md", "attached").splitlines()
+        for commands in (update.replace("web:2", "web:crash"), stack.replace("=3", "=crash")):
+            assert "rollout aborted" in shell.run(manager, commands, exit_code=1)
+        until_served(swarm, 8081, {"3"})

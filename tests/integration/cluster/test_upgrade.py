@@ -1,0 +1,188 @@
+"""A cluster of an earlier release is upgraded node by node, while its services run."""
+
+from __future__ import annotations
+
+import re
+import tempfile
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from api.formats import CLUSTER_SCHEMA
+from tests.integration.cluster.host import Host
+from tests.integration.cluster.hosts import hosts_on_a_lan
+from tests.integration.cluster.releases import FIRST_RELEASE, SECOND_RELEASE, UpgradedHost, unpack
+from tests.integration.cluster.services import load_busybox, serve, until_running
+from tests.integration.cluster.steady_client import asking
+from tests.integration.cluster.swarm import (
+    configs,
+    leader_of,
+    swarm_of,
+    until_managers,
+    until_state,
+)
+from tests.integration.node.node import wait_until
+from tests.manual import shell
+from tests.manual.pages import example
+
+ANSWER = ("busybox", "sh", "-c", "mkdir /w; echo hello > /w/index.html; exec httpd -f -p 80 -h /w")
+PORT = 8080
+# As the manual advises: on a busy machine a restart can outlast three default heartbeats.
+HEARTBEAT = "1m"
+# Release 0.2.0 cannot read this schedule.
+DAILY = (
+    "service", "create", "-d", "--no-resolve-image", "--mode=replicated-job",
+    "--label=skep.schedule=@daily", "busybox",
+)  # fmt: skip
+_BETWEEN_WRITES_S = 0.1
+
+
+@pytest.fixture
+def first_release() -> Iterator[Path]:
+    """Lend the program of the first release."""
+    with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
+        yield unpack(FIRST_RELEASE, "0.1.0", Path(folder))
+
+
+@pytest.fixture
+def second_release() -> Iterator[Path]:
+    """Lend the program of release 0.2.0."""
+    with tempfile.TemporaryDirectory(prefix="skep-release-") as folder:
+        yield unpack(SECOND_RELEASE, "0.2.0", Path(folder))
+
+
+class Writer:
+    """Writes one config after another, at the managers that are not being upgraded."""
+
+    def __init__(self, managers: Sequence[Host]) -> None:
+        self.managers = list(managers)
+        self.acknowledged: set[str] = set()
+        self._is_over = threading.Event()
+
+    def run(self) -> None:
+        number = 0
+        while not self._is_over.wait(_BETWEEN_WRITES_S):
+            number += 1
+            name = f"w{number}"
+            manager = self.managers[number % len(self.managers)]
+            if manager.docker("config", "create", name, "/etc/hosts", check=False).returncode == 0:
+                self.acknowledged.add(name)
+
+    @contextmanager
+    def writing(self) -> Iterator[None]:
+        thread = threading.Thread(target=self.run)
+        thread.start()
+        try:
+            yield
+        finally:
+            self._is_over.set()
+            thread.join()
+
+
+def _schema(manager: Host) -> int:
+    found: int = manager.get("/cluster/status")["Schema"]
+    return found
+
+
+def container_ids(hosts: Sequence[Host]) -> list[str]:
+    return [host.docker("ps", "-q", "--no-trunc").stdout for host in hosts]
+
+
+@pytest.mark.timeout(600)  # six restarts of daemons, each waited for
+def test_nodes_are_upgraded_one_by_one_while_services_run(first_release: Path) -> None:
+    """Managers and workers of both releases work together, and one is taken back in between."""
+    with hosts_on_a_lan(4, partial(UpgradedHost, program=first_release)) as hosts:
+        swarm_of(hosts, managers=3, heartbeat=HEARTBEAT)
+        load_busybox(hosts)
+        *managers, worker = hosts
+        serve(managers[0], "web", "--mode", "global", "-p", f"{PORT}:80", *ANSWER)
+        until_running(managers[0], "web", 4)
+        before = container_ids(hosts)
+        writer = Writer(managers)
+        leader = leader_of(managers)
+        order = [worker, *(each for each in managers if each is not leader), leader]
+        space = Path("/run/netns", worker.network.namespace(worker.number))
+
+        def change(host: UpgradedHost, program: Path | None) -> None:
+            writer.managers = [each for each in managers if each is not host]
+            host.change_release(program)
+            until_managers(writer.managers[0], 3)
+            until_state(writer.managers[0], host, "Ready")
+
+        with asking(space, managers[0].address, PORT, 10) as account, writer.writing():
+            for host in order[:3]:
+                change(host, None)
+            change(order[2], first_release)
+            for host in order[2:]:
+                change(host, None)
+
+        assert account.lost == []
+        assert writer.acknowledged
+        for manager in managers:
+            assert writer.acknowledged <= configs(manager)
+        assert before == container_ids(hosts)
+        # What only new managers can store: the history of services.
+        wait_until(lambda: _schema(managers[0]) == CLUSTER_SCHEMA, "the new schema")
+        managers[0].docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
+        rows = managers[1].skep("service", "history", "web").splitlines()
+        assert ["2 (current)", "1"] == [re.split("  +", each)[0] for each in rows[1:]]
+        assert f"root@{managers[0].hostname}" in rows[1]
+
+
+def _rollout(manager: Host) -> tuple[str, int]:
+    status = manager.get("/services/web/rollout")
+    return status["State"], status["Share"]
+
+
+@pytest.mark.timeout(600)  # five restarts of daemons, each waited for
+def test_paused_canary_of_the_second_release_outlasts_the_upgrade(second_release: Path) -> None:
+    """One manager returns to 0.2.0 in between; the new version completes rollout and rotation."""
+    with hosts_on_a_lan(3, partial(UpgradedHost, program=second_release)) as hosts:
+        swarm_of(hosts, managers=3, heartbeat=HEARTBEAT)
+        load_busybox(hosts)
+        first = hosts[0]
+        first.docker("secret", "create", "token", "-", stdin=b"first")
+        labels = ("strategy=canary", "steps=50:pause,100", "bake=1s")
+        flags = [f"--label=skep.rollout.{label}" for label in labels]
+        serve(first, "web", "--replicas=2", "-p", f"{PORT}:80", *flags, *ANSWER)
+        serve(first, "user", "--secret=token", "--constraint=node.hostname==host0", *ANSWER)
+        until_running(first, "web", 2)
+        until_running(first, "user", 1)
+        first.docker("service", "update", "-d", "--env-add", "ROUND=2", "web")
+        wait_until(lambda: _rollout(first) == ("paused", 50), "the canary's pause", 60)
+        before = container_ids(hosts)
+        assert "Wrote before.bak" in shell.run(first, example("swarm.md", "upgrade-backup"))
+        leader = leader_of(hosts)
+        one, other = (each for each in hosts if each is not leader)
+        space = Path("/run/netns", one.network.namespace(one.number))
+
+        with asking(space, other.address, PORT, 10) as account:
+            for host, program in (
+                (one, None), (one, second_release), (one, None), (other, None), (leader, None),
+            ):  # fmt: skip
+                host.change_release(program)
+                until_managers(host, 3)
+                until_state(host, host, "Ready")
+                if program is None and host is not leader:
+                    assert "newer version of Skep" in host.docker(*DAILY, check=False).stderr
+
+        assert account.lost == []
+        assert container_ids(hosts) == before
+        assert _rollout(first) == ("paused", 50)
+        wait_until(lambda: _schema(first) == CLUSTER_SCHEMA, "the new schema")
+        first.docker(*DAILY)
+        first.skep("rollout", "promote", "web")
+        (first.root / "token").write_text("second")
+        first.skep("secret", "rotate", "token", str(first.root / "token"))
+        wait_until(lambda: _rollout(first)[0] == "completed", "the rollout's end", 60)
+
+        def has_new_secret() -> bool:
+            ids = first.docker("ps", "-q", "--filter=name=user").stdout.split()
+            reads = (first.docker("exec", i, "cat", "/run/secrets/token", check=False) for i in ids)
+            return [read.stdout for read in reads] == ["second"]
+
+        wait_until(has_new_secret, "the rotated secret", 60)

@@ -1,0 +1,97 @@
+"""Features are refused while a real manager of an earlier release is a member, whoever leads."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from api.formats import CLUSTER_SCHEMA
+from tests.integration.cluster.releases import FIRST_RELEASE, unpack
+from tests.integration.managers.conftest import MakeManager, is_settled
+from tests.integration.managers.joining import join
+from tests.integration.managers.process import ManagerProcess, wait_until
+
+CANARY = {"skep.rollout.strategy": "canary"}
+ROTATE = {"skep.rotate": "auto"}
+
+
+def _service(name: str, labels: dict[str, str], **more: Any) -> dict[str, Any]:
+    task = {"ContainerSpec": {"Image": "busybox"}}
+    return {"Name": name, "Labels": labels, "TaskTemplate": task, **more}
+
+
+def _update_path(manager: ManagerProcess, name: str) -> str:
+    version = manager.get(f"/services/{name}")["Version"]["Index"]
+    return f"/services/{name}/update?version={version}"
+
+
+def _refusals(manager: ManagerProcess) -> list[tuple[int, str]]:
+    """Ask for each feature of 0.2.0; return the statuses and the features that are named."""
+    job = {"Mode": {"ReplicatedJob": {}}}
+    requests = [
+        (_update_path(manager, "web"), _service("web", CANARY)),
+        ("/services/create", {"name": "a", "labels": CANARY}),
+        ("/v1.44//services/create/", _service("b", {"skep.schedule": "0 3 * * *"}, **job)),
+        ("/services/create", _service("c", {"skep.depends_on": "web"})),
+        ("/services/web/revisions/1", None),
+        ("/secrets/create", {"Name": "d", "Data": "eA==", "Labels": ROTATE}),
+        ("/configs/site/rotate", {"Data": "eQ=="}),
+    ]
+    answers = [manager.request("POST", target, content) for target, content in requests]
+    return [(each.status, each.json().get("message", "").partition(" ")[0]) for each in answers]
+
+
+REFUSED = [
+    (409, word)
+    for word in ("rollouts", "rollouts", "scheduled", "dependencies", "rollbacks", "new", "new")
+]
+
+
+def _leader(managers: list[ManagerProcess]) -> ManagerProcess:
+    wait_until(lambda: all(is_settled(each, len(managers)) for each in managers), 60)
+    statuses = [each.get("/cluster/status") for each in managers]
+    leaders = (status["NodeID"] == status["LeaderID"] for status in statuses)
+    return next((each for each, leads in zip(managers, leaders, strict=True) if leads), managers[0])
+
+
+def _restart(manager: ManagerProcess, release: Path | None) -> None:
+    assert manager.stop() == 0
+    manager.release = release
+    assert manager.start()["ready"]
+
+
+@pytest.mark.timeout(400)  # several restarts of managers, each waited for
+def test_features_are_refused_until_the_last_manager_is_upgraded(
+    make_manager: MakeManager, tmp_path: Path
+) -> None:
+    (tmp_path / "release").mkdir()
+    release = unpack(FIRST_RELEASE, "0.1.0", tmp_path / "release")
+    old, *new = managers = [make_manager() for _ in range(3)]
+    old.release = release
+    old.init()
+    for manager in new:
+        join(manager, old)
+    _leader(managers)
+    assert old.request("POST", "/services/create", _service("web", {})).status == 201
+    assert old.request("POST", "/configs/create", {"Name": "site", "Data": "eA=="}).status == 201
+
+    # The first manager leads; it would accept and ignore the labels.
+    assert _refusals(new[0]) == REFUSED
+
+    def is_led_by_new() -> bool:
+        if _leader(managers) is old:
+            _restart(old, release)
+        return _leader(managers) is not old
+
+    wait_until(is_led_by_new, 120)
+    assert [_refusals(manager) for manager in managers] == [REFUSED] * 3
+    assert [each["Spec"]["Labels"] for each in old.get("/services")] == [{}]
+
+    _restart(old, None)
+    _leader(managers)
+    wait_until(lambda: new[0].get("/cluster/status")["Schema"] == CLUSTER_SCHEMA, 60)
+    for number, manager in enumerate(managers):
+        created = manager.request("POST", "/services/create", _service(f"s{number}", CANARY))
+        assert created.status == 201

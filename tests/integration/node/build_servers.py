@@ -1,0 +1,148 @@
+"""A web server with one file and a git server, both on the loopback, for builds to read from."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import os
+import socket
+import subprocess
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+
+from tests.integration.node.build_tree import fill
+from tests.ports import free_port
+
+CONTENT = os.urandom(300_000)
+MOMENT = "Wed, 21 Oct 2015 07:28:00 GMT"
+
+
+class Site:
+    """A web server with one file, which counts how often it was sent."""
+
+    def __init__(self) -> None:
+        self.content = CONTENT
+        self.etag = '"1"'
+        self.sent = 0
+        self.redirects: dict[str, str] = {}
+        self.requests: list[tuple[str, str]] = []  # target and Authorization header
+        self.server: TestServer | None = None
+
+    async def answer(self, request: web.Request) -> web.StreamResponse:
+        self.requests.append((request.raw_path, request.headers.get("Authorization", "")))
+        if request.path in self.redirects:
+            return web.Response(status=302, headers={"Location": self.redirects[request.path]})
+        match request.path:
+            case "/moved/file":
+                raise web.HTTPFound("/file.tar")
+            case "/missing":
+                raise web.HTTPNotFound
+            case "/broken":
+                raise web.HTTPBadGateway
+            case "/short":
+                response = web.StreamResponse(headers={"Content-Length": "1000"})
+                await response.prepare(request)
+                await response.write(b"short")
+                assert request.transport is not None
+                request.transport.close()
+                return response
+        headers = {"ETag": self.etag, "Last-Modified": MOMENT}
+        if request.headers.get("If-None-Match") == self.etag:
+            return web.Response(status=304, headers=headers)
+        self.sent += 1
+        return web.Response(body=self.content, headers=headers)
+
+    def url(self, path: str) -> str:
+        """Return the address of a path."""
+        assert self.server is not None
+        return str(self.server.make_url(path))
+
+
+@asynccontextmanager
+async def serving() -> AsyncIterator[Site]:
+    """Lend a web server."""
+    made = Site()
+    app = web.Application()
+    app.router.add_get("/{path:.*}", made.answer)
+    made.server = TestServer(app, host="127.0.0.1")
+    await made.server.start_server()
+    try:
+        yield made
+    finally:
+        await made.server.close()
+
+
+class GitServer:
+    """Repositories below a directory, served by git's own daemon."""
+
+    def __init__(self, root: Path, port: int) -> None:
+        self.root = root
+        self.url = f"git://127.0.0.1:{port}"
+
+    def git(self, name: str, *words: str) -> str:
+        """Run git in a repository."""
+        who = ["-c", "user.name=a", "-c", "user.email=a@b.test", "-c", "protocol.file.allow=always"]
+        command = ["git", "-C", str(self.root / name), *who, *words]
+        return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
+
+    def commit(self, name: str, files: dict[str, str | None]) -> str:
+        """Add files to a repository, made if need be; return the commit."""
+        fill(self.root / name, files)
+        self.git(name, "init", "-q", "-b", "main")
+        self.git(name, "add", "-A")
+        self.git(name, "commit", "-q", "-m", "some")
+        return self.git(name, "rev-parse", "HEAD")
+
+
+@asynccontextmanager
+async def serving_git(root: Path, login: str) -> AsyncIterator[str]:
+    """Serve repositories over HTTP to the user `name:password`; yield the host and port."""
+    expected = f"Basic {base64.b64encode(login.encode()).decode()}"
+
+    async def answer(request: web.Request) -> web.Response:
+        if request.headers.get("Authorization") != expected:
+            return web.Response(status=401, headers={"WWW-Authenticate": 'Basic realm="git"'})
+        variables = {
+            "PATH": os.environ["PATH"], "GIT_PROJECT_ROOT": str(root), "GIT_HTTP_EXPORT_ALL": "1",
+            "PATH_INFO": request.path, "QUERY_STRING": request.query_string,
+            "REQUEST_METHOD": request.method, "CONTENT_TYPE": request.content_type,
+        }  # fmt: skip
+        done = await asyncio.to_thread(
+            subprocess.run, ["git", "http-backend"], input=await request.read(), env=variables,
+            capture_output=True,
+        )  # fmt: skip
+        head, _, body = done.stdout.partition(b"\r\n\r\n")
+        headers = dict(line.split(": ", 1) for line in head.decode().splitlines())
+        return web.Response(
+            status=int(headers.pop("Status", "200")[:3]), headers=headers, body=body
+        )
+
+    app = web.Application()
+    app.router.add_route("*", "/{path:.*}", answer)
+    async with TestServer(app, host="127.0.0.1") as server:
+        yield f"127.0.0.1:{server.port}"
+
+
+@contextmanager
+def listening(root: Path) -> Iterator[int]:
+    """Serve repositories on a free port until the end of the block."""
+    port = free_port()
+    command = [
+        "git", "daemon", f"--base-path={root}", "--export-all", "--reuseaddr", "--listen=127.0.0.1",
+        f"--port={port}",
+    ]  # fmt: skip
+    with subprocess.Popen(command, stderr=subprocess.DEVNULL, process_group=0) as daemon:
+        try:
+            while True:
+                try:
+                    socket.create_connection(("127.0.0.1", port), timeout=5).close()
+                    break
+                except ConnectionRefusedError:
+                    assert daemon.poll() is None
+            yield port
+        finally:
+            os.killpg(daemon.pid, 15)

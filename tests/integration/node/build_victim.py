@@ -1,0 +1,36 @@
+"""A program that builds images in DIRECTORY, its argument, until the test kills it.
+
+It prints `image NUMBER ID` for each image that it has acknowledged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from itertools import count
+from pathlib import Path
+
+from tests.integration.node.build_harness import open_bed, settings_in
+
+DOCKERFILE = """FROM busybox
+RUN --mount=type=cache,target=/cache echo {0} >> /cache/log; echo {0} > /number
+WORKDIR /work
+RUN --mount=type=secret,id=s mkdir -p /deep/{0} && cat /run/secrets/s > /dev/null
+COPY --from=busybox /etc/passwd /copied
+RUN cp /number /again
+"""
+
+
+async def main(root: Path) -> None:
+    """Build one image after the other."""
+    bed = await open_bed(settings_in(root))
+    bed.client.secrets["s"] = b"secret"
+    bed.client.folders["context"] = root
+    for number in count(1):
+        image = await bed.build(DOCKERFILE.format(f"{root.name}-{number}"), f"victim:{number}")
+        sys.stdout.write(f"image {number} {image.id}\n")
+        sys.stdout.flush()
+
+
+if __name__ == "__main__":
+    asyncio.run(main(Path(sys.argv[1])))

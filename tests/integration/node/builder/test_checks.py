@@ -1,0 +1,28 @@
+"""Checks of a Dockerfile, and questions about it that build nothing."""
+
+from __future__ import annotations
+
+from tests.docker_plugins import needs_plugins
+from tests.integration.node.builder.conftest import Project
+
+pytestmark = needs_plugins
+
+
+def test_finding_of_a_check_is_told(project: Project) -> None:
+    project.write("FROM busybox\nCMD echo hi\n")
+
+    checked = project.docker("build", "--check", ".")
+    built = project.build()
+
+    assert 1 == checked.code
+    assert "JSONArgsRecommended" in checked.out + checked.err
+    assert "1 warning found" in built.err
+
+
+def test_clean_file_passes(project: Project) -> None:
+    project.write('FROM busybox\nCMD ["true"]\n')
+
+    checked = project.docker("build", "--check", ".")
+
+    assert 0 == checked.code
+    assert "no warnings found" in checked.out + checked.err

@@ -1,0 +1,61 @@
+"""A build that fails says why and where, and leaves nothing."""
+
+from __future__ import annotations
+
+import secrets
+import signal
+import subprocess
+
+import pytest
+
+from tests.docker_plugins import needs_plugins
+from tests.integration.node.builder.conftest import Project
+from tests.integration.node.node import wait_until
+
+pytestmark = needs_plugins
+
+
+@pytest.mark.parametrize(
+    ("dockerfile", "words"),
+    [
+        ("FROM busybox\nRUN false\n", (">>> RUN false", "exit code: 1")),
+        ("FROM busybox\nRUNN x\n", (">>> RUNN x", "unknown instruction: RUNN")),
+        ("FROM busybox\nCOPY nope /\n", (">>> COPY nope /", '"/nope": not found')),
+    ],
+)
+def test_error_shows_the_line(every_client: Project, dockerfile: str, words: tuple[str]) -> None:
+    every_client.write(dockerfile)
+
+    printed = every_client.docker("build", "--progress=plain", ".")
+
+    assert 1 == printed.code
+    for each in words:
+        assert each in printed.err
+
+
+def test_unknown_target_is_named(project: Project) -> None:
+    project.write("FROM busybox\n")
+
+    printed = project.docker("build", "--target", "zz", ".")
+
+    assert 1 == printed.code
+    assert 'target stage "zz" could not be found' in printed.err
+
+
+def test_interrupted_build_stops_its_command(every_client: Project) -> None:
+    command = f"sleep {1000 + secrets.randbelow(10**6)}"
+    every_client.write(f"FROM busybox\nRUN exec {command}\n")
+    client = every_client.start("build", "--progress=plain", ".")
+    wait_until(lambda: _runs(command), "the command to run")
+
+    client.send_signal(signal.SIGINT)
+    _, printed = client.communicate()
+
+    assert client.returncode != 0
+    assert "CANCELED" in printed
+    wait_until(lambda: not _runs(command), "the command to end")
+
+
+def _runs(command: str) -> bool:
+    found = subprocess.run(["pgrep", "-xf", command], capture_output=True, check=False)
+    return found.returncode == 0

@@ -1,0 +1,86 @@
+"""Several images at once: bake and compose."""
+
+from __future__ import annotations
+
+import os
+import signal
+
+from tests.docker_plugins import needs_plugins
+from tests.integration.node.builder.conftest import Project
+from tests.integration.node.node import wait_until
+
+pytestmark = needs_plugins
+
+TARGETS = """
+target "lower" {
+  dockerfile-inline = "FROM busybox\\nRUN echo lower >/lower"
+  tags = ["lower"]
+}
+target "upper" {
+  dockerfile-inline = "FROM base\\nRUN cat /lower >/upper"
+  contexts = { base = "target:lower" }
+  tags = ["upper"]
+}
+"""
+SERVICES = """
+services:
+  one:
+    build: .
+    image: one
+  two:
+    build: {context: ., target: second}
+    image: two
+"""
+WATCHED = """
+services:
+  app:
+    build: .
+    container_name: watched
+    command: sleep 999
+    stop_signal: KILL
+    network_mode: none
+    develop:
+      watch:
+        - {action: sync, path: src, target: /src}
+        - {action: rebuild, path: version}
+"""
+
+
+def test_bake_builds_a_target_on_another(every_client: Project) -> None:
+    (every_client.folder / "docker-bake.hcl").write_text(TARGETS)
+
+    printed = every_client.docker("buildx", "bake", "--progress=plain", "lower", "upper")
+
+    assert 0 == printed.code, printed.err
+    assert "lower\n" == every_client.run("upper", "cat /upper")
+
+
+def test_compose_builds_its_services(every_client: Project) -> None:
+    every_client.write("FROM busybox AS second\nCOPY f /f\nFROM second\nRUN cat /f >/g\n", f="text")
+    (every_client.folder / "compose.yaml").write_text(SERVICES)
+
+    printed = every_client.docker("compose", "build")
+
+    assert 0 == printed.code, printed.err
+    assert "text" == every_client.run("one", "cat /g")
+    assert "text" == every_client.run("two", "cat /f")
+
+
+def test_compose_up_builds_and_watch_syncs_and_rebuilds(every_client: Project) -> None:
+    project, log = every_client, every_client.folder.parent / "log"
+    project.write("FROM busybox\nCOPY src /src\nCOPY version /\n", src__page="1", version="1")
+    (project.folder / "compose.yaml").write_text(WATCHED)
+    assert 0 == project.docker("compose", "up", "--build", "-d").code
+
+    def shown() -> str:
+        return project.docker("exec", "watched", "cat", "/src/page", "/version").out
+
+    with log.open("w") as out, project.start("compose", "watch", "--no-up", output=out) as watch:
+        try:
+            wait_until(lambda: "Watch enabled" in log.read_text(), "the watch", 60)
+            (project.folder / "src/page").write_text("2")
+            wait_until(lambda: shown() == "21", "the synced file", 60)
+            (project.folder / "version").write_text("3")
+            wait_until(lambda: shown() == "23", "the rebuilt container", 60)
+        finally:
+            os.killpg(watch.pid, signal.SIGTERM)

@@ -1,0 +1,106 @@
+"""From a Dockerfile to an image: names, ids, where results go."""
+
+from __future__ import annotations
+
+import json
+import tarfile
+
+from tests.docker_plugins import needs_plugins
+from tests.integration.node.builder.conftest import Project
+
+pytestmark = needs_plugins
+
+
+def test_builder_runs(every_client: Project) -> None:
+    printed = every_client.docker("buildx", "ls")
+
+    assert "running" in printed.out
+    assert "linux/" in printed.out
+
+
+def test_quiet_build_prints_the_id(every_client: Project) -> None:
+    every_client.write("FROM busybox\nCOPY f /f\nRUN cat /f /f >/g\n", f="text")
+
+    built = every_client.docker("build", "-q", ".")
+
+    assert "texttext" == every_client.run(built.out.strip(), "cat /g")
+
+
+def test_all_names_lead_to_the_image(every_client: Project) -> None:
+    every_client.write("FROM busybox\nRUN true\n")
+
+    every_client.build("-t", "named:1", "-t", "other")
+    ids = every_client.docker("image", "inspect", "-f", "{{.Id}}", "named:1", "other:latest")
+
+    assert 1 == len(set(ids.out.split()))
+    assert 0 == ids.code
+
+
+def test_id_and_facts_are_written_to_files(every_client: Project) -> None:
+    every_client.write("FROM busybox\nRUN true\n")
+
+    every_client.build("-t", "facts", "--iidfile", "id", "--metadata-file", "facts.json")
+
+    found = every_client.docker("image", "inspect", "-f", "{{.Id}}", "facts").out.strip()
+    facts = json.loads((every_client.folder / "facts.json").read_text())
+    assert found == (every_client.folder / "id").read_text()
+    assert "containerimage.digest" in facts
+
+
+def test_files_go_to_a_folder_and_into_a_tar(every_client: Project) -> None:
+    every_client.write(
+        "FROM busybox AS made\nRUN mkdir /d && echo text >/d/f && ln -s d/f /l && chmod 4750 /d/f\n"
+        "FROM scratch\nCOPY --from=made /d /d\nCOPY --from=made /l /l\n"
+    )
+
+    every_client.build("-o", "out")
+    every_client.build("-o", "type=tar,dest=out.tar")
+
+    out = every_client.folder / "out"
+    assert "text\n" == (out / "d/f").read_text() == (out / "l").read_text()
+    assert 0o4750 == (out / "d/f").stat().st_mode & 0o7777
+    with tarfile.open(every_client.folder / "out.tar") as archive:
+        assert {"d", "d/f", "l"} == {name.strip("./") for name in archive.getnames()} - {""}
+
+
+def test_build_without_a_result_leaves_no_image(project: Project) -> None:
+    project.write("FROM busybox\nRUN echo nothing\n")
+    before = project.docker("image", "ls", "-aq").out
+
+    project.build("-o", "type=cacheonly")
+
+    assert before == project.docker("image", "ls", "-aq").out
+
+
+def test_archive_can_be_loaded(every_client: Project) -> None:
+    every_client.write("FROM busybox\nRUN echo packed >/f\n")
+
+    every_client.build("-o", "type=docker,dest=image.tar,name=packed:1")
+    every_client.docker("load", "-i", "image.tar")
+
+    assert "packed\n" == every_client.run("packed:1", "cat /f")
+
+
+def test_archive_of_a_build_on_a_compressed_base_has_only_gzip_layers(project: Project) -> None:
+    project.write("FROM scratch\nCOPY base /\n", base="in a compressed layer")
+    project.build("-o", "type=docker,dest=base.tar,name=gzipped:1,compression=gzip")
+    project.docker("load", "-i", "base.tar")
+    project.write("FROM gzipped:1\nCOPY top /\n", top="in a new layer")
+
+    project.build("-o", "type=docker,dest=image.tar")
+
+    with tarfile.open(project.folder / "image.tar") as archive:
+        layers = json.load(archive.extractfile("manifest.json"))[0]["Layers"]
+        assert [archive.extractfile(name).read(2) for name in layers] == [b"\x1f\x8b"] * 2
+
+
+def test_one_build_has_several_results(every_client: Project) -> None:
+    every_client.write("FROM busybox\nRUN echo seen >/f\n")
+
+    every_client.build(
+        "-o", "type=tar,dest=all.tar", "-o", "type=local,dest=out", "-o", "type=image,name=several"
+    )
+
+    assert (every_client.folder / "all.tar").exists()
+    assert "seen\n" == (every_client.folder / "out/f").read_text()
+    assert "seen\n" == every_client.run("several", "cat /f")

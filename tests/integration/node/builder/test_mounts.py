@@ -1,0 +1,101 @@
+"""What clients lend to single steps: secrets, keys, caches."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.docker_plugins import needs_plugins
+from tests.integration.node.builder.conftest import Project
+from tests.integration.node.node import wait_until
+
+pytestmark = needs_plugins
+
+
+def test_secret_is_there_for_its_step_alone(every_client: Project) -> None:
+    every_client.write(
+        "FROM busybox\nRUN --mount=type=secret,id=s cat /run/secrets/s\n", secret="hidden-text"
+    )
+
+    printed = every_client.build("-t", "secretive", "--no-cache", "--secret", "id=s,src=secret")
+
+    assert "hidden-text" in printed.err
+    assert "gone\n" == every_client.run("secretive", "test -e /run/secrets/s || echo gone")
+
+
+def test_ssh_agent_is_forwarded(every_client: Project, agent: dict[str, str]) -> None:
+    program = _copy_program("ssh-add", every_client.folder / "tools")
+    every_client.write(f"FROM busybox\nCOPY tools /\nRUN --mount=type=ssh {program} -l\n")
+    every_client.environment = agent
+
+    printed = every_client.build("--no-cache", "--ssh", "default")
+
+    assert "a-key-of-the-client" in printed.err
+
+
+def test_missing_ssh_agent_is_named(project: Project) -> None:
+    project.write("FROM busybox\nRUN --mount=type=ssh,required=true true\n")
+
+    printed = project.docker("build", ".")
+
+    assert "unset ssh forward key default" in printed.err
+
+
+def test_cache_mount_stays_from_build_to_build(project: Project) -> None:
+    project.write(
+        "FROM busybox\nARG V\nRUN --mount=type=cache,target=/c,id=stays ls /c; touch /c/kept-$V\n"
+    )
+    project.build("--build-arg", "V=1")
+
+    printed = project.build("--build-arg", "V=2")
+
+    assert any(line.endswith(" kept-1") for line in printed.err.splitlines())
+
+
+@pytest.fixture
+def agent(tmp_path: Path) -> Iterator[dict[str, str]]:
+    """Lend the environment of an ssh agent that has a key."""
+    if shutil.which("ssh-agent") is None:
+        pytest.skip("needs ssh-agent")
+    place = tmp_path / "agent"
+    process = subprocess.Popen(["ssh-agent", "-D", "-a", place], stdout=subprocess.DEVNULL)
+    try:
+        wait_until(place.exists, "the agent's socket")
+        key = tmp_path / "key"
+        make = [
+            "ssh-keygen",
+            "-q",
+            "-t",
+            "ed25519",
+            "-N",
+            "",
+            "-C",
+            "a-key-of-the-client",
+            "-f",
+            key,
+        ]
+        subprocess.run(make, check=True)
+        environment = {"SSH_AUTH_SOCK": str(place)}
+        subprocess.run(["ssh-add", "-q", key], env=os.environ | environment, check=True)
+        yield environment
+    finally:
+        process.terminate()
+        process.wait()
+
+
+def _copy_program(name: str, root: Path) -> str:
+    """Copy a program of the host with the libraries that it needs; return its path."""
+    program = shutil.which(name)
+    assert program is not None
+    libraries = subprocess.run(["ldd", program], capture_output=True, text=True, check=True).stdout
+    paths = [word for line in libraries.splitlines() for word in line.split() if word[0] == "/"]
+    for path in (program, *paths):
+        place = root / path.lstrip("/")
+        place.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(path, place)
+    return program

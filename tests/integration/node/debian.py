@@ -1,0 +1,108 @@
+"""Fresh Debian systems, Skep's package for them, and its image."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from tests.integration.node.booted import Booted
+from tests.integration.node.node import Node
+
+REPOSITORY = Path(__file__).parents[3]
+RELEASES = {"debian12": "bookworm", "debian13": "trixie"}
+TREES = REPOSITORY / "build/trees"
+_MIRROR = "http://deb.debian.org/debian"
+
+
+def _run(*command: str | Path) -> str:
+    done = subprocess.run(
+        [str(each) for each in command], capture_output=True, text=True, check=False, cwd=REPOSITORY
+    )
+    assert 0 == done.returncode, done.stdout[-2000:] + done.stderr[-2000:]
+    return done.stdout
+
+
+@cache
+def package_for(system: str) -> Path:
+    """Build the package of this checkout."""
+    return REPOSITORY / _run("packaging/deb/build.sh", system).split()[-1]
+
+
+def _base_system(release: str, package: Path) -> Path:
+    """Return an archive of a minimal system with what the package depends on."""
+    fields = _run("dpkg-deb", "--field", package, "Depends")
+    return minimal_system(release, "systemd-sysv", *re.findall(r"[a-z][a-z0-9.+-]+", fields))
+
+
+@contextmanager
+def _directory_in_memory() -> Iterator[str]:
+    """Lend a directory in which dpkg does not wait for the disk after each package."""
+    with tempfile.TemporaryDirectory(dir=TREES) as directory:
+        _run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", directory)
+        try:
+            yield directory
+        finally:
+            _run("umount", "--lazy", directory)
+
+
+def minimal_system(release: str, *packages: str) -> Path:
+    """Return an archive of a minimal system with these packages; made once."""
+    if not shutil.which("debootstrap"):
+        pytest.skip("needs debootstrap")
+    wanted = ",".join(packages)
+    archive = TREES / f"{release}-{hashlib.sha256(wanted.encode()).hexdigest()[:8]}.tar"
+    if not archive.exists():
+        TREES.mkdir(parents=True, exist_ok=True)
+        with _directory_in_memory() as root:
+            made = subprocess.run(
+                ["debootstrap", "--variant=minbase", f"--include={wanted}", release, root, _MIRROR],
+                capture_output=True, text=True, check=False,
+            )  # fmt: skip
+            if made.returncode:
+                pytest.skip(f"no packages of Debian can be had here: {made.stdout[-200:]}")
+            _run("tar", "-C", root, "--exclude=./var/cache/apt/archives/*.deb", "-cf",
+                 f"{archive}.part", ".")  # fmt: skip
+        Path(f"{archive}.part").rename(archive)
+    return archive
+
+
+@contextmanager
+def booted(system: str, root: Path) -> Iterator[Booted]:
+    """Lend a fresh system with the package as /root/skep.deb, not installed yet."""
+    package = package_for(system)
+    root.mkdir()
+    _run("tar", "-C", root, "-xf", _base_system(RELEASES[system], package))
+    shutil.copy(package, root / "root/skep.deb")
+    machine = Booted(root)
+    try:
+        machine.boot()
+        yield machine
+    finally:
+        machine.destroy()
+        shutil.rmtree(root)
+
+
+def build_image(node: Node, name: str) -> None:
+    """Have a daemon build Skep's image, with a fresh Debian 12 in place of the public base."""
+    base = _base_system("bookworm", package_for("debian12"))
+    node.docker("import", str(base), "debian:12-slim", timeout_s=300)
+    with tempfile.TemporaryDirectory() as context:
+        Path(context, "dist").mkdir()
+        shutil.copy(package_for("debian12"), f"{context}/dist")
+        shutil.copy(REPOSITORY / "packaging/image/Dockerfile", context)
+        build(node, name, context)
+
+
+def build(node: Node, name: str, context: str) -> None:
+    """Build an image whose steps install Debian's packages."""
+    flags = ("--network=host", "-t", name, context)
+    node.docker("build", *flags, environment={"DOCKER_BUILDKIT": "0"}, timeout_s=900)

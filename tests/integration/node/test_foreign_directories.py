@@ -1,0 +1,63 @@
+"""Directories of another engine, given to the daemon by a configuration that came along."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.integration.node.node import Node
+
+DOCKER = {
+    "containers/0f/config.v2.json": "{}",
+    "engine-id": "x",
+    "swarm/docker-state.json": "{}",
+    "volumes/db/_data/table": "precious",
+}
+
+
+def _write(root: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+
+
+def _read(root: Path) -> dict[str, str]:
+    files = (each for each in root.rglob("*") if each.is_file())
+    return {str(each.relative_to(root)): each.read_text() for each in files}
+
+
+@pytest.mark.parametrize("name", ["data", "exec"])
+def test_a_start_on_dockers_directory_changes_nothing(tmp_path: Path, name: str) -> None:
+    node = Node(tmp_path, "foreign")
+    _write(node.root / name, DOCKER)
+
+    ended = subprocess.run(node.command, capture_output=True, text=True, timeout=60, check=False)
+
+    assert 1 == ended.returncode
+    assert f"{name}-root: {node.root / name} is not empty and not Skep's" in ended.stderr
+    assert DOCKER == _read(node.root / name)
+
+
+def test_a_volume_is_never_made_over_files_of_somebody_else(daemon: Node) -> None:
+    _write(daemon.root / "data", {"volumes/theirs/_data/table": "precious"})
+
+    made = daemon.docker("volume", "create", "theirs", check=False)
+    daemon.docker("volume", "prune", "-af")
+
+    assert "holds files that belong to no volume of Skep's" in made.stderr
+    assert {"theirs/_data/table": "precious"} == _read(daemon.root / "data" / "volumes")
+    shutil.rmtree(daemon.root / "data" / "volumes" / "theirs")
+
+
+def test_a_restart_keeps_what_others_put_among_our_containers(killable_daemon: Node) -> None:
+    containers = killable_daemon.root / "data" / "containers"
+    _write(containers, files := {f"{'ab' * 32}/config.v2.json": "{}", "readme": "mine"})
+
+    killable_daemon.kill()
+    killable_daemon.start()
+
+    assert files == _read(containers)
+    shutil.rmtree(containers)

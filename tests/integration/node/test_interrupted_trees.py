@@ -1,0 +1,65 @@
+"""Writable trees whose creation a kill interrupts, at each of its calls in turn."""
+
+import signal
+import subprocess
+import sys
+from contextlib import closing
+from itertools import count
+
+from engine.adapters.images.overlayfs import OverlaySnapshotter
+from tests.integration.node.images import ImageFile, make_layer
+
+_PREPARE_UNTIL_KILLED = """
+import asyncio, itertools, os, pathlib, signal, sys, threading
+from engine.adapters.images.overlayfs import OverlaySnapshotter
+
+calls = itertools.count()
+
+def kill_before_call(frame, event, function):
+    if event == "c_call" and function.__name__ in {"mkdir", "open", "write", "rename"}:
+        if next(calls) == int(sys.argv[2]):
+            os.kill(os.getpid(), signal.SIGKILL)
+
+snapshotter = OverlaySnapshotter(pathlib.Path(sys.argv[1]))
+threading.setprofile(kill_before_call)
+asyncio.run(snapshotter.prepare("tree", [*snapshotter.layers()]))
+"""
+
+
+def is_killed_at(root, call):
+    ended = subprocess.run(
+        [sys.executable, "-c", _PREPARE_UNTIL_KILLED, root, str(call)], check=False
+    )
+    assert ended.returncode in {0, -signal.SIGKILL}
+    return ended.returncode != 0
+
+
+async def test_a_tree_appears_whole_or_not_at_all(tmp_path):
+    (tmp_path / "blob").write_bytes(make_layer([ImageFile("file", b"content")]))
+    with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
+        await snapshotter.unpack(None, tmp_path / "blob")
+
+    for call in count():
+        # A kill during the last sync comes after the rename, and must leave a whole tree.
+        if not is_killed_at(tmp_path, call) or (tmp_path / "roots/tree").exists():
+            break
+        with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
+            await snapshotter.sweep(snapshotter.layers())
+            assert (set(), []) == (snapshotter.known(), [*(tmp_path / "roots").iterdir()]), call
+
+    assert call > 0
+    with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
+        try:
+            assert b"content" == (await snapshotter.mount("tree") / "file").read_bytes()
+        finally:
+            await snapshotter.remove("tree")
+
+
+async def test_a_directory_of_unknown_origin_stays(tmp_path):
+    foreign = tmp_path / "roots" / "foreign"
+    foreign.mkdir(parents=True)
+
+    with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
+        await snapshotter.sweep(set())
+
+    assert foreign.is_dir()

@@ -1,0 +1,86 @@
+"""kill -9 of a container's monitor: the container ends with it, and all say the same of it."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from engine.adapters.runtime.pidfd import start_time
+from tests.integration.node.node import Node, wait_until
+
+_COUNT = "i=0; while :; do i=$((i+1)); echo $i; usleep 1000; done"
+
+
+def _run(node: Node) -> tuple[str, int]:
+    """Start a container that counts; return its id and its process."""
+    ref = node.docker("run", "-d", "busybox", "sh", "-c", _COUNT).stdout.strip()
+    wait_until(lambda: node.docker("logs", ref).stdout.count("\n") > 10, "output")
+    return ref, int(node.docker("inspect", "-f", "{{.State.Pid}}", ref).stdout)
+
+
+def _kill_monitor(directory: Path) -> None:
+    os.kill(json.loads((directory / "monitor.json").read_bytes())["monitor_pid"], signal.SIGKILL)
+
+
+@pytest.mark.parametrize("paused", [False, True])
+def test_container_ends_with_137_and_can_start_again(daemon: Node, *, paused: bool) -> None:
+    """As in Docker; no process runs on unseen, and the log has all that clients were sent."""
+    ref, process = _run(daemon)
+    attached = subprocess.Popen(
+        ["docker", "-H", daemon.url, "attach", "--no-stdin", ref], stdout=subprocess.PIPE, bufsize=0
+    )
+    assert attached.stdout is not None
+    seen = attached.stdout.readline()
+    if paused:
+        daemon.docker("pause", ref)
+
+    _kill_monitor(daemon.root / "exec" / "containers" / ref)
+
+    assert "137\n" == daemon.docker("wait", ref).stdout
+    assert start_time(process) is None
+    seen += attached.communicate(timeout=30)[0]
+    assert 137 == attached.returncode
+    lines = daemon.docker("logs", ref).stdout
+    assert lines.split() == [str(n + 1) for n in range(lines.count("\n"))]
+    assert seen.decode() in lines
+    assert "exited 137" in daemon.docker(
+        "inspect", "-f", "{{.State.Status}} {{.State.ExitCode}}", ref
+    ).stdout  # fmt: skip
+    daemon.docker("start", ref)
+
+
+def test_command_ends_with_137_and_its_container_goes_on(daemon: Node) -> None:
+    """An exec has a monitor of its own."""
+    ref, process = _run(daemon)
+    command = subprocess.Popen(
+        ["docker", "-H", daemon.url, "exec", ref, "sh", "-c", "echo $$; exec sleep 1000"],
+        stdout=subprocess.PIPE,
+    )
+    assert command.stdout is not None
+    number = command.stdout.readline().decode().strip()
+    inside = Path("/proc", str(process), "root", "proc", number, "cmdline")
+    wait_until(lambda: b"1000" in inside.read_bytes(), "the command")
+    (directory,) = (daemon.root / "exec" / "containers" / ref / "exec").iterdir()
+
+    _kill_monitor(directory)
+
+    assert 137 == command.wait(30)
+    wait_until(lambda: not inside.exists() or not inside.read_bytes(), "the command's end")
+    assert start_time(process)
+
+
+def test_monitor_that_dies_with_the_daemon_is_told_at_the_next_start(killable_daemon: Node) -> None:
+    """The container runs on meanwhile, and must not afterwards."""
+    ref, process = _run(killable_daemon)
+    killable_daemon.kill()
+    _kill_monitor(killable_daemon.root / "exec" / "containers" / ref)
+
+    killable_daemon.start()
+
+    assert "137\n" == killable_daemon.docker("wait", ref).stdout
+    assert start_time(process) is None

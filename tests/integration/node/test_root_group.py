@@ -1,0 +1,25 @@
+"""A daemon in a container leaves the root of its control groups to its own containers."""
+
+from __future__ import annotations
+
+import secrets
+import sys
+
+from tests.integration.cluster.lan import run
+from tests.integration.node.booted import control_groups
+
+LEAVE = "from agent.startup.root_group import leave_root_group; leave_root_group()"
+INSIDE = f'mount -t cgroup2 none /sys/fs/cgroup; "$0" -c "{LEAVE}"; grep ^0: /proc/$$/cgroup'
+
+
+def test_all_processes_of_the_container_leave_its_root_group() -> None:
+    group = control_groups() / f"skep-test-{secrets.token_hex(3)}"
+    group.mkdir()
+    enter = ("sh", "-ec", f'echo $$ >{group}/cgroup.procs; exec "$@"', "-")
+    script = f"mount -t tmpfs none /sys/fs/cgroup; {INSIDE}"
+    try:
+        found = run(*enter, "unshare", "--cgroup", "--mount", "sh", "-ec", script, sys.executable)
+    finally:
+        run("rmdir", f"{group}/init", str(group), check=False)
+
+    assert "0::/init\n" == found

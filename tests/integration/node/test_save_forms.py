@@ -1,0 +1,158 @@
+"""A saved archive lists all layers of an image in one form, and stays a valid OCI layout."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import json
+import lzma
+import tarfile
+from collections.abc import AsyncIterator, Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+import zstandard
+
+from engine.images.remove import remove
+from engine.images.save import save
+from tests.integration.node.image_store import NOTHING, Images
+from tests.integration.node.images import ImageFile, ImageSpec, image_config, make_layer
+from tests.integration.node.registry import digest_of
+
+LAYERS = [make_layer([ImageFile(name, name.encode() * 300_000)]) for name in ("base", "top")]
+CONFIG = image_config(ImageSpec([], LAYERS))
+ENCODERS: dict[str, Callable[[bytes], bytes]] = {
+    "plain": bytes,
+    "gzip": lambda layer: gzip.compress(layer, mtime=0),
+    "zstd": zstandard.compress,
+    "xz": lzma.compress,
+}
+OCI = "application/vnd.oci.image"
+
+
+@pytest.fixture
+async def images(tmp_path: Path) -> AsyncIterator[Images]:
+    store = Images(tmp_path)
+    yield store
+    store.snapshotter.close()
+
+
+def encode(forms: Sequence[str]) -> list[bytes]:
+    return [ENCODERS[form](layer) for form, layer in zip(forms, LAYERS, strict=True)]
+
+
+def member_name(digest: str) -> str:
+    return f"blobs/{digest.replace(':', '/')}"
+
+
+def pack(documents: dict[str, Any], blobs: Sequence[bytes]) -> bytes:
+    files = [ImageFile(name, json.dumps(value).encode()) for name, value in documents.items()]
+    return make_layer([*files, *(ImageFile(member_name(digest_of(blob)), blob) for blob in blobs)])
+
+
+def docker_archive(forms: Sequence[str]) -> bytes:
+    config, *layers = (member_name(digest_of(blob)) for blob in (CONFIG, *encode(forms)))
+    item = {"Config": config, "RepoTags": ["app:1"], "Layers": layers}
+    return pack({"manifest.json": [item]}, [CONFIG, *encode(forms)])
+
+
+def oci_archive(forms: Sequence[str]) -> tuple[bytes, str]:
+    """Return an OCI layout and the digest of its manifest, which the store keeps as for a pull."""
+
+    def describe(kind: str, blob: bytes) -> dict[str, Any]:
+        return {"mediaType": f"{OCI}.{kind}", "digest": digest_of(blob), "size": len(blob)}
+
+    layers = [
+        describe(f"layer.v1.tar+{form}".removesuffix("+plain"), blob)
+        for form, blob in zip(forms, encode(forms), strict=True)
+    ]
+    config = describe("config.v1+json", CONFIG)
+    manifest = json.dumps({"schemaVersion": 2, "config": config, "layers": layers}).encode()
+    entry = describe("manifest.v1+json", manifest)
+    entry["annotations"] = {"io.containerd.image.name": "app:1"}
+    index = {"schemaVersion": 2, "manifests": [entry]}
+    return pack({"index.json": index}, [CONFIG, manifest, *encode(forms)]), digest_of(manifest)
+
+
+async def save_app(images: Images) -> tuple[bytes, dict[str, bytes]]:
+    archive = b"".join([chunk async for chunk in save(images.env, ["app:1"])])
+    with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+        return archive, {item.name: tar.extractfile(item).read() for item in tar if item.isfile()}
+
+
+def docker_layers(members: dict[str, bytes]) -> list[bytes]:
+    return [members[name] for name in json.loads(members["manifest.json"])[0]["Layers"]]
+
+
+def oci_layers(members: dict[str, bytes]) -> list[bytes]:
+    """Follow index.json to the layers, and check each digest and size on the way."""
+
+    def read(descriptor: dict[str, Any]) -> bytes:
+        blob = members[member_name(descriptor["digest"])]
+        assert (digest_of(blob), len(blob)) == (descriptor["digest"], descriptor["size"])
+        return blob
+
+    manifest = json.loads(read(json.loads(members["index.json"])["manifests"][0]))
+    return [read(layer) for layer in manifest["layers"]]
+
+
+@pytest.mark.parametrize(
+    ("stored", "saved"),
+    [
+        ("gzip plain", "plain plain"),
+        ("plain gzip", "plain plain"),
+        ("gzip zstd", "plain plain"),
+        ("zstd zstd", "plain plain"),
+        ("xz plain", "plain plain"),
+        ("gzip gzip", "gzip gzip"),
+    ],
+)
+async def test_layers_are_saved_once_and_in_one_form(
+    images: Images, stored: str, saved: str
+) -> None:
+    await images.load(docker_archive(stored.split()))
+
+    _, members = await save_app(images)
+
+    assert docker_layers(members) == oci_layers(members) == encode(saved.split())
+    assert sum(name.startswith("blobs/") for name in members) == 4
+
+
+async def test_original_manifest_keeps_its_digest_beside_the_plain_layers(images: Images) -> None:
+    archive, digest = oci_archive(["gzip", "zstd"])
+    await images.load(archive)
+
+    _, members = await save_app(images)
+
+    assert docker_layers(members) == LAYERS
+    assert oci_layers(members) == encode(["gzip", "zstd"])
+    assert json.loads(members["index.json"])["manifests"][0]["digest"] == digest
+
+
+async def test_manifest_lists_the_layers_of_a_later_load(images: Images) -> None:
+    await images.load(oci_archive(["gzip", "gzip"])[0])
+    await images.load(docker_archive(["plain", "plain"]))
+
+    _, members = await save_app(images)
+
+    assert oci_layers(members) == LAYERS
+
+
+async def test_decompressed_archive_loads_as_the_same_image(images: Images) -> None:
+    await images.load(docker_archive(["gzip", "plain"]))
+    archive, _ = await save_app(images)
+    await remove(images.env, "app:1")
+    assert images.on_disk() == NOTHING
+
+    await images.load(archive)
+
+    assert images.env.store.resolve("app:1").id == digest_of(CONFIG)
+
+
+async def test_xz_layer_is_stored_plain_so_that_a_push_is_valid(images: Images) -> None:
+    await images.load(docker_archive(["xz", "gzip"]))
+
+    layers = [digest_of(blob) for blob in encode(["plain", "gzip"])]
+    assert images.env.store.resolve("app:1").layer_digests == layers
+    assert images.blobs.digests() == {digest_of(CONFIG), *layers}

@@ -1,0 +1,19 @@
+"""Commands with any input and output, while the daemon and monitors are killed."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+
+from tests.integration.node.node import Node
+from tests.streams.soak import Soak
+
+
+def test_no_output_and_no_exit_code_is_lost(killable_daemon: Node) -> None:
+    """Some seconds of `python -m tests.streams`; the package says what counts as lost."""
+    soak = Soak(killable_daemon, seed=7, pace_s=1)
+
+    asyncio.run(soak.run(range(16), math.inf, workers=4))
+
+    assert [] == soak.failures
+    assert 16 == soak.ends.total()

@@ -1,0 +1,36 @@
+"""The Python distribution, installed away from the checkout."""
+
+from __future__ import annotations
+
+import sys
+import sysconfig
+from pathlib import Path
+
+import pytest
+
+from tests.integration.cluster.lan import run
+from tests.integration.node.conftest import new_node, with_busybox
+from tests.integration.node.debian import REPOSITORY
+
+
+@pytest.mark.timeout(600)
+def test_installation_from_a_git_address_runs_a_container(tmp_path: Path, monkeypatch) -> None:
+    if not (REPOSITORY / ".git").exists():
+        pytest.skip("needs the repository")
+    home = tmp_path / "venv"
+    python = str(home / "bin/python")
+    monkeypatch.chdir(tmp_path)
+    run(sys.executable, "-m", "venv", "--without-pip", str(home))
+    run(sys.executable, "-m", "pip", "--python", python, "install", "--no-deps", "--no-compile",
+        f"git+file://{REPOSITORY}")  # fmt: skip
+    # The libraries of this environment, without its link to the checkout.
+    (site,) = home.glob("lib/*/site-packages")
+    (site / "libraries.pth").write_text(sysconfig.get_path("purelib"))
+    monkeypatch.setattr(sys, "executable", python)
+
+    with with_busybox(new_node()) as node:
+        assert "hi\n" == node.docker("run", "--rm", "busybox", "echo", "hi").stdout
+
+    assert run(python, "-c", "import agent; print(agent.__file__)").startswith(str(home))
+    assert "Skep can run here." in run(str(home / "bin/skep"), "check")
+    assert {"skep.service", "docs"} <= {each.name for each in (home / "share/skep").iterdir()}
