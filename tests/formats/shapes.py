@@ -50,6 +50,9 @@ FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
     ),
 }  # fmt: skip
 
+# Class names are not stored. This maps a renamed class to its name in tests/data/formats.
+RENAMED: Mapping[str, str] = {}
+
 Shape = dict[str, str]
 """By `Struct.field`: the type, and a `?` behind it where the field may lack."""
 
@@ -65,11 +68,11 @@ def shape_of(roots: tuple[type[Struct], ...]) -> Shape:
             continue
         seen.add(kind)
         if issubclass(kind, Enum):
-            found[kind.__name__] = " ".join(sorted(str(each.value) for each in kind))
+            found[_name(kind)] = " ".join(sorted(str(each.value) for each in kind))
             continue
         for order, field in enumerate(structs.fields(kind)):
             place = f"[{order}]" if kind.__struct_config__.array_like else ""
-            name = f"{kind.__name__}{place}.{field.encode_name}"
+            name = f"{_name(kind)}{place}.{field.encode_name}"
             found[name] = f"{_name(field.type)}{'' if field.required else '?'}"
             waiting += _within(field.type)
     return found
@@ -87,7 +90,8 @@ def _name(kind: Any) -> str:
         return " | ".join(sorted(map(repr, parts)))
     if origin is not None:
         return f"{origin.__name__}[{', '.join(_name(part) for part in parts)}]"
-    return getattr(kind, "__name__", str(kind))
+    name = getattr(kind, "__name__", str(kind))
+    return RENAMED.get(name, name)
 
 
 def _within(kind: Any) -> Iterator[type]:
