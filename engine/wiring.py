@@ -63,7 +63,7 @@ from engine.builder.sources.disk import BuildSourcesOnDisk
 from engine.builder.sources.fetch import Sources
 from engine.builder.sources.uploaded_contexts import UploadedContexts
 from engine.builder.subrequests import answer
-from engine.containers.env import ContainersEnv, HostPorts, InsightPorts
+from engine.containers.env import ContainersEnv
 from engine.containers.etc import host_gateway
 from engine.containers.live import LiveContainers
 from engine.containers.restore import restore as restore_containers
@@ -206,16 +206,9 @@ async def _compose(settings: LiveSettings, resources: AsyncExitStack, cluster: C
     store = ContainerStore(records)
     networks = _networks(settings, resources, records, events)
     overlay = _overlay(settings, resources, networks)
-    nouns = ContainersEnv(
-        settings=settings,
-        store=store,
-        live=LiveContainers(),
-        images=_images(settings, resources, records, events, clock, store, await host.machine()),
-        volumes=_volumes(settings, resources, records, events, clock),
-        networks=networks,
-        events=events,
-        host=_host_ports(settings, resources, clock),
-    )
+    images = _images(settings, resources, records, events, clock, store, await host.machine())
+    volumes = _volumes(settings, resources, records, events, clock)
+    nouns = _containers(resources, store, images, volumes, networks)
     builder = _builder(nouns, resources, records)
     system = SystemEnv(
         settings=settings,
@@ -343,7 +336,14 @@ def _gateway(env: OverlayEnv) -> NodeGateway:
     return Gateway(env, proxy, clock)
 
 
-def _host_ports(settings: LiveSettings, resources: AsyncExitStack, clock: Clock) -> HostPorts:
+def _containers(
+    resources: AsyncExitStack,
+    store: ContainerStore,
+    images: ImagesEnv,
+    volumes: VolumesEnv,
+    networks: NetworksEnv,
+) -> ContainersEnv:
+    settings = images.settings
     roots = settings.current
     owner = containers_root(roots)
     rootfs = RootfsFiles(owner)
@@ -354,22 +354,27 @@ def _host_ports(settings: LiveSettings, resources: AsyncExitStack, clock: Clock)
     resources.callback(rotator.close)
     delivery = LogServers()
     resources.callback(delivery.close)
-    return HostPorts(
+    return ContainersEnv(
+        settings=settings,
+        store=store,
+        live=LiveContainers(),
+        images=images,
+        volumes=volumes,
+        networks=networks,
+        events=images.events,
+        clock=images.clock,
         monitor=Conmon(settings),
         runtime=Runc(settings),
         rootfs=rootfs,
         bundles=BundleDirectories(settings),
         files=DiskContainerFiles(roots.data_root, owner=owner),
-        clock=clock,
         facts=KernelFacts(),
-        insight=InsightPorts(
-            logs=logs,
-            rotator=rotator,
-            delivery=delivery,
-            processes=HostProcesses(),
-            stats=KernelStatsFiles(),
-            trees=ContainerTrees(rootfs),
-        ),
+        logs=logs,
+        log_rotator=rotator,
+        log_delivery=delivery,
+        processes=HostProcesses(),
+        stats=KernelStatsFiles(),
+        trees=ContainerTrees(rootfs),
     )
 
 
@@ -381,9 +386,7 @@ def _builder(containers: ContainersEnv, resources: AsyncExitStack, records: Reco
     resources.callback(mounts.close)
     files = BuildFilesOnDisk(roots.data_root / "build" / "files")
     resources.callback(files.close)
-    sources = BuildSourcesOnDisk(
-        roots.data_root / "build" / "sources", files, containers.host.clock
-    )
+    sources = BuildSourcesOnDisk(roots.data_root / "build" / "sources", files, containers.clock)
     resources.callback(sources.close)
     return BuildEnv(
         containers=containers,
@@ -394,8 +397,8 @@ def _builder(containers: ContainersEnv, resources: AsyncExitStack, records: Reco
         groups=KernelBuildGroups(roots.exec_root / "build-groups"),
         mounts=mounts,
         cache=BuildCache(records, containers.images.store),
-        folders=CacheFolders(records, mounts, containers.host.clock),
-        running=RunningSteps(containers.host.facts.facts().cpus),
+        folders=CacheFolders(records, mounts, containers.clock),
+        running=RunningSteps(containers.facts.facts().cpus),
     )
 
 
@@ -405,7 +408,7 @@ def _build_services(
     """Return the build services for clients with BuildKit, and for those without it."""
     containers = env.containers
     root = containers.settings.current.data_root / "build"
-    uploads = UploadedContexts(root / "uploads", containers.host.insight.trees)
+    uploads = UploadedContexts(root / "uploads", containers.trees)
     resources.callback(uploads.close)
     server = DeferredBuildServer(
         Builder(
@@ -432,7 +435,7 @@ def _build_services(
         uploads=uploads,
         sessions=server,
         running=NamedBuilds(),
-        clock=containers.host.clock,
+        clock=containers.clock,
         platform=containers.images.platform,
     )
     return classic, server

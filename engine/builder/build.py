@@ -37,7 +37,7 @@ async def build(
     follows.
     Errors:  DockerfileError, StepFailed, and what client, registry and disk raise.
     """
-    now_ns = env.containers.host.clock.now_ns
+    now_ns = env.containers.clock.now_ns
     begun_ns, sources = now_ns(), Sources(env, client, journal)
     try:
         client = await with_context(request, client, sources)
@@ -67,7 +67,7 @@ async def _build(
     begun_ns: int,
 ) -> tuple[BuiltImage, ...]:
     """Return an image for each platform, followed by the stages that the build exports."""
-    dockerfile, now_ns = definition.dockerfile, env.containers.host.clock.now_ns
+    dockerfile, now_ns = definition.dockerfile, env.containers.clock.now_ns
     images = BaseImages(env, request, client, journal)
     folders = ClientFolders(client, journal, now_ns)
 

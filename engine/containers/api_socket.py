@@ -30,7 +30,7 @@ async def redirect_docker_socket(
     asked = sorted({mount.source for mount in mounts if is_docker_socket(mount)})
     if not own or not asked:
         return mounts, []
-    present = await env.host.files.resolve_sockets(asked)
+    present = await env.files.resolve_sockets(asked)
     foreign = [] if is_task else [path for path, real in present.items() if real not in own]
     replaced = {path for path in asked if path not in foreign and present.get(path) not in own}
     redirected = [
@@ -51,12 +51,12 @@ async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> No
     binds = [mount for mount in record.mounts if may_be_socket(mount, own)]
     if not binds:
         return
-    sockets = await env.host.files.resolve_sockets([mount.source for mount in binds])
+    sockets = await env.files.resolve_sockets([mount.source for mount in binds])
     for mount in binds:
         if sockets.get(mount.source) not in own:
             continue
         try:
-            await env.host.files.remount_socket(
+            await env.files.remount_socket(
                 record.state.pid, mount.source, mount.destination, read_only=mount.read_only
             )
         except Internal as error:

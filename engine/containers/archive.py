@@ -47,7 +47,7 @@ async def path_stat(env: ContainersEnv, ref: str, path: str) -> str:
     record = env.store.resolve(ref)
     place = absolute(path)
     async with tree_view(env, record) as view:
-        facts = await _found(env.host.insight.trees.stat(view, place), path, ref)
+        facts = await _found(env.trees.stat(view, place), path, ref)
     return _header(place, facts)
 
 
@@ -59,7 +59,7 @@ async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, Asy
     record = env.store.resolve(ref)
     place = absolute(path)
     name = base_name(place)
-    trees = env.host.insight.trees
+    trees = env.trees
     (facts, chunks), stack = await lend(
         env, record, lambda view: _found(trees.pack(view, place, name), path, ref)
     )
@@ -99,7 +99,7 @@ async def _put(
             owner = (user.uid, user.gid)
         order = PlaceOrder(path, options.no_overwrite_dir_non_dir, owner)
         try:
-            await _found(env.host.insight.trees.place(view, order, chunks), path, ref)
+            await _found(env.trees.place(view, order, chunks), path, ref)
         except TreeReadOnly as error:
             if _is_in_mount(record, path):
                 raise

@@ -165,7 +165,7 @@ async def _join(env: ContainersEnv, container_id: str, client: Duplex) -> Monito
     live = env.live.of(container_id)
     record = env.store.find(container_id)
     if record is not None and record.state.has_process and live.monitored is not None:
-        return await env.host.monitor.attach(live.monitored.directory)
+        return await env.monitor.attach(live.monitored.directory)
     waiter = _StartWaiter()
     live.attachers.append(waiter)
     removed = live.removed.expect()
@@ -193,7 +193,7 @@ async def _join_late(
     async with live.lock:
         record, monitored = env.store.find(container_id), live.monitored
     if record is not None and record.state.has_process and monitored is not None:
-        await waiter.connected(lambda: env.host.monitor.attach(monitored.directory))
+        await waiter.connected(lambda: env.monitor.attach(monitored.directory))
 
 
 class _StartWaiter:

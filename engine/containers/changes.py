@@ -23,7 +23,7 @@ async def changes(env: ContainersEnv, ref: str) -> list[FilesystemChange] | None
     Errors:  NoSuchContainer.
     """
     record = env.store.resolve(ref)
-    found = await env.host.insight.trees.changes(layer_paths(env, record))
+    found = await env.trees.changes(layer_paths(env, record))
     return [FilesystemChange(each.path, each.kind) for each in found] or None
 
 

@@ -166,11 +166,11 @@ async def _make_record(
     if host_config.PortBindings and is_own and not may_publish(env.networks, endpoints):
         warnings.append("Published ports are discarded: no network of the container publishes any")
     path, args = command_line(config)
-    log_path = env.host.files.directory(container_id) / f"{container_id}.log"
+    log_path = env.files.directory(container_id) / f"{container_id}.log"
     record = ContainerRecord(
         id=container_id,
         name=name,
-        created_ns=env.host.clock.now_ns(),
+        created_ns=env.clock.now_ns(),
         image_id=image.id,
         image_ref=request.Image,
         chain_ids=image.chain_ids,
@@ -277,14 +277,14 @@ async def _check_sources(env: ContainersEnv, mounts: list[MountRecord]) -> list[
     data_root = str(env.settings.current.data_root)
     hints = {mount.source: data_root_hint(mount.source, data_root) for mount in binds}
     strict = [mount.source for mount in binds if not mount.make_source]
-    for path in await env.host.files.missing(strict) if strict else []:
+    for path in await env.files.missing(strict) if strict else []:
         raise InvalidArgument(
             f'invalid mount config for type "bind": bind source path does not exist: {path}'
             + (f" ({hints[path]})" if hints[path] else "")
         )
     lenient = [mount.source for mount in binds if mount.make_source]
     if lenient:
-        await env.host.files.make_directories(lenient)
+        await env.files.make_directories(lenient)
     return [hint for hint in hints.values() if hint]
 
 
@@ -313,7 +313,7 @@ def _with_joined_ids(env: ContainersEnv, host_config: HostConfig) -> HostConfig:
 
 def _with_defaults(env: ContainersEnv, asked: HostConfig) -> HostConfig:
     """Return the host configuration with the daemon's defaults, as inspect shows it."""
-    settings, facts = env.settings.current, env.host.facts.facts()
+    settings, facts = env.settings.current, env.facts.facts()
     runtime = _SHIMS.get(asked.Runtime, asked.Runtime) or settings.default_runtime
     if runtime not in settings.runtimes:
         raise InvalidArgument(f"unknown or invalid runtime name: {runtime}")
@@ -342,7 +342,7 @@ def _hostname(
     if config.Hostname:
         return config.Hostname
     if host_config.NetworkMode == "host" or host_config.UTSMode == "host":
-        return env.host.files.hostname()
+        return env.files.hostname()
     if create_checks.joined_container(host_config.NetworkMode):
         return ""
     return short_id(container_id)

@@ -63,7 +63,7 @@ async def erase(env: ContainersEnv, record: ContainerRecord) -> None:
         await asyncio.shield(live.teardown)
     await finish_delivery(env, record)
     await env.images.snapshotter.remove(record.id)
-    await env.host.files.remove(record.id)
+    await env.files.remove(record.id)
     await env.store.drop(record.id)
     env.live.forget(record.id)
 

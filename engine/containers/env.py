@@ -1,4 +1,4 @@
-"""The environment of the verbs on containers."""
+"""The dependencies of container operations."""
 
 from __future__ import annotations
 
@@ -25,34 +25,8 @@ from process.clock import Clock
 
 
 @dataclass(frozen=True, slots=True)
-class InsightPorts:
-    """The ports that clients use to examine containers: logs, process lists, files."""
-
-    logs: LogFiles
-    rotator: LogRotator
-    delivery: LogDelivery
-    processes: Processes
-    stats: StatsFiles
-    trees: Trees
-
-
-@dataclass(frozen=True, slots=True)
-class HostPorts:
-    """The ports to the machine that runs containers."""
-
-    monitor: Monitor
-    runtime: Runtime
-    rootfs: Rootfs
-    bundles: Bundles
-    files: ContainerFiles
-    clock: Clock
-    facts: HostFacts
-    insight: InsightPorts
-
-
-@dataclass(frozen=True, slots=True)
 class ContainersEnv:
-    """The ports of the container verbs."""
+    """The stores and ports that container operations use."""
 
     settings: LiveSettings
     store: ContainerStore
@@ -61,4 +35,16 @@ class ContainersEnv:
     volumes: VolumesEnv
     networks: NetworksEnv
     events: EventBus
-    host: HostPorts
+    clock: Clock
+    monitor: Monitor
+    runtime: Runtime
+    rootfs: Rootfs
+    bundles: Bundles
+    files: ContainerFiles
+    facts: HostFacts
+    logs: LogFiles
+    log_rotator: LogRotator
+    log_delivery: LogDelivery
+    processes: Processes
+    stats: StatsFiles
+    trees: Trees

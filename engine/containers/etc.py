@@ -35,9 +35,9 @@ async def write_etc_files(
     The directory is created in any case: it holds the log.
     """
     if joined_container(record.host_config.NetworkMode) is not None:
-        await env.host.files.write(record.id, {})
+        await env.files.write(record.id, {})
         return
-    await env.host.files.write(
+    await env.files.write(
         record.id,
         {
             HOSTS: _hosts(env, record, sandbox),
@@ -66,8 +66,8 @@ async def note_addresses(
         was = resolv_conf_text(env, before, before.endpoints)
         return resolv_conf_text(env, after, after.endpoints) if text == was else text
 
-    await env.host.files.edit(after.id, HOSTS, hosts)
-    await env.host.files.edit(after.id, RESOLV_CONF, resolver)
+    await env.files.edit(after.id, HOSTS, hosts)
+    await env.files.edit(after.id, RESOLV_CONF, resolver)
 
 
 def _addresses(env: ContainersEnv, endpoints: Mapping[str, EndpointSettings]) -> list[str]:
@@ -92,7 +92,7 @@ def etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
     owner = env.store.resolve(ref) if ref is not None else record
     if owner.id != record.id and joined_container(owner.host_config.NetworkMode) is not None:
         return etc_paths(env, owner)
-    directory = env.host.files.directory(owner.id)
+    directory = env.files.directory(owner.id)
     return {f"/etc/{name}": str(directory / name) for name in (RESOLV_CONF, HOSTNAME, HOSTS)}
 
 
@@ -102,7 +102,7 @@ def _hosts(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None)
         # A container in the host's network uses the host's names; the user's lines follow them.
         own = hosts_file("", "", [], extra, "127.0.0.1")
         added = own.splitlines()[len(hosts_file("", "", []).splitlines()) :]
-        return "\n".join([env.host.files.host_hosts().rstrip("\n"), *added]) + "\n"
+        return "\n".join([env.files.host_hosts().rstrip("\n"), *added]) + "\n"
     addresses = _addresses(env, sandbox.endpoints)
     own = next((each.Gateway for each in sandbox.endpoints.values() if each.Gateway), "")
     gateway = host_gateway(env, own)
@@ -130,9 +130,9 @@ def resolv_conf_text(
     """Return /etc/resolv.conf, with the engine's resolver if the container has one."""
     settings, asked = env.settings.current, record.host_config
     has_resolver = any(each.DNSNames for each in endpoints.values())
-    host_text = env.host.files.host_resolv_conf()
+    host_text = env.files.host_resolv_conf()
     if not has_resolver and asked.NetworkMode != "host" and names_stub_alone(host_text):
-        host_text = env.host.files.text(_BEHIND_STUB) or host_text
+        host_text = env.files.text(_BEHIND_STUB) or host_text
     return resolv_conf(
         host_text,
         asked.Dns or settings.dns,

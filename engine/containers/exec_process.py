@@ -39,7 +39,7 @@ async def prepare_process(
         privileged=request.Privileged,
         console_size=console_size,
     )
-    directory = await env.host.bundles.write_exec(record.id, instance.id, process)
+    directory = await env.bundles.write_exec(record.id, instance.id, process)
     return ExecOrder(
         container_id=record.id,
         exec_id=instance.id,
@@ -54,7 +54,7 @@ async def find_exec_user(env: ContainersEnv, record: ContainerRecord, spec: str)
     """Look "user:group" up in a running container. Errors: InvalidArgument."""
     root = env.images.snapshotter.root(record.id)
     passwd, group = await asyncio.gather(
-        env.host.rootfs.read(root, "/etc/passwd"), env.host.rootfs.read(root, "/etc/group")
+        env.rootfs.read(root, "/etc/passwd"), env.rootfs.read(root, "/etc/group")
     )
     return resolve_user(spec, passwd, group, record.host_config.GroupAdd)
 
@@ -71,7 +71,7 @@ def _container(env: ContainersEnv, record: ContainerRecord, user: User) -> SpecI
         rootfs=str(env.images.snapshotter.root(record.id)),
         user=user,
         hostname=record.config.Hostname,
-        facts=env.host.facts.facts(),
+        facts=env.facts.facts(),
         namespaces=Namespaces(),
         cgroups_path="",
         default_ulimits=settings.default_ulimits,

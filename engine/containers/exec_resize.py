@@ -27,7 +27,7 @@ async def exec_resize(env: ContainersEnv, exec_id: str, height: int, width: int)
     if instance.state.phase is not ExecPhase.RUNNING or instance.directory is None:
         raise Conflict(f"cannot resize a stopped exec instance: {exec_id}")
     if instance.request.Tty:
-        await asyncio.to_thread(env.host.monitor.resize, instance.directory, height, width)
+        await asyncio.to_thread(env.monitor.resize, instance.directory, height, width)
 
 
 async def _until_started(instance: ExecInstance) -> None:

@@ -147,8 +147,8 @@ async def _run(
             outcome.cancel()
     if monitored is not None:
         await _watch(env, instance, monitored)
-    await env.host.bundles.remove_exec(instance.container_id, instance.id)
-    await env.host.clock.sleep(_REMEMBERED_S)
+    await env.bundles.remove_exec(instance.container_id, instance.id)
+    await env.clock.sleep(_REMEMBERED_S)
     drop_instance(env, instance)
 
 
@@ -162,7 +162,7 @@ async def _start(
     publish(env, record, instance, f"exec_start: {' '.join(instance.command)}")
     try:
         order = await prepare_process(env, record, instance, size)
-        monitored, stream = await env.host.monitor.exec(order)
+        monitored, stream = await env.monitor.exec(order)
     except SkepError as error:
         exit_code = error.exit_code if isinstance(error, RuntimeFailed) else _NOT_STARTED
         _finish(env, instance, ExecEvent.FAILED, exit_code)
@@ -176,10 +176,10 @@ async def _start(
 
 
 async def _watch(env: ContainersEnv, instance: ExecInstance, monitored: Monitored) -> None:
-    seen = await env.host.monitor.wait(monitored)
+    seen = await env.monitor.wait(monitored)
     if seen.exit_code is None:
         # Without its monitor, its output and exit code would be lost.
-        env.host.runtime.kill_group(monitored.pid)
+        env.runtime.kill_group(monitored.pid)
     exit_code = _KILLED if seen.exit_code is None else seen.exit_code
     _finish(env, instance, ExecEvent.EXITED, exit_code)
     if (record := env.store.find(instance.container_id)) is not None:

@@ -12,6 +12,6 @@ from engine.containers.tree_view import LentChunks, lend
 async def export(env: ContainersEnv, ref: str) -> AsyncIterator[bytes]:
     """Return the tar. Errors: NoSuchContainer, NoTree."""
     record = env.store.resolve(ref)
-    chunks, stack = await lend(env, record, env.host.insight.trees.pack_tree, mounts=False)
+    chunks, stack = await lend(env, record, env.trees.pack_tree, mounts=False)
     notify(env, record, "export")
     return LentChunks(chunks, stack)

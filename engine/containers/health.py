@@ -53,8 +53,8 @@ async def _watch(env: ContainersEnv, container_id: str, started_ns: int, probe: 
     """Probe until this run of the container ends, except while it is frozen."""
     while (record := _same_run(env, container_id, started_ns)) is not None:
         health = record.health or HealthState()
-        ran_ns = env.host.clock.now_ns() - started_ns
-        await env.host.clock.sleep(delay_ns(health, probe, ran_ns) / _SECOND_NS)
+        ran_ns = env.clock.now_ns() - started_ns
+        await env.clock.sleep(delay_ns(health, probe, ran_ns) / _SECOND_NS)
         record = _same_run(env, container_id, started_ns)
         if record is None or record.state.status is not Status.RUNNING:
             continue
@@ -99,7 +99,7 @@ async def _write(env: ContainersEnv, record: ContainerRecord) -> None:
 
 async def _run(env: ContainersEnv, record: ContainerRecord, probe: Probe) -> ProbeResult:
     """Run a probe to its end or time-out; it does not appear among the container's execs."""
-    start_ns = env.host.clock.now_ns()
+    start_ns = env.clock.now_ns()
     request = ExecCreateRequest(Cmd=probe.command, AttachStdout=True, AttachStderr=True)
     instance = ExecInstance(id=new_id(), container_id=record.id, request=request)
     words = " ".join(probe.command)
@@ -107,15 +107,15 @@ async def _run(env: ContainersEnv, record: ContainerRecord, probe: Probe) -> Pro
     publish(env, record, instance, f"exec_start: {words}")
     try:
         order = await prepare_process(env, record, instance, None)
-        monitored, stream = await env.host.monitor.exec(order)
+        monitored, stream = await env.monitor.exec(order)
         exit_code, output = await _follow(env, monitored, stream, probe)
         publish(env, record, instance, "exec_die", exitCode=str(exit_code))
     except SkepError as error:
         exit_code, output = NO_EXIT_CODE, error.message
     finally:
-        await env.host.bundles.remove_exec(record.id, instance.id)
+        await env.bundles.remove_exec(record.id, instance.id)
     return ProbeResult(
-        start_ns=start_ns, end_ns=env.host.clock.now_ns(), exit_code=exit_code, output=output
+        start_ns=start_ns, end_ns=env.clock.now_ns(), exit_code=exit_code, output=output
     )
 
 
@@ -125,17 +125,17 @@ async def _follow(
     """Return exit code and output; a probe that takes too long is killed."""
     output = bytearray()
     reading = asyncio.ensure_future(_gather(env, monitored, stream, output))
-    timing = asyncio.ensure_future(env.host.clock.sleep(probe.timeout_ns / _SECOND_NS))
+    timing = asyncio.ensure_future(env.clock.sleep(probe.timeout_ns / _SECOND_NS))
     try:
         await asyncio.wait({reading, timing}, return_when=asyncio.FIRST_COMPLETED)
         if reading.done():
             return reading.result(), clipped(bytes(output))
-        env.host.runtime.kill_group(monitored.pid)
+        env.runtime.kill_group(monitored.pid)
         await asyncio.wait({reading}, timeout=_END_TIMEOUT_S)
         return NO_EXIT_CODE, timed_out_text(probe, bytes(output))
     finally:
         if not reading.done():
-            env.host.runtime.kill_group(monitored.pid)
+            env.runtime.kill_group(monitored.pid)
         reading.cancel()
         timing.cancel()
         if stream is not None:
@@ -148,5 +148,5 @@ async def _gather(
 ) -> int:
     while stream is not None and (piece := await stream.read()) is not None:
         output += piece[1][: _KEPT_BYTES - len(output)]
-    seen = await env.host.monitor.wait(monitored)
+    seen = await env.monitor.wait(monitored)
     return NO_EXIT_CODE if seen.exit_code is None else seen.exit_code

@@ -26,7 +26,7 @@ def check_host(env: ContainersEnv, host: HostConfig) -> tuple[HostConfig, list[s
 
     Errors:  InvalidArgument.
     """
-    facts, settings = env.host.facts.facts(), env.settings.current
+    facts, settings = env.facts.facts(), env.settings.current
     if settings.id_maps is not None:
         check_remapped(host)
     host, warnings = check_limits(host, facts)
@@ -57,9 +57,9 @@ def cgroup_of(env: ContainersEnv, host: HostConfig, container_id: str) -> str:
     Errors:  InvalidArgument; SliceNotActive: the container would escape the slice's limits.
     """
     parent = host.CgroupParent or env.settings.current.cgroup_parent
-    systemd = env.host.facts.facts().has_systemd_cgroups
+    systemd = env.facts.facts().has_systemd_cgroups
     path = cgroups_path(parent, container_id, systemd=systemd)
-    if not systemd and is_slice(parent) and not env.host.facts.is_slice_active(slice_path(parent)):
+    if not systemd and is_slice(parent) and not env.facts.is_slice_active(slice_path(parent)):
         raise SliceNotActive(parent)
     return path
 
@@ -68,4 +68,4 @@ def default_cgroupns_mode(env: ContainersEnv) -> str:
     """Return the operator's choice; without one, private under cgroup v2 and host under v1."""
     if env.settings.current.default_cgroupns_mode:
         return env.settings.current.default_cgroupns_mode
-    return "private" if env.host.facts.facts().cgroup_version == 2 else "host"
+    return "private" if env.facts.facts().cgroup_version == 2 else "host"

@@ -90,7 +90,7 @@ async def sizes(env: ContainersEnv, record: ContainerRecord) -> tuple[int, int]:
 
 def show(env: ContainersEnv, record: ContainerRecord) -> ContainerInspectResponse:
     """Return everything about a container that is known from memory."""
-    files = env.host.files.directory(record.id)
+    files = env.files.directory(record.id)
     started_once = record.state.started_ns > 0
     live = env.live.of(record.id)
     driver_data = env.images.snapshotter.driver_data(record.id, record.chain_ids)

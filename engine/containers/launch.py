@@ -63,7 +63,7 @@ async def _bring_up(
     rooted, sandbox = await _both(_open_root(env, record), open_network(env, record))
     spec = await bundle_spec(env, record, rooted, sandbox)
     _, bundle = await asyncio.gather(
-        write_etc_files(env, record, sandbox), env.host.bundles.write(record.id, spec)
+        write_etc_files(env, record, sandbox), env.bundles.write(record.id, spec)
     )
     config = record.config
     order = MonitorOrder(
@@ -76,9 +76,9 @@ async def _bring_up(
         leave_stdin_open=config.OpenStdin and not config.StdinOnce,
     )
     with live.mark_launching():
-        monitored = await env.host.monitor.create(order)
+        monitored = await env.monitor.create(order)
         await _connect_attachers(env, record.id, live, monitored)
-        await env.host.runtime.start(order.runtime, record.id)
+        await env.runtime.start(order.runtime, record.id)
     return sandbox, monitored
 
 
@@ -113,7 +113,7 @@ async def _connect_attachers(
     for each in waiting:
         try:
             async with asyncio.timeout(_ATTACH_TIMEOUT_S):
-                await each.connected(lambda: env.host.monitor.attach(monitored.directory))
+                await each.connected(lambda: env.monitor.attach(monitored.directory))
         except (SkepError, OSError, TimeoutError) as error:
             # A client that has left must not prevent the start.
             log.info("container.attach_failed", container_id=container_id, reason=str(error))
@@ -130,7 +130,7 @@ def _running(
         exit_code=0,
         error="",
         oom_killed=False,
-        started_ns=env.host.clock.now_ns(),
+        started_ns=env.clock.now_ns(),
     )
     return replace(
         record,
@@ -161,6 +161,6 @@ async def _fall_back(env: ContainersEnv, record: ContainerRecord, error: BaseExc
         pid=0,
         exit_code=code,
         error=error.message if isinstance(error, SkepError) else str(error),
-        finished_ns=env.host.clock.now_ns() if record.state.started_ns else 0,
+        finished_ns=env.clock.now_ns() if record.state.started_ns else 0,
     )
     await env.store.put(replace(record, state=state))

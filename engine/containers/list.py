@@ -63,7 +63,7 @@ async def list_containers(
         records = heapq.nlargest(limit, records, key=_created)
     else:
         records = sorted(records, key=_created, reverse=True)
-    now_ns = env.host.clock.now_ns()
+    now_ns = env.clock.now_ns()
     rows = [_row(env, record, now_ns, health=health) for record in records]
     if link_names := _link_names(env):
         rows = [replace(row, Names=[*row.Names, *link_names.get(row.Id, ())]) for row in rows]

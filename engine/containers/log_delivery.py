@@ -56,7 +56,7 @@ async def reach_server(env: ContainersEnv, record: ContainerRecord) -> None:
     if not servers or servers[0].may_be_absent:
         return
     try:
-        link = await env.host.insight.delivery.connect(servers)
+        link = await env.log_delivery.connect(servers)
     except Unavailable as error:
         raise ServerUnreachable(error.message) from error
     link.close()
@@ -96,7 +96,7 @@ class Delivery:
     def __init__(self, env: ContainersEnv, record: ContainerRecord) -> None:
         self._env = env
         self._record = record
-        self._ports: LogDelivery = env.host.insight.delivery
+        self._ports: LogDelivery = env.log_delivery
         self._path = Path(record.log_path)
         self._outbox: deque[bytes] = deque()
         self._lines = LineReader()
@@ -122,7 +122,7 @@ class Delivery:
             await asyncio.wait({self._task})
 
     async def _run(self) -> None:
-        cursor = await self._env.host.insight.logs.open(self._path, follow=False)
+        cursor = await self._env.logs.open(self._path, follow=False)
         try:
             await self._go_on(cursor)
             write = self._writer()
@@ -164,7 +164,7 @@ class Delivery:
         finally:
             exited.cancel()
             grown.cancel()
-        await self._env.host.clock.sleep(_GATHER_S)
+        await self._env.clock.sleep(_GATHER_S)
         return True
 
     def _is_running(self) -> bool:
@@ -207,7 +207,7 @@ class Delivery:
                 if failures == 1:
                     log.warning("log.not_sent", reason=error.message, **self._names())
                 self._is_stuck.set()
-                await self._env.host.clock.sleep(_RETRY.wait_s(failures, 0.0))
+                await self._env.clock.sleep(_RETRY.wait_s(failures, 0.0))
         if failures:
             self._is_stuck.clear()
             log.info("log.sent_again", **self._names())

@@ -51,7 +51,7 @@ async def finish_rotating(env: ContainersEnv, record: ContainerRecord) -> None:
     """Clean up after a rotation that the container's end interrupted. Errors: Internal."""
     rotation = rotation_of(record.host_config.LogConfig)
     if rotation is not None and record.log_path:
-        await env.host.insight.rotator.finish(Path(record.log_path), rotation.max_files)
+        await env.log_rotator.finish(Path(record.log_path), rotation.max_files)
 
 
 async def keep_rotating(
@@ -67,11 +67,11 @@ async def keep_rotating(
                 await _rotate(env, path, rotation, monitored)
         except SkepError as error:
             log.warning("log.not_rotated", container_id=record.id, reason=error.message)
-            await env.host.clock.sleep(_AFTER_FAILURE_S)
+            await env.clock.sleep(_AFTER_FAILURE_S)
 
 
 async def _wait_for_bound(env: ContainersEnv, path: Path, rotation: Rotation) -> None:
-    files = env.host.insight.rotator
+    files = env.log_rotator
     while True:
         # Requested before the check, so that writes in between are not missed.
         grown = files.expect_growth(path)
@@ -82,30 +82,30 @@ async def _wait_for_bound(env: ContainersEnv, path: Path, rotation: Rotation) ->
             await grown
         finally:
             grown.cancel()
-        await env.host.clock.sleep(min(max(left / _BYTES_PER_S, _SHORTEST_S), _LONGEST_S))
+        await env.clock.sleep(min(max(left / _BYTES_PER_S, _SHORTEST_S), _LONGEST_S))
 
 
 async def _rotate(env: ContainersEnv, path: Path, rotation: Rotation, monitored: Monitored) -> None:
-    await env.host.insight.rotator.set_aside(path)
+    await env.log_rotator.set_aside(path)
     await _reopen(env, path, monitored)
     await _settle(env, path, rotation)
 
 
 async def _reopen(env: ContainersEnv, path: Path, monitored: Monitored) -> None:
     """Order the monitor to open a new log; it may take long on a busy machine."""
-    env.host.monitor.reopen_log(monitored.directory)
+    env.monitor.reopen_log(monitored.directory)
     await _until_reopened(env, path)
 
 
 async def _until_reopened(env: ContainersEnv, path: Path) -> None:
     for _ in range(_REOPEN_LOOKS):
-        if not await env.host.insight.rotator.is_due(path):
+        if not await env.log_rotator.is_due(path):
             return
-        await env.host.clock.sleep(_REOPEN_POLL_S)
+        await env.clock.sleep(_REOPEN_POLL_S)
 
 
 async def _settle(env: ContainersEnv, path: Path, rotation: Rotation) -> None:
-    files = env.host.insight.rotator
+    files = env.log_rotator
     # The monitor writes to the renamed file until it has opened the new one.
     if not await files.is_due(path):
         await files.settle(path, rotation.max_files - 1, compress=rotation.compress)
@@ -119,13 +119,13 @@ async def _finish_what_was_cut(
     The monitor must not get the order to reopen twice: the second would replace the new log by an
     empty one. So it is only sent when no earlier order is pending.
     """
-    files, monitor = env.host.insight.rotator, env.host.monitor
+    files, monitor = env.log_rotator, env.monitor
     if await files.is_due(path):
         for _ in range(_REOPEN_LOOKS):
             if not monitor.has_unread_orders(monitored.directory):
                 break
-            await env.host.clock.sleep(_REOPEN_POLL_S)
-        await env.host.clock.sleep(_CARRY_OUT_S)
+            await env.clock.sleep(_REOPEN_POLL_S)
+        await env.clock.sleep(_CARRY_OUT_S)
         if await files.is_due(path):
             await _reopen(env, path, monitored)
     await _settle(env, path, rotation)

@@ -39,7 +39,7 @@ def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -
         extra=chosen_details(options, labels, variables),
         options=options,
         log_path=record.log_path,
-        hostname=env.host.files.hostname(),
+        hostname=env.files.hostname(),
     )
     return fill_tag(template, context)
 
@@ -69,6 +69,6 @@ def source_of(env: ContainersEnv, record: ContainerRecord) -> LogSource:
         created=f"{format_utc(record.created_ns)}Z",
         tag=tag_of(env, record, _DEFAULT_TAG),
         extra=chosen_details(options, config.Labels or {}, config.Env or []),
-        host=env.host.files.hostname(),
+        host=env.files.hostname(),
         pid=os.getpid(),
     )

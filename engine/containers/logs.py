@@ -123,7 +123,7 @@ async def _open_cursor(env: ContainersEnv, record: ContainerRecord, *, follow: b
     if recent and recent.log:
         cursor, recent.log = recent.log, None
         return cursor
-    return await env.host.insight.logs.open(Path(record.log_path), follow=follow)
+    return await env.logs.open(Path(record.log_path), follow=follow)
 
 
 def _end(ends: asyncio.Event, cursor: LogCursor, _: asyncio.Future[int]) -> None:
@@ -161,4 +161,4 @@ def _remaining_s(env: ContainersEnv, query: LogQuery) -> float | None:
     """Return the seconds until `until`; None without it."""
     if not query.until_ns:
         return None
-    return (query.until_ns - env.host.clock.now_ns()) / _NS
+    return (query.until_ns - env.clock.now_ns()) / _NS

@@ -22,9 +22,9 @@ async def ready_mounts(env: ContainersEnv, record: ContainerRecord, root: Path) 
     """
     lenient = [each.source for each in record.mounts if each.kind == "bind" and each.make_source]
     if lenient:
-        await env.host.files.make_directories(lenient)
+        await env.files.make_directories(lenient)
     if record.host_config.IpcMode == "shareable":
-        await env.host.files.open_shm(record.id, record.host_config.ShmSize)
+        await env.files.open_shm(record.id, record.host_config.ShmSize)
     for mount in record.mounts:
         if mount.kind != "volume":
             continue

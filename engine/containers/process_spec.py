@@ -57,7 +57,7 @@ async def look_inside(env: ContainersEnv, record: ContainerRecord, root: Path) -
     """
     cwd = check_cwd(record.config.WorkingDir or "/")
     if cwd != "/":
-        await env.host.rootfs.make_directory(root, cwd)
+        await env.rootfs.make_directory(root, cwd)
     user = await find_user(env, root, record.config.User, record.host_config.GroupAdd)
     return Rooted(root, user)
 
@@ -78,7 +78,7 @@ async def bundle_spec(
 async def find_user(env: ContainersEnv, root: Path, spec: str, group_add: list[str] | None) -> User:
     """Look "user:group" up in the image. Errors: NoSuchUser, NoSuchGroup, IdOutOfRange."""
     passwd, group = await asyncio.gather(
-        env.host.rootfs.read(root, "/etc/passwd"), env.host.rootfs.read(root, "/etc/group")
+        env.rootfs.read(root, "/etc/passwd"), env.rootfs.read(root, "/etc/group")
     )
     return resolve_user(spec, passwd, group, group_add)
 
@@ -91,7 +91,7 @@ async def spec_input(
     mounts: list[SpecMount],
 ) -> SpecInput:
     """Return all inputs of a container's spec. Errors: InvalidArgument, Conflict."""
-    host, settings, facts = record.host_config, env.settings.current, env.host.facts.facts()
+    host, settings, facts = record.host_config, env.settings.current, env.facts.facts()
     return SpecInput(
         container_id=record.id,
         config=with_links(env, record),
@@ -109,10 +109,8 @@ async def spec_input(
         files=etc_paths(env, record),
         shm_source=_shm_source(env, record),
         shm_size=settings.default_shm_size,
-        host_devices=await env.host.facts.devices() if host.Privileged else (),
-        devices=[
-            (each, await env.host.facts.device(each.PathOnHost)) for each in host.Devices or []
-        ],
+        host_devices=await env.facts.devices() if host.Privileged else (),
+        devices=[(each, await env.facts.device(each.PathOnHost)) for each in host.Devices or []],
         block_devices=await block_devices(env, record.host_config),
         init_path=_init_path(env, host),
         default_ulimits=settings.default_ulimits,
@@ -173,11 +171,11 @@ def _running_pid(env: ContainersEnv, ref: str, kind: str) -> int:
 def _shm_source(env: ContainersEnv, record: ContainerRecord) -> str:
     """Return the host directory of a shared /dev/shm, "" for a private one."""
     if record.host_config.IpcMode == "shareable":
-        return str(env.host.files.shm(record.id))
+        return str(env.files.shm(record.id))
     ref = joined_container(record.host_config.IpcMode)
     if ref is None or env.store.resolve(ref).host_config.IpcMode == "host":
         return ""
-    return str(env.host.files.shm(env.store.resolve(ref).id))
+    return str(env.files.shm(env.store.resolve(ref).id))
 
 
 async def _mounts(env: ContainersEnv, record: ContainerRecord) -> list[SpecMount]:
@@ -185,7 +183,7 @@ async def _mounts(env: ContainersEnv, record: ContainerRecord) -> list[SpecMount
     for mount in record.mounts:
         if mount.kind == "bind" and mount.propagation in _SHARED | _SLAVE:
             await _check_propagation(env, mount)
-    has_deep = env.host.facts.facts().kernel >= _RECURSIVE_READ_ONLY_SINCE
+    has_deep = env.facts.facts().kernel >= _RECURSIVE_READ_ONLY_SINCE
     return [_spec_mount(mount, found, has_deep=has_deep) for mount in record.mounts]
 
 
@@ -206,7 +204,7 @@ def _spec_mount(mount: MountRecord, found: Mapping[str, str], *, has_deep: bool)
 
 
 async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
-    mount_point, now = await env.host.facts.propagation(mount.source)
+    mount_point, now = await env.facts.propagation(mount.source)
     if mount.propagation in _SHARED and now != "shared":
         raise InvalidArgument(
             f"path {mount.source} is mounted on {mount_point} but it is not a shared mount"
@@ -226,7 +224,7 @@ async def block_devices(env: ContainersEnv, host: HostConfig) -> dict[str, Devic
     """Return the devices that the block limits name, by path. Errors: InvalidArgument."""
     found = {}
     for path in block_device_paths(host):
-        devices = await env.host.facts.device(path)
+        devices = await env.facts.device(path)
         if not devices:
             raise InvalidArgument(f"no such block device: {path}")
         found[path] = devices[0]
@@ -238,7 +236,7 @@ def _init_path(env: ContainersEnv, host: HostConfig) -> str:
     is_wanted = host.Init if isinstance(host.Init, bool) else env.settings.current.init
     if host.PidMode or not is_wanted:
         return ""
-    path = env.settings.current.init_path or env.host.files.init_program()
+    path = env.settings.current.init_path or env.files.init_program()
     if not path:
         raise InvalidArgument(
             "no init program was found: install catatonit or tini-static, or set init-path"
@@ -250,7 +248,7 @@ def _seccomp_profile(env: ContainersEnv) -> str:
     chosen = env.settings.current.seccomp_profile
     if chosen in {"", "builtin", "unconfined"}:
         return "" if chosen == "builtin" else chosen
-    text = env.host.files.text(Path(chosen))
+    text = env.files.text(Path(chosen))
     if not text:
         raise InvalidArgument(f"opening seccomp profile ({chosen}) failed")
     return text

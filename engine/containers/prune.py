@@ -32,7 +32,7 @@ async def prune(
     """
     wanted = wanted or {}
     check_prune(wanted)
-    now_ns = env.host.clock.now_ns()
+    now_ns = env.clock.now_ns()
     before_ns = min((parse_until(text, now_ns) for text in wanted.get("until", ())), default=now_ns)
     gone: list[str] = []
     freed = 0

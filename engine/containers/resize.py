@@ -31,5 +31,5 @@ async def resize(env: ContainersEnv, ref: str, height: int, width: int) -> None:
         raise NotRunning(record.id)
     if not record.config.Tty:
         return
-    await asyncio.to_thread(env.host.monitor.resize, monitored.directory, height, width)
+    await asyncio.to_thread(env.monitor.resize, monitored.directory, height, width)
     notify(env, record, "resize", height=str(height), width=str(width))

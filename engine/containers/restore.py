@@ -118,7 +118,7 @@ def _adopt(env: ContainersEnv) -> dict[str, Monitored]:
     found = {}
     for record in env.store.all():
         if record.state.has_process:
-            monitored = env.host.monitor.adopt(env.host.bundles.directory(record.id))
+            monitored = env.monitor.adopt(env.bundles.directory(record.id))
             if monitored is not None:
                 found[record.id] = monitored
     return found
@@ -133,7 +133,7 @@ async def _sweep(env: ContainersEnv, adopted: dict[str, Monitored]) -> None:
     waiting = {each.id for each in records.values() if each.state.has_process}
     settings = env.settings.current
     fallback = settings.runtimes[settings.default_runtime]
-    for container_id in await env.host.runtime.known() | await env.host.bundles.known():
+    for container_id in await env.runtime.known() | await env.bundles.known():
         if container_id in adopted or container_id in waiting:
             continue
         record = records.get(container_id)
@@ -145,15 +145,15 @@ async def _sweep(env: ContainersEnv, adopted: dict[str, Monitored]) -> None:
         await env.images.snapshotter.remove(container_id)
     for container_id in await env.volumes.pins.known() - set(records):
         await env.volumes.pins.release(container_id)
-    for container_id in await env.host.files.known() - set(records):
-        await env.host.files.remove(container_id)
+    for container_id in await env.files.known() - set(records):
+        await env.files.remove(container_id)
 
 
 async def _remove_unknown(env: ContainersEnv, container_id: str, runtime: RuntimeBinary) -> None:
     log.info("container.unknown_removed", container_id=container_id)
     try:
-        await env.host.runtime.delete(runtime, container_id)
-        await env.host.bundles.remove(container_id)
+        await env.runtime.delete(runtime, container_id)
+        await env.bundles.remove(container_id)
     except SkepError as error:
         log.warning("container.sweep_failed", container_id=container_id, reason=error.message)
 
@@ -175,9 +175,9 @@ async def _settle(env: ContainersEnv, record: ContainerRecord, monitored: Monito
 
 async def _record_missed_exit(env: ContainersEnv, record: ContainerRecord) -> None:
     """Record an exit missed while no daemon ran; without an exit file it counts as SIGKILL."""
-    seen = env.host.monitor.last_exit(env.host.bundles.directory(record.id))
+    seen = env.monitor.last_exit(env.bundles.directory(record.id))
     if seen is None:
-        seen = MonitorExit(None, oom_killed=False, finished_ns=env.host.clock.now_ns())
+        seen = MonitorExit(None, oom_killed=False, finished_ns=env.clock.now_ns())
     env.live.of(record.id).stop_asked = record.stopped_by_user
     try:
         async with env.live.of(record.id).lock:

@@ -52,7 +52,7 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
         ),
         publish_all=record.host_config.PublishAllPorts,
         nameservers=nameservers(
-            env.host.files.host_resolv_conf(), record.host_config.Dns or env.settings.current.dns
+            env.files.host_resolv_conf(), record.host_config.Dns or env.settings.current.dns
         ),
         owner=_owner(env, record),
     )

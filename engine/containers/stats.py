@@ -31,7 +31,7 @@ async def stats_once(
     if not one_shot:
         before = await _sample(env, record)
         if before is not None:
-            await env.host.clock.sleep(_BASE_S)
+            await env.clock.sleep(_BASE_S)
     record = env.store.get(record.id)
     return _answer(record, await _sample(env, record), before, os_type=os_type)
 
@@ -55,14 +55,14 @@ async def _stream(
         sample = await _sample(env, found)
         yield _answer(found, sample, before, os_type=os_type)
         before = sample
-        await env.host.clock.sleep(_PERIOD_S)
+        await env.clock.sleep(_PERIOD_S)
         found = env.store.find(record.id)
 
 
 async def _sample(env: ContainersEnv, record: ContainerRecord) -> Sample | None:
     if not record.state.has_process:
         return None
-    counters = await env.live.readings.of(env.host.insight.stats, record.id, record.state.pid)
+    counters = await env.live.readings.of(env.stats, record.id, record.state.pid)
     if counters is None:
         return None
     return make_sample(
@@ -71,7 +71,7 @@ async def _sample(env: ContainersEnv, record: ContainerRecord) -> Sample | None:
         net_dev=counters.net_dev if _has_own_counters(env, record) else "",
         cpu_stat=counters.cpu_stat,
         read_ns=counters.read_ns,
-        machine_bytes=env.host.facts.facts().memory_bytes,
+        machine_bytes=env.facts.facts().memory_bytes,
     )
 
 

@@ -82,7 +82,7 @@ async def deliver(env: ContainersEnv, container_id: str, number: int) -> None:
     monitored = env.live.of(container_id).monitored
     if record is None or monitored is None or not record.state.has_process:
         return
-    env.host.runtime.signal(monitored.pid, number)
+    env.runtime.signal(monitored.pid, number)
     notify(env, record, "kill", signal=str(number))
     if record.state.status is Status.PAUSED and env.live.of(container_id).stop_asked:
         await _thaw(env, container_id)
@@ -95,7 +95,7 @@ async def _thaw(env: ContainersEnv, container_id: str) -> None:
         if record is None or record.state.status is not Status.PAUSED:
             return
         try:
-            await env.host.runtime.resume(runtime_of(env, record.runtime), container_id)
+            await env.runtime.resume(runtime_of(env, record.runtime), container_id)
         except RuntimeFailed as error:
             log.info("container.thaw_failed", container_id=container_id, reason=error.message)
             return

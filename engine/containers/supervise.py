@@ -43,7 +43,7 @@ def supervise(env: ContainersEnv, container_id: str, monitored: Monitored) -> No
 
 async def _watch(env: ContainersEnv, container_id: str, monitored: Monitored) -> None:
     with rotating(env, container_id, monitored):
-        seen = await env.host.monitor.wait(monitored)
+        seen = await env.monitor.wait(monitored)
     async with env.live.of(container_id).lock:
         record = env.store.find(container_id)
         if record is not None and record.state.has_process:
@@ -92,7 +92,7 @@ async def _keep_for_late_clients(env: ContainersEnv, record: ContainerRecord) ->
     cursor = None
     if record.log_path:
         with suppress(SkepError, OSError):  # an unreadable log must not prevent the removal
-            cursor = await env.host.insight.logs.open(Path(record.log_path), follow=False)
+            cursor = await env.logs.open(Path(record.log_path), follow=False)
     expects_inspect = env.live.of(record.id).expects_inspect
     env.live.recent_exits.add(RecentExit(record, show(env, record), cursor, expects_inspect))
 
@@ -100,7 +100,7 @@ async def _keep_for_late_clients(env: ContainersEnv, record: ContainerRecord) ->
 async def _kill_unwatched(env: ContainersEnv, record: ContainerRecord) -> None:
     """Kill a container whose monitor has died: its output and exit code would be lost."""
     try:
-        await env.host.runtime.delete(runtime_of(env, record.runtime), record.id)
+        await env.runtime.delete(runtime_of(env, record.runtime), record.id)
     except SkepError as error:
         log.warning("container.kill_failed", container_id=record.id, reason=error.message)
 
@@ -157,7 +157,7 @@ def start_once_available(env: ContainersEnv, container_id: str) -> None:
 async def _retry(
     env: ContainersEnv, container_id: str, delay_s: float, expected: Status = Status.RESTARTING
 ) -> None:
-    await env.host.clock.sleep(delay_s)
+    await env.clock.sleep(delay_s)
     live = env.live.of(container_id)
     async with live.lock:
         live.retry = None

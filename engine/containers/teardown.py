@@ -44,19 +44,19 @@ async def _give_back(
     env: ContainersEnv, record: ContainerRecord, noted: asyncio.Event | None
 ) -> None:
     runtime = runtime_of(env, record.runtime)
-    await _tried("runtime", record.id, env.host.runtime.delete(runtime, record.id))
+    await _tried("runtime", record.id, env.runtime.delete(runtime, record.id))
     for mount in record.mounts:
         if mount.volume:
             work = unmount_volume(env.volumes, mount.volume, record.id)
             await _tried("volume", record.id, work)
     if record.host_config.IpcMode == "shareable":
-        await _tried("shm", record.id, env.host.files.close_shm(record.id))
+        await _tried("shm", record.id, env.files.close_shm(record.id))
     await _tried("root", record.id, env.images.snapshotter.unmount(record.id))
     await _tried("mounts", record.id, release_mounts(env, record))
     await _tried("log", record.id, finish_rotating(env, record))
     if noted is not None:
         await noted.wait()
-    await _tried("bundle", record.id, env.host.bundles.remove(record.id))
+    await _tried("bundle", record.id, env.bundles.remove(record.id))
 
 
 async def _tried(part: str, container_id: str, work: Awaitable[None]) -> None:

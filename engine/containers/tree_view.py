@@ -94,7 +94,7 @@ async def _put_back(env: ContainersEnv, record: ContainerRecord, *, mounts: bool
             if mount.volume:
                 await unmount_volume(env.volumes, mount.volume, record.id)
         if record.host_config.IpcMode == "shareable":
-            await env.host.files.close_shm(record.id)
+            await env.files.close_shm(record.id)
     await env.images.snapshotter.unmount(record.id)
 
 

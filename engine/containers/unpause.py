@@ -16,7 +16,7 @@ async def unpause(env: ContainersEnv, ref: str) -> None:
     async with env.live.of(record.id).lock:
         record = env.store.get(record.id)
         state = moved(record.state, Event.UNPAUSE, record.id)
-        await env.host.runtime.resume(runtime_of(env, record.runtime), record.id)
+        await env.runtime.resume(runtime_of(env, record.runtime), record.id)
         record = replace(record, state=state)
         await env.store.put(record)
         notify(env, record, "unpause")

@@ -42,7 +42,7 @@ async def update(env: ContainersEnv, ref: str, asked: ContainerUpdateRequest) ->
         if record.state.status in {Status.REMOVING, Status.DEAD}:
             raise CannotUpdate(record.id)
         wanted = _updated(record, asked)
-        wanted, warnings = check_limits(wanted, env.host.facts.facts())
+        wanted, warnings = check_limits(wanted, env.facts.facts())
         if record.state.has_process:
             await _apply(env, record, wanted)
         record = replace(record, host_config=wanted)
@@ -70,10 +70,10 @@ async def _apply(env: ContainersEnv, record: ContainerRecord, wanted: HostConfig
         return
     after = with_lifted(before, after)
     try:
-        await env.host.runtime.update(runtime_of(env, record.runtime), record.id, after)
+        await env.runtime.update(runtime_of(env, record.runtime), record.id, after)
     except RuntimeFailed as error:
         raise Internal(f"Cannot update container {record.id}: {error.message}") from error
 
 
 async def _resources(env: ContainersEnv, host: HostConfig) -> dict[str, object]:
-    return build_resources(host, env.host.facts.facts(), await block_devices(env, host))
+    return build_resources(host, env.facts.facts(), await block_devices(env, host))

@@ -52,7 +52,7 @@ async def build_image(request: Request, env: ClassicBuilds, query: Query) -> Res
 @router.post("/build/prune")
 async def prune_cache(env: Builds, query: Query) -> Answer:
     """Prune the build cache."""
-    gone = await prune(env, prune_rule(query, env.containers.host.clock.now_ns()))
+    gone = await prune(env, prune_rule(query, env.containers.clock.now_ns()))
     return Answer(BuildPruneReport([each.id for each in gone] or None, reclaimed_bytes(gone)))
 
 

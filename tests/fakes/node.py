@@ -9,7 +9,7 @@ from typing import Any, NoReturn, cast
 
 from api.errors import Internal
 from api.types.containers import ContainerConfig
-from engine.containers.env import ContainersEnv, HostPorts, InsightPorts
+from engine.containers.env import ContainersEnv
 from engine.containers.live import LiveContainers
 from engine.containers.store import ContainerStore
 from engine.containers.uses import image_uses
@@ -524,16 +524,6 @@ class Daemon:
                 platform=Platform(os="linux", architecture="amd64"),
             ),
         )
-        host = HostPorts(
-            monitor=cast("Any", self.monitor),
-            runtime=self.runtime,
-            rootfs=cast("Any", _Rootfs()),
-            bundles=cast("Any", self.bundles),
-            files=cast("Any", self.files),
-            clock=machine.clock,
-            facts=_Facts(),
-            insight=cast("InsightPorts", _Namespace(logs=_NoLogs())),
-        )
         volumes = VolumesEnv(
             VolumeStore(machine.records), machine.disk, self.events, machine.clock, machine.pins
         )
@@ -545,7 +535,19 @@ class Daemon:
             volumes,
             networks,
             self.events,
-            host,
+            clock=machine.clock,
+            monitor=cast("Any", self.monitor),
+            runtime=self.runtime,
+            rootfs=cast("Any", _Rootfs()),
+            bundles=cast("Any", self.bundles),
+            files=cast("Any", self.files),
+            facts=_Facts(),
+            logs=cast("Any", _NoLogs()),
+            log_rotator=cast("Any", None),
+            log_delivery=cast("Any", None),
+            processes=cast("Any", None),
+            stats=cast("Any", None),
+            trees=cast("Any", None),
         )
 
     async def boot(self) -> None:

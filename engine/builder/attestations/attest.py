@@ -64,7 +64,7 @@ async def attestations_of(
         found += await asyncio.to_thread(read_lists, lists)
     options = built.attestations.provenance
     if options and image.recipe and (is_inline or not options.is_inline_only):
-        now_ns = env.containers.host.clock.now_ns()
+        now_ns = env.containers.clock.now_ns()
         told = provenance(image.recipe, image.target, options, now_ns, layers)
         kind, content = predicate_type(options), msgspec.json.encode(told)
         found.append(Attestation(_PROVENANCE, kind, content))

@@ -53,7 +53,7 @@ async def collect(env: BuildEnv) -> None:
 
 async def _prune(env: BuildEnv, rule: PruneRule, age_ns: int = 0) -> list[CacheUsage]:
     entries = await usage(env, age_ns)
-    now_ns = env.containers.host.clock.now_ns()
+    now_ns = env.containers.clock.now_ns()
     gone = plan_prune(entries, rule, now_ns, (await env.trees.space()).free_bytes)
     await drop(env, [each.id for each in gone if each.kind == REGULAR])
     await env.folders.drop([each.id for each in gone if each.kind in FOLDERS])

@@ -50,7 +50,7 @@ class Heard:
 
 async def platforms_here(env: ContainersEnv) -> list[Platform]:
     """Return the platforms whose commands run here, this machine's own first."""
-    handlers = read_handlers(await env.host.facts.handlers())
+    handlers = read_handlers(await env.facts.handlers())
     own = env.images.platform
     return [own, *(each for each in emulated(handlers) if not fits(each, own))]
 
@@ -66,9 +66,7 @@ async def explain(
     platform = platform_of(beginning)
     if platform is None or fits(platform, env.images.platform):
         return
-    taking = [
-        each for each in read_handlers(await env.host.facts.handlers()) if each.takes(beginning)
-    ]
+    taking = [each for each in read_handlers(await env.facts.handlers()) if each.takes(beginning)]
     if not taking:
         raise ForeignCommand(name, platform, f"which this machine does not run: {_INSTALL}")
     if not any(each.is_fixed for each in taking):
@@ -88,6 +86,6 @@ async def _program(
     folders = [""] if "/" in name else path.split(":")
     for folder in folders:
         place = posixpath.join("/", folder, name)
-        if found := await env.host.rootfs.read(root, place, HEADER_BYTES):
+        if found := await env.rootfs.read(root, place, HEADER_BYTES):
             return place, found
     return "", b""

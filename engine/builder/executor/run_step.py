@@ -90,11 +90,11 @@ async def _run(
     command: RunCommand,
     output: Output,
 ) -> int:
-    env, host = course.env, course.env.containers.host
+    env = course.env
     config = container.config
     variables = [*(config.Env or []), *shown.variables]
     container = replace(container, config=replace(config, Env=variables))
-    bundle = host.bundles.directory(container.id)
+    bundle = env.containers.bundles.directory(container.id)
     asked = {mount.destination for mount in shown.mounts}
     etc = [
         SpecMount(destination=f"/etc/{name}", source=str(bundle / name), read_only=True)
@@ -109,7 +109,7 @@ async def _run(
         files=etc_files(env.containers, container, sandbox),
     )
     try:
-        await host.bundles.write(container.id, spec)
+        await env.containers.bundles.write(container.id, spec)
         limit_s = env.containers.settings.current.builder.step_timeout_s or None
         async with asyncio.timeout(limit_s):
             return await env.runner.run(order, output)
@@ -120,6 +120,6 @@ async def _run(
 
 
 async def _clean(course: Course, order: StepOrder) -> None:
-    host = course.env.containers.host
-    await host.runtime.delete(order.runtime, order.container_id)
-    await host.bundles.remove(order.container_id)
+    containers = course.env.containers
+    await containers.runtime.delete(order.runtime, order.container_id)
+    await containers.bundles.remove(order.container_id)

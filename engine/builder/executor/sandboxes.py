@@ -28,7 +28,7 @@ class Sandboxes:
     """
 
     def __init__(self, env: ContainersEnv) -> None:
-        networks = replace(env.networks, events=EventBus(env.host.clock))
+        networks = replace(env.networks, events=EventBus(env.clock))
         self._env = replace(env, networks=networks)
         self._free: dict[str, list[tuple[str, Sandbox]]] = {}
 

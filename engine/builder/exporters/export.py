@@ -156,7 +156,7 @@ def _rewrite_manifest(
 @contextmanager
 def _step(env: BuildEnv, journal: Journal, asked: Export, name: str) -> Iterator[Lines]:
     """Tell of an export as a step of the build, with lines below it."""
-    now_ns = env.containers.host.clock.now_ns
+    now_ns = env.containers.clock.now_ns
     step = step_id(f"{name} {asked.index}")
     lines = Lines(journal, now_ns, step)
     with telling(journal, now_ns, StepNews(id=step, name=name)):

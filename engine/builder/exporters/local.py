@@ -37,7 +37,7 @@ async def export_tar(env: BuildEnv, built: Built, asked: Export, client: BuildCl
 async def _tar(
     env: BuildEnv, built: Built, asked: Export, image: BuiltImage, folder: str
 ) -> AsyncGenerator[bytes, None]:
-    trees = env.containers.host.insight.trees
+    trees = env.containers.trees
     async with attested_view(env, built, image, asked.attributes) as files:
         tree = StillTree(files.root, ids=packed_ids(env.containers))
         if folder:

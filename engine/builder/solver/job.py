@@ -45,7 +45,7 @@ class Course:
 
     def now_ns(self) -> int:
         """Return the present time, since the epoch."""
-        return self.env.containers.host.clock.now_ns()
+        return self.env.containers.clock.now_ns()
 
 
 @asynccontextmanager

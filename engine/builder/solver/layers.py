@@ -111,7 +111,7 @@ async def _pack(env: BuildEnv, record: StepRecord, held: ExitStack) -> LayerBlob
         digest = ""
         while not digest or not images.blobs.has(digest):  # removed with an image before we held it
             digest, _ = await images.blobs.ingest_written(
-                lambda file: env.containers.host.insight.trees.write_changes(paths, file)
+                lambda file: env.containers.trees.write_changes(paths, file)
             )
             held.enter_context(images.store.holding([digest]))
     return LayerBlob(digest, digest)

@@ -45,7 +45,7 @@ class Sources:
         self._env = env
         self._client = client
         self._journal = journal
-        self._now_ns = env.containers.host.clock.now_ns
+        self._now_ns = env.containers.clock.now_ns
         self._lent: dict[Elsewhere | str, LentFiles] = {}
         self._locks: dict[Elsewhere | str, asyncio.Lock] = {}
         self.digests: dict[str, str] = {}

@@ -20,7 +20,7 @@ DOCKER = "/var/run/docker.sock"
 async def daemon() -> AsyncIterator[Daemon]:
     daemon = Daemon(Machine(), Settings(api_sockets=(OWN,)))
     await daemon.boot()
-    daemon.env.host.files.present.add(OWN)
+    daemon.env.files.present.add(OWN)
     yield daemon
     await daemon.kill()
 
@@ -48,18 +48,18 @@ async def test_missing_docker_socket_becomes_own_socket(
 async def test_short_syntax_creates_no_directory_at_docker_socket(daemon: Daemon) -> None:
     created = await _create(daemon, HostConfig(Binds=[f"{DOCKER}:{DOCKER}:ro"]), is_task=False)
 
-    assert (created, daemon.env.host.files.present) == ((OWN, []), {OWN})
+    assert (created, daemon.env.files.present) == ((OWN, []), {OWN})
 
 
 async def test_task_gets_own_socket_beside_docker(daemon: Daemon) -> None:
-    daemon.env.host.files.sockets[DOCKER] = "/run/docker.sock"
+    daemon.env.files.sockets[DOCKER] = "/run/docker.sock"
 
     assert await _create(daemon, _bind(DOCKER), is_task=True) == (OWN, [])
 
 
 async def test_plain_container_keeps_socket_of_other_engine_with_warning(daemon: Daemon) -> None:
-    daemon.env.host.files.sockets[DOCKER] = "/run/docker.sock"
-    daemon.env.host.files.present.add(DOCKER)
+    daemon.env.files.sockets[DOCKER] = "/run/docker.sock"
+    daemon.env.files.present.add(DOCKER)
 
     source, [warning] = await _create(daemon, _bind(DOCKER), is_task=False)
 
@@ -68,8 +68,8 @@ async def test_plain_container_keeps_socket_of_other_engine_with_warning(daemon:
 
 
 async def test_link_to_own_socket_stays_without_warning(daemon: Daemon) -> None:
-    daemon.env.host.files.sockets[DOCKER] = OWN
-    daemon.env.host.files.present.add(DOCKER)
+    daemon.env.files.sockets[DOCKER] = OWN
+    daemon.env.files.present.add(DOCKER)
 
     assert await _create(daemon, _bind(DOCKER), is_task=False) == (DOCKER, [])
 

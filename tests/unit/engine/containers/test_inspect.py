@@ -35,7 +35,7 @@ async def test_inspect_waits_for_a_start_whose_cgroup_exists(
         is_created.set()
         await may_start.wait()
 
-    monkeypatch.setattr(daemon.env.host.runtime, "start", start_late)
+    monkeypatch.setattr(daemon.env.runtime, "start", start_late)
     starting = asyncio.create_task(start(daemon.env, container_id))
     await is_created.wait()
     inspecting = asyncio.create_task(inspect(daemon.env, container_id))

@@ -62,9 +62,7 @@ async def pushed(shelf: Shelf, attestations: Attestations) -> tuple[bytes, str]:
     image = BuiltImage(target=plan.targets[0], tree=(), recipe=recipe)
     built = Built(dockerfile=file, images=(image,), attestations=attestations)
     env = SimpleNamespace(
-        containers=SimpleNamespace(
-            images=SimpleNamespace(registry=shelf), host=SimpleNamespace(clock=FakeClock())
-        )
+        containers=SimpleNamespace(images=SimpleNamespace(registry=shelf), clock=FakeClock())
     )
     attester = Attester(cast("Any", env), built, image, [NAME])
     return await attester.push(Target(NAME, None), IMAGE, DOCKER_MANIFEST)

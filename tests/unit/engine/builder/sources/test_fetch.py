@@ -36,9 +36,7 @@ class Bed:
         self.client = FakeBuildClient()
         self.journal = Journal()
         self.pins = FakePinnedPaths()
-        containers = SimpleNamespace(
-            host=SimpleNamespace(clock=FakeClock()), volumes=SimpleNamespace(pins=self.pins)
-        )
+        containers = SimpleNamespace(clock=FakeClock(), volumes=SimpleNamespace(pins=self.pins))
         env: Any = SimpleNamespace(sources=self.port, mounts=self, containers=containers)
         self.sources = Sources(env, self.client, self.journal)
 
