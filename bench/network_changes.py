@@ -36,7 +36,7 @@ from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from bench.store import Cluster, Report
 from engine.ports.overlay import Transaction
-from manager.core.dispatcher.arrival import Arrival
+from manager.core.dispatcher.node_status import Arrival
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service

@@ -20,7 +20,7 @@ from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
 from api.types.swarm import SwarmSpec
-from manager.core import dependencies, timetable
+from manager.core import cron_schedule, dependencies
 from manager.core.rollout import policy
 
 Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
@@ -76,7 +76,7 @@ FEATURES: Final = (
         name="newer spellings of schedules",
         schema=3,
         label="skep.schedule",
-        is_used=timetable.has_new_spelling,
+        is_used=cron_schedule.has_new_spelling,
     ),
     Feature(
         name="newer spellings of dependencies",

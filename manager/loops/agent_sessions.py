@@ -9,7 +9,7 @@ import structlog
 
 from api.errors import NotFound, SkepError
 from api.ids import new_object_id
-from manager.core.dispatcher.arrival import (
+from manager.core.dispatcher.node_status import (
     Arrival,
     arrived,
     gone,

@@ -9,7 +9,7 @@ import structlog
 
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
-from manager.core.orchestrator.carry_out import carry_out
+from manager.core.orchestrator.apply_actions import carry_out
 from manager.core.orchestrator.enforcer import enforce
 from manager.core.rollout.changes import active_rollout
 from manager.core.store.apply import Event

@@ -17,7 +17,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import Action
-from manager.core.orchestrator.carry_out import carry_out
+from manager.core.orchestrator.apply_actions import carry_out
 from manager.core.orchestrator.reconcile import reconcile
 from manager.core.orchestrator.view import is_away
 from manager.core.store.apply import Event

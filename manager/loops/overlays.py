@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 
 from api.errors import SkepError
 from api.types.overlay import OverlayUpdate
-from manager.core.dispatcher.arrival import is_awaited
+from manager.core.dispatcher.node_status import is_awaited
 from manager.core.dispatcher.overlays import (
     NodeOverlays,
     Touched,

@@ -9,7 +9,7 @@ from manager.core.objects.cluster import Cluster
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import DeleteTask
-from manager.core.orchestrator.carry_out import carry_out
+from manager.core.orchestrator.apply_actions import carry_out
 from manager.core.orchestrator.reaper import reap
 from manager.core.store.apply import Event
 from manager.core.store.command import Action

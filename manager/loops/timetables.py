@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.services import UpdateState, UpdateStatus
 from api.types.tasks import TaskState
+from manager.core.cron_schedule import Timetable, due_ns, next_run, timetable_of
 from manager.core.objects.service import Service
 from manager.core.store.apply import Event
 from manager.core.store.query import View
 from manager.core.store.tables import SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.core.timetable import Timetable, due_ns, next_run, timetable_of
 from manager.loops.feed import NEVER, follow
 from manager.loops.isolation import RETRY_S, isolate
 from manager.ports.store import Store

@@ -15,7 +15,7 @@ from api.types.nodes import NodeAvailability as Availability
 from api.types.nodes import NodeDescription
 from api.types.nodes import NodeRole as Role
 from api.wire_version import VERSION
-from manager.core.dispatcher.arrival import Arrival
+from manager.core.dispatcher.node_status import Arrival
 from manager.core.dispatcher.session_info import Notice, Peer
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop

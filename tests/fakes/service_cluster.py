@@ -16,8 +16,8 @@ from api.types.services import ServiceSpec
 from api.types.tasks import TaskState, TaskStatus
 from manager.cluster.services.create import create_service
 from manager.cluster.services.update import update_service
-from manager.core.dispatcher.arrival import Arrival
 from manager.core.dispatcher.assign import AssignmentChange, Item, Key
+from manager.core.dispatcher.node_status import Arrival
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task

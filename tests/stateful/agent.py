@@ -12,8 +12,8 @@ from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import NodeDescription
 from api.types.tasks import TaskState, TaskStatus
-from manager.core.dispatcher.arrival import Arrival
 from manager.core.dispatcher.assign import Item, Key
+from manager.core.dispatcher.node_status import Arrival
 from process.racing import first_to_end
 from tests.stateful.leader import Leader
 from tests.unit.manager.loops.test_overlays import Ear

@@ -8,12 +8,12 @@ from api.ids import new_object_id
 from api.types.services import ServiceCreateResponse, ServiceSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import bound, check_ports, check_references
+from manager.core.cron_schedule import timetable_of
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
 from manager.core.revisions import keep_revision
 from manager.core.service_spec import normal
 from manager.core.store.transaction import Transaction
-from manager.core.timetable import timetable_of
 from manager.core.validate.services import check_service_spec
 from manager.gateway.core.certificate_admission import check_certificate
 

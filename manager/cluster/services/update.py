@@ -26,6 +26,7 @@ from manager.cluster.services.references import bound, check_ports, check_refere
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.versions import effective_version
 from manager.core.content_references import describe_older_versions, without_versions
+from manager.core.cron_schedule import LABEL as SCHEDULE
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
 from manager.core.revisions import keep_revision
@@ -34,7 +35,6 @@ from manager.core.rollout.changes import abort, active_rollout, change_service
 from manager.core.service_spec import normal
 from manager.core.store.tables import SERVICES
 from manager.core.store.transaction import Transaction
-from manager.core.timetable import LABEL as SCHEDULE
 from manager.core.validate.services import check_service_spec
 from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from api.errors import Forbidden, InvalidArgument
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.task import Task
-from manager.core.task_life import observe
+from manager.core.task_state import observe
 from process.times import from_api_time, to_api_time
 
 _OBSERVED = frozenset(

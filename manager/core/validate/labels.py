@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from api.cluster_errors import InvalidSpec
 from api.labels import Place, check_labels
 from api.types.services import ServiceSpec
-from manager.core import dependencies, timetable
+from manager.core import cron_schedule, dependencies
 from manager.core.ingress_labels import check_ingress_labels
 from manager.core.rollout.policy import policy_of, validate_labels
 from manager.gateway.core import stop_delay
@@ -24,7 +24,7 @@ def _check_request_labels(spec: ServiceSpec) -> None:
 # The loops tolerate invalid values of these labels, which an older release may have stored.
 _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
     dependencies.LABEL: dependencies.check_dependencies,
-    timetable.LABEL: timetable.timetable_of,
+    cron_schedule.LABEL: cron_schedule.timetable_of,
     stop_delay.LABEL: stop_delay.parse_stop_delay,
     notify_labels.ADDRESS: lambda spec: notify_labels.check_notify_labels(spec.Labels),
     "skep.http.": check_http_labels,
@@ -51,8 +51,8 @@ def check_service_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> li
             if all(_family(old, prefix) != _family(spec, prefix) for old in stored):
                 raise
             warnings.append(error.reason)
-    if timetable.has_seconds(spec):
-        warnings.append(f"label {timetable.LABEL} has six fields: the first is the second")
+    if cron_schedule.has_seconds(spec):
+        warnings.append(f"label {cron_schedule.LABEL} has six fields: the first is the second")
     return warnings
 
 

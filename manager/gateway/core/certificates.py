@@ -15,7 +15,7 @@ from api.engineless import has_engine
 from api.types.gateway import HostCertificate, HttpRoute
 from api.types.services import ServiceSpec
 from manager.core.content_names import name_in_references
-from manager.core.dispatcher.arrival import is_live
+from manager.core.dispatcher.node_status import is_live
 from manager.core.objects.certificate import (
     ACCOUNT_ID,
     AcmeAccount,

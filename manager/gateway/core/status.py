@@ -8,7 +8,7 @@ from typing import Final
 from api.cluster_errors import InvalidSpec
 from api.types.gateway import GatewayReport
 from api.types.gateway_status import GatewayStatus, RouteStatus
-from manager.core.dispatcher.arrival import is_live
+from manager.core.dispatcher.node_status import is_live
 from manager.core.objects.certificate import certificate_id
 from manager.core.objects.service import Service
 from manager.core.store.query import View

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from api.cluster_errors import NoSuchNode
 from api.types.nodes import NodeDescription, NodeRole
-from manager.core.dispatcher.arrival import Arrival
+from manager.core.dispatcher.node_status import Arrival
 from manager.core.dispatcher.session_info import Notice
 from manager.core.objects.node import IssuanceState, ManagerMember, Node
 from manager.loops.agent_sessions import AgentSessions, NoSession

@@ -32,8 +32,8 @@ from manager.cluster.networks.create import add_network, ingress_network
 from manager.cluster.networks.inspect import inspect_network
 from manager.cluster.services.inspect import inspect_service
 from manager.cluster.tasks.render import to_api as task_to_api
-from manager.core.dispatcher.arrival import inherited
 from manager.core.dispatcher.network_members import is_target
+from manager.core.dispatcher.node_status import inherited
 from manager.core.objects.network import Network
 from manager.core.objects.task import Task
 from manager.loops.network_keys import NetworkKeyLoop

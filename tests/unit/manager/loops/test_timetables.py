@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
+from manager.core.cron_schedule import Timetable, due_ns, has_new_spelling, timetable_of
 from manager.core.objects.service import JobRun
-from manager.core.timetable import Timetable, due_ns, has_new_spelling, timetable_of
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
 

@@ -10,7 +10,7 @@ from api.engineless import NO_ENGINE
 from api.errors import InvalidArgument
 from api.types.nodes import EngineDescription, NodeDescription, NodeSpec
 from manager.cluster.nodes.update import update_node
-from manager.core.dispatcher.arrival import Arrival, arrived, gone
+from manager.core.dispatcher.node_status import Arrival, arrived, gone
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 WORKER = NodeSpec(Role="worker", Availability="active")

@@ -36,7 +36,7 @@ from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.reaper import reap
 from manager.core.orchestrator.reconcile import reconcile
 from manager.core.orchestrator.view import ServiceView, takes_tasks
-from manager.core.task_life import observe
+from manager.core.task_state import observe
 from process.times import to_api_time
 from tests.unit.manager.core.scheduler.samples import node
 

@@ -6,7 +6,7 @@ from api.types.gateway import GatewayReport
 from api.types.gateway_status import RouteStatus
 from manager.cluster.metrics import certificate_gauge
 from manager.cluster.services.remove import remove_service
-from manager.core.dispatcher.arrival import gone
+from manager.core.dispatcher.node_status import gone
 from manager.gateway.core.status import gateway_status
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS

@@ -22,7 +22,7 @@ from manager.core.orchestrator.actions import (
 )
 from manager.core.revisions import forget_revisions, keep_revision
 from manager.core.store.transaction import Transaction
-from manager.core.task_life import observe
+from manager.core.task_state import observe
 from process.times import to_api_time
 
 REJECTED = "task rejected by constraint enforcer"

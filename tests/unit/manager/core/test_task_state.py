@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.task import Task
-from manager.core.task_life import (
+from manager.core.task_state import (
     NEXT,
     desire,
     is_over,

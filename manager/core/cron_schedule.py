@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
-from manager.core.cron import normalize_cron
+from manager.core.cron_syntax import normalize_cron
 from manager.core.label_values import unquote
 from manager.core.objects.service import JobRun
 
