@@ -11,7 +11,7 @@ import structlog
 
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.process_spec import find_user
 from engine.containers.record import ContainerRecord
 from engine.containers.tree_view import LentChunks, lend, tree_view
@@ -63,7 +63,7 @@ async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, Asy
     (facts, chunks), stack = await lend(
         env, record, lambda view: _found(trees.pack(view, place, name), path, ref)
     )
-    notify(env, record, "archive-path", path=path)
+    publish_event(env, record, "archive-path", path=path)
     return _header(place, facts), LentChunks(chunks, stack)
 
 
@@ -81,7 +81,7 @@ async def put_archive(
     except SkepError:
         await _drop(chunks)
         raise
-    notify(env, record, "extract-to-dir", path=path)
+    publish_event(env, record, "extract-to-dir", path=path)
 
 
 async def _put(

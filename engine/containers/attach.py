@@ -13,7 +13,7 @@ from msgspec import Struct
 from api.errors import Conflict
 from api.http.hijack import Duplex
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.live import Live, OpenStream
 from engine.containers.logs import check_readable, open_log
 from engine.containers.record import ContainerRecord
@@ -88,7 +88,7 @@ async def _serve(
     async with AsyncExitStack() as leaving:
         stream: MonitorStream | None = None
         if query.stream:
-            notify(env, record, "attach")
+            publish_event(env, record, "attach")
             exited = env.live.of(record.id).exited.expect()
             leaving.callback(exited.cancel)
             stream = await _join(env, record.id, client)
@@ -111,7 +111,7 @@ async def _serve(
                 async with asyncio.timeout(_EXIT_TIMEOUT_S):
                     await first_to_end(*ends)
     if ending is Ending.DETACHED:
-        notify(env, record, "detach")
+        publish_event(env, record, "detach")
     log.debug("container.attach_ended", container_id=record.id, ending=ending.name)
 
 

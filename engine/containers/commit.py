@@ -13,7 +13,7 @@ from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.changes import apply_changes
 from engine.containers.changes import layer_paths
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.pause import pause
 from engine.containers.record import ContainerRecord
 from engine.containers.unpause import unpause
@@ -61,7 +61,7 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
             env.images, order, lambda file: env.trees.write_changes(paths, file)
         )
     about = {"comment": request.comment, "imageID": image.id, "imageRef": order.reference}
-    notify(env, record, "commit", **about)
+    publish_event(env, record, "commit", **about)
     return image.id
 
 

@@ -23,7 +23,7 @@ from api.types.containers import (
 from engine.containers.api_socket import redirect_docker_socket
 from engine.containers.endpoints import names_only_none, requested_endpoints
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.host_checks import check_host, default_cgroupns_mode
 from engine.containers.links import check_links
 from engine.containers.log_source import render_tag
@@ -107,7 +107,7 @@ async def create(
         await _make(env, record, undo)
         env.store.set(record)
         undo.pop_all()
-    notify(env, record, "create")
+    publish_event(env, record, "create")
     return ContainerCreateResponse(container_id, [*platform_warnings, *warnings])
 
 

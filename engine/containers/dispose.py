@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.log_delivery import finish_delivery
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Event, moved
@@ -51,7 +51,7 @@ async def vanish(
     await _let_volumes_go(env, record, remove=volumes)
     env.store.hide(record.id)
     live = env.live.of(record.id)
-    notify(env, record, "destroy")
+    publish_event(env, record, "destroy")
     live.removed.fire(record.state.exit_code)
     return record
 

@@ -1,4 +1,4 @@
-"""Publish events of containers."""
+"""Publish container events."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 
 
-def notify(env: ContainersEnv, record: ContainerRecord, action: str, **attributes: str) -> None:
+def publish_event(
+    env: ContainersEnv, record: ContainerRecord, action: str, **attributes: str
+) -> None:
     """Publish an event with the attributes of all container events: labels, image and name."""
     labels = record.config.Labels or {}
-    about = {**labels, "image": record.image_ref, "name": record.name, **attributes}
-    env.events.publish("container", action, record.id, about)
+    all_attributes = {**labels, "image": record.image_ref, "name": record.name, **attributes}
+    env.events.publish("container", action, record.id, all_attributes)

@@ -6,7 +6,7 @@ from api.errors import Conflict, InvalidArgument
 from api.ids import new_id
 from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.exec_instance import ExecInstance, put_instance
 from engine.containers.exec_process import find_exec_user
 from engine.containers.record import ContainerRecord
@@ -63,4 +63,4 @@ def publish(
     env: ContainersEnv, record: ContainerRecord, instance: ExecInstance, action: str, **more: str
 ) -> None:
     """Publish an event of an exec."""
-    notify(env, record, action, execID=instance.id, **more)
+    publish_event(env, record, action, execID=instance.id, **more)

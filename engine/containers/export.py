@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.tree_view import LentChunks, lend
 
 
@@ -13,5 +13,5 @@ async def export(env: ContainersEnv, ref: str) -> AsyncIterator[bytes]:
     """Return the tar. Errors: NoSuchContainer, NoTree."""
     record = env.store.resolve(ref)
     chunks, stack = await lend(env, record, env.trees.pack_tree, mounts=False)
-    notify(env, record, "export")
+    publish_event(env, record, "export")
     return LentChunks(chunks, stack)

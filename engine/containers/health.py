@@ -11,7 +11,7 @@ from api.errors import SkepError
 from api.ids import new_id
 from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.exec_create import publish
 from engine.containers.exec_instance import ExecInstance
 from engine.containers.exec_process import prepare_process
@@ -86,7 +86,7 @@ async def _note(
             await _write(env, record)
         env.store.set(record)
         if has_changed:
-            notify(env, record, f"health_status: {health.status}")
+            publish_event(env, record, f"health_status: {health.status}")
 
 
 async def _write(env: ContainersEnv, record: ContainerRecord) -> None:

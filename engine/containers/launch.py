@@ -14,7 +14,7 @@ from api.errors import SkepError
 from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.etc import write_etc_files
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.live import Live
 from engine.containers.mounts import ready_mounts
 from engine.containers.process_spec import Rooted, bundle_spec, look_inside
@@ -52,7 +52,7 @@ async def launch(env: ContainersEnv, record: ContainerRecord) -> Monitored:
         raise
     live.monitored = monitored
     env.store.set(record)
-    notify(env, record, "start")
+    publish_event(env, record, "start")
     await env.store.save(record.id)
     return monitored
 

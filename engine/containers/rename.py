@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument, SkepError
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import with_renamed
 from engine.core.containers.names import check_name
@@ -38,7 +38,7 @@ async def rename(env: ContainersEnv, ref: str, name: str) -> None:
         env.store.release_name(old, record.id)
         await _rename_in_cluster(env, env.store.get(record.id))
     await _keep_links(env, old, name)
-    notify(env, env.store.get(record.id), "rename", oldName=f"/{old}")
+    publish_event(env, env.store.get(record.id), "rename", oldName=f"/{old}")
 
 
 async def _rename_in_cluster(env: ContainersEnv, record: ContainerRecord) -> None:

@@ -6,7 +6,7 @@ import asyncio
 
 from api.errors import InvalidArgument
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.core.containers.container_state import NotRunning
 
 LARGEST = 0xFFFF
@@ -32,4 +32,4 @@ async def resize(env: ContainersEnv, ref: str, height: int, width: int) -> None:
     if not record.config.Tty:
         return
     await asyncio.to_thread(env.monitor.resize, monitored.directory, height, width)
-    notify(env, record, "resize", height=str(height), width=str(width))
+    publish_event(env, record, "resize", height=str(height), width=str(width))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.errors import NotModified
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.start import start
 from engine.containers.stop import stop
 
@@ -26,4 +26,4 @@ async def restart(
     finally:
         live.keep = False
     await start(env, record.id)
-    notify(env, env.store.get(record.id), "restart")
+    publish_event(env, env.store.get(record.id), "restart")

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from api.errors import Expired, NotModified
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
 from engine.core.containers.container_state import Event, Status, moved
@@ -54,7 +54,7 @@ async def stop(
         env.live.of(record.id).stop_asked = True
         raise AlreadyStopped(record.id)
     await end(env, record, number, _timeout_of(env, record) if timeout_s is None else timeout_s)
-    notify(env, record, "stop")
+    publish_event(env, record, "stop")
 
 
 async def end(env: ContainersEnv, record: ContainerRecord, number: int, timeout_s: int) -> None:
@@ -83,7 +83,7 @@ async def deliver(env: ContainersEnv, container_id: str, number: int) -> None:
     if record is None or monitored is None or not record.state.has_process:
         return
     env.runtime.signal(monitored.pid, number)
-    notify(env, record, "kill", signal=str(number))
+    publish_event(env, record, "kill", signal=str(number))
     if record.state.status is Status.PAUSED and env.live.of(container_id).stop_asked:
         await _thaw(env, container_id)
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from api.errors import SkepError, Unavailable
 from engine.containers.dispose import auto_remove
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.health import watch_health
 from engine.containers.inspect import show
 from engine.containers.launch import launch
@@ -71,8 +71,8 @@ async def ended(env: ContainersEnv, record: ContainerRecord, seen: MonitorExit) 
         live.health.cancel()
         live.health = None
     if record.state.oom_killed:
-        notify(env, record, "oom")
-    notify(env, record, "die", exitCode=str(record.state.exit_code), execDuration=str(ran_s))
+        publish_event(env, record, "oom")
+    publish_event(env, record, "die", exitCode=str(record.state.exit_code), execDuration=str(ran_s))
     leave_networks(env.networks, record.id)
     noted = asyncio.Event()
     live.teardown = env.live.spawn(teardown(env, record, noted), f"teardown:{record.id}")
@@ -172,6 +172,6 @@ async def _retry(
             if expected is Status.EXITED:
                 return  # the exit was published
             live.exited.fire(env.store.get(container_id).state.exit_code)
-            notify(env, record, "die", exitCode="128", execDuration="0", error=error.message)
+            publish_event(env, record, "die", exitCode="128", execDuration="0", error=error.message)
             return
         supervise(env, container_id, monitored)

@@ -6,7 +6,7 @@ import shlex
 
 from api.errors import Conflict, InvalidArgument
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.core.containers.container_state import NotRunning, Status
 from engine.core.containers.process_table import ProcessTable, check_ps_arguments, select_processes
 
@@ -26,7 +26,7 @@ async def top(env: ContainersEnv, ref: str, ps_arguments: str) -> ProcessTable:
         raise NotRunning(record.id)
     pids = await env.processes.members(record.state.pid)
     table = select_processes(await env.processes.listing(arguments), pids)
-    notify(env, record, "top")
+    publish_event(env, record, "top")
     return table
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.teardown import runtime_of
 from engine.core.containers.container_state import Event, moved
 
@@ -19,4 +19,4 @@ async def unpause(env: ContainersEnv, ref: str) -> None:
         await env.runtime.resume(runtime_of(env, record.runtime), record.id)
         record = replace(record, state=state)
         await env.store.put(record)
-        notify(env, record, "unpause")
+        publish_event(env, record, "unpause")

@@ -8,7 +8,7 @@ from api.errors import Conflict, Internal, InvalidArgument
 from api.types.containers import HostConfig
 from api.types.update import ContainerUpdateRequest
 from engine.containers.env import ContainersEnv
-from engine.containers.events import notify
+from engine.containers.events import publish_event
 from engine.containers.process_spec import block_devices
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
@@ -47,7 +47,7 @@ async def update(env: ContainersEnv, ref: str, asked: ContainerUpdateRequest) ->
             await _apply(env, record, wanted)
         record = replace(record, host_config=wanted)
         await env.store.put(record)
-    notify(env, record, "update")
+    publish_event(env, record, "update")
     return warnings
 
 

@@ -21,7 +21,7 @@ from engine.core.images.image_config import (
 from engine.core.images.image_names import new_name
 from engine.core.images.manifest import MAX_LAYERS
 from engine.images.env import ImagesEnv
-from engine.images.events import tell
+from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, once, register_image, unpack_layer
 from engine.images.release import release
@@ -81,9 +81,9 @@ async def commit_image(
         raise
     if not added:
         await release(env, [digest], [])
-    tell(env, "create", image)
+    publish_event(env, "create", image)
     if order.reference:
-        tell(env, "tag", image, parse_normalized(order.reference).familiar)
+        publish_event(env, "tag", image, parse_normalized(order.reference).familiar)
     return image
 
 

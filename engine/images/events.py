@@ -1,4 +1,4 @@
-"""Events of images."""
+"""Publish image events."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 
 
-def tell(env: ImagesEnv, action: str, image: ImageRecord, name: str = "") -> None:
-    """Publish an event of an image, with its labels."""
+def publish_event(env: ImagesEnv, action: str, image: ImageRecord, name: str = "") -> None:
+    """Publish an event with the image's labels and name as attributes."""
     attributes = {**(image.config.Labels or {}), "name": name or image.id}
     env.events.publish("image", action, image.id, attributes)

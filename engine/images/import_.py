@@ -14,7 +14,7 @@ from engine.core.images.image_config import History, ImageConfigFile, RootFS, en
 from engine.core.images.image_names import new_name
 from engine.core.images.manifest import Platform
 from engine.images.env import ImagesEnv
-from engine.images.events import tell
+from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, once, register_image, unpack_layer
 from engine.images.release import release
@@ -72,7 +72,7 @@ async def import_image(
     except BaseException:
         await release(env, filter(None, [digest, config_digest]), [digest])
         raise
-    tell(env, "import", image)
+    publish_event(env, "import", image)
     return image
 
 

@@ -14,7 +14,7 @@ from engine.core.images.manifest import Platform
 from engine.core.images.platform import fits, write_platform
 from engine.images.archive_plan import Planned, PlannedIndex, plan_archive
 from engine.images.env import ImagesEnv
-from engine.images.events import tell
+from engine.images.events import publish_event
 from engine.images.layer_forms import has_foreign_compression
 from engine.images.name_index import all_or_none, name_index
 from engine.images.progress import SILENCE, Progress
@@ -51,7 +51,7 @@ async def load(
                 image = await _load_image(env, staging, planned, progress)
             else:
                 image = await _load_index(env, staging, planned, planned.index, progress)
-            tell(env, "load", image)
+            publish_event(env, "load", image)
             yield Loaded(image, tuple(planned.references))
     finally:
         await staging.discard()

@@ -12,7 +12,7 @@ from engine.core.images.image_removal import Use, plan_removal
 from engine.core.images.manifest import Platform
 from engine.images.choose import check_platform, entries_for, is_id
 from engine.images.env import ImagesEnv
-from engine.images.events import tell
+from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.release import release
 
@@ -49,7 +49,7 @@ async def remove(
         companions = _companions(env, untagged)
         await env.store.untag(untagged)
         for _ in plan.untag:
-            tell(env, "untag", image)
+            publish_event(env, "untag", image)
         return done + await _delete_companions(env, companions)
     return done + await delete_image(env, image, len(plan.untag))
 
@@ -64,8 +64,8 @@ async def delete_image(env: ImagesEnv, image: ImageRecord, names: int) -> list[I
     unused = [chain for chain in layers if not _elsewhere(env, image, chain)]
     await env.store.drop(image.id, unused)
     for _ in range(names):
-        tell(env, "untag", image)
-    tell(env, "delete", image)
+        publish_event(env, "untag", image)
+    publish_event(env, "delete", image)
     gone = await release(env, image.blobs, unused)
     deleted = [ImageDeleteItem(Deleted=each) for each in (image.id, *gone)]
     return deleted + await _delete_companions(env, companions)

@@ -20,7 +20,7 @@ from engine.core.images.index_document import attested, describe, without_others
 from engine.core.images.manifest import OCI_INDEX, OCI_LAYER, Descriptor, Platform
 from engine.images.choose import choose_image, entries_for, is_id
 from engine.images.env import ImagesEnv
-from engine.images.events import tell
+from engine.images.events import publish_event
 from engine.images.layer_forms import layers_to_decompress
 from engine.images.manifests import new_manifest, stored_manifest
 from engine.images.record import ImageRecord, IndexRecord
@@ -153,7 +153,7 @@ async def _write(env: ImagesEnv, choices: Sequence[Choice]) -> AsyncIterator[byt
     async for chunk in write_archive(env, choices):
         yield chunk
     for choice in choices:
-        tell(env, "save", choice.image)
+        publish_event(env, "save", choice.image)
 
 
 async def write_archive(env: ImagesEnv, choices: Sequence[Choice]) -> AsyncIterator[bytes]:

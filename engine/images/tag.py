@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from engine.core.images.image_names import new_name
 from engine.images.env import ImagesEnv
-from engine.images.events import tell
+from engine.images.events import publish_event
 
 
 async def tag(env: ImagesEnv, ref: str, repository: str, tag_name: str) -> None:
@@ -18,4 +18,4 @@ async def tag(env: ImagesEnv, ref: str, repository: str, tag_name: str) -> None:
     target = new_name(repository, tag_name)
     tagged = replace(image, tagged_ns=env.clock.now_ns())
     await env.store.tag(str(target), tagged, env.store.index_of(ref))
-    tell(env, "tag", image, target.familiar)
+    publish_event(env, "tag", image, target.familiar)

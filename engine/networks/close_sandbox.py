@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from engine.networks.endpoint import release_endpoint
 from engine.networks.env import NetworksEnv
-from engine.networks.events import tell
+from engine.networks.events import publish_event
 from engine.networks.publish import release_ports
 from engine.networks.record import SandboxRecord
 
@@ -23,7 +23,7 @@ def leave_networks(env: NetworksEnv, container_id: str) -> None:
         return
     env.store.hold(replace(record, is_left=True))
     for endpoint in record.endpoints:
-        tell(env, "disconnect", endpoint, container_id)
+        publish_event(env, "disconnect", endpoint, container_id)
 
 
 async def close_sandbox(env: NetworksEnv, container_id: str) -> None:

@@ -9,7 +9,7 @@ from api.types.networks import EndpointSettings
 from engine.core.networks.network_options import interface_names
 from engine.networks.endpoint import Guest, make_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
-from engine.networks.events import tell
+from engine.networks.events import publish_event
 from engine.networks.open_sandbox import sandbox_of, without_state
 from engine.networks.overlap import check_apart
 from engine.networks.publish import release_ports
@@ -89,7 +89,7 @@ async def connect(
         if not needs_resolver(before):
             await open_resolver(env, after)
         undo.pop_all()
-    tell(env, "connect", endpoint, container_id)
+    publish_event(env, "connect", endpoint, container_id)
     return sandbox_of(env, after)
 
 

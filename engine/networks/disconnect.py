@@ -9,7 +9,7 @@ from engine.core.networks.firewall import Publication
 from engine.networks.connect import sandbox_or_refuse
 from engine.networks.endpoint import release_endpoint
 from engine.networks.env import NetworksEnv
-from engine.networks.events import tell
+from engine.networks.events import publish_event
 from engine.networks.open_sandbox import sandbox_of
 from engine.networks.publish import release_ports
 from engine.networks.record import SandboxRecord
@@ -55,7 +55,7 @@ async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
             steps.push_async_callback(env.drivers.follow, after)
             order = env.drivers.of(network).link(network, endpoint, {})
             steps.push_async_callback(env.links.unplug, container_id, order)
-    tell(env, "disconnect", endpoint, container_id)
+    publish_event(env, "disconnect", endpoint, container_id)
     return sandbox_of(env, after)
 
 

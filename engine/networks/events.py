@@ -1,4 +1,4 @@
-"""Events of containers on networks."""
+"""Publish the `connect` and `disconnect` events of networks."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ from engine.networks.record import EndpointRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
 
 
-def tell(env: NetworksEnv, action: str, endpoint: EndpointRecord, container_id: str) -> None:
-    """Publish that a container was connected to or disconnected from a network."""
+def publish_event(
+    env: NetworksEnv, action: str, endpoint: EndpointRecord, container_id: str
+) -> None:
+    """Publish an event about a container's endpoint; the gateway's endpoints are not reported."""
     if container_id == GATEWAY_SANDBOX:
         return
     network = env.store.find(endpoint.network_id)
-    name, kind = endpoint.network_name, "bridge"
+    name, driver = endpoint.network_name, "bridge"
     if network is not None:
-        name, kind = network.name, network.driver
-    attributes = {"container": container_id, "name": name, "type": kind}
+        name, driver = network.name, network.driver
+    attributes = {"container": container_id, "name": name, "type": driver}
     env.events.publish("network", action, endpoint.network_id, attributes)

@@ -18,7 +18,7 @@ from engine.core.networks.network_options import interface_names
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.endpoint import Guest, make_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
-from engine.networks.events import tell
+from engine.networks.events import publish_event
 from engine.networks.gateway import Gateways, gateways, publishing
 from engine.networks.gateway_bridge import needs_outside, outside_endpoint, outside_network
 from engine.networks.overlap import check_apart
@@ -84,7 +84,7 @@ async def _open(env: NetworksEnv, request: SandboxRequest, wanted: list[Wanted])
         await open_resolver(env, record)
         undo.pop_all()
     for endpoint in record.endpoints:
-        tell(env, "connect", endpoint, record.container_id)
+        publish_event(env, "connect", endpoint, record.container_id)
     return sandbox_of(env, record)
 
 

@@ -89,15 +89,6 @@ class World:
         self.store = ContainerStore(self.records)
         self.bundle = directory / "bundle"
         self.log_path = directory / "container.log"
-        host = SimpleNamespace(
-            monitor=self.monitor,
-            runtime=self.runtime,
-            clock=self.clock,
-            insight=SimpleNamespace(logs=logs),
-            rootfs=EmptyRootfs(),
-            bundles=ExecDirectories(),
-            facts=SimpleNamespace(facts=lambda: FACTS),
-        )
         self.env = cast(
             "ContainersEnv",
             SimpleNamespace(
@@ -106,7 +97,13 @@ class World:
                 live=self.live,
                 events=self.events,
                 images=SimpleNamespace(snapshotter=SimpleNamespace(root=lambda _: directory)),
-                host=host,
+                monitor=self.monitor,
+                runtime=self.runtime,
+                clock=self.clock,
+                logs=logs,
+                rootfs=EmptyRootfs(),
+                bundles=ExecDirectories(),
+                facts=SimpleNamespace(facts=lambda: FACTS),
             ),
         )
 

@@ -18,7 +18,7 @@ from engine.builder.solver.layers import image_layers
 from engine.core.images.digest import digest_of
 from engine.core.images.image_config import encode_config
 from engine.core.timestamps import format_utc
-from engine.images.events import tell
+from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.register import LayerBlob, once, register_image
 from engine.images.release import release
@@ -45,7 +45,7 @@ async def export_image(
         image = images.store.find(digest_of(await _document(env, built, known)))
     if image is None:
         image = await _register(env, built)
-        tell(images, "create", image)
+        publish_event(images, "create", image)
     else:
         say(IMAGE_EXISTS)
     say(f"writing image {image.id}")
@@ -53,7 +53,7 @@ async def export_image(
         say(f"naming to {name}")
         image = replace(image, tagged_ns=images.clock.now_ns())
         await images.store.tag(str(name), image)
-        tell(images, "tag", image, name.familiar)
+        publish_event(images, "tag", image, name.familiar)
     return image
 
 

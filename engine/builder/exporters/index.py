@@ -17,7 +17,7 @@ from engine.builder.plan.export_options import index_annotations, manifest_annot
 from engine.builder.requests import Built
 from engine.core.images.platform import fits
 from engine.images.env import ImagesEnv
-from engine.images.events import tell
+from engine.images.events import publish_event
 from engine.images.make_index import IndexOrder, Part, make_index, store_document
 from engine.images.manifests import manifest_of
 from engine.images.name_index import all_or_none, name_index
@@ -55,7 +55,7 @@ async def export_index(
             image = await name_index(images, index, list(map(str, names)))
             for name in names:
                 say(f"naming to {name}")
-                tell(images, "tag", image, name.familiar)
+                publish_event(images, "tag", image, name.familiar)
     await release(images, [], [])
     return index
 
