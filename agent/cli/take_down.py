@@ -21,7 +21,7 @@ from api.errors import SkepError
 from engine.adapters.network.links import KernelLinks
 from engine.adapters.network.nftables import Nftables
 from engine.core.networks.firewall import NetworkRules
-from engine.core.networks.sandbox import mac_from
+from engine.core.networks.link_names import mac_from
 from engine.ports.network import BridgeOrder
 
 _SOCKET = Path("/run/skep.sock")

@@ -18,7 +18,7 @@ from engine.core.containers.etc_files import (
     without_addresses,
 )
 from engine.core.networks.dns import ADDRESS
-from engine.networks.names import DEFAULT_BRIDGE
+from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.sandbox import Sandbox
 
 HOSTS = "hosts"

@@ -10,7 +10,7 @@ from api.types.containers import ContainerConfig, HostConfig
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import link_environment, links_of
-from engine.networks.names import DEFAULT_BRIDGE
+from engine.networks.dns_names import DEFAULT_BRIDGE
 
 
 class NotRunning(Conflict):

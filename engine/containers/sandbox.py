@@ -13,7 +13,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import joined_user_namespace, own_ids
 from engine.core.containers.create_checks import joined_container
 from engine.core.containers.etc_files import nameservers
-from engine.networks.names import DEFAULT_BRIDGE
+from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import Sandbox, SandboxRequest
 from engine.ports.network import UserNamespace

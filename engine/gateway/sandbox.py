@@ -14,8 +14,8 @@ from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect
 from engine.networks.disconnect import disconnect
 from engine.networks.open_sandbox import open_sandbox
+from engine.networks.reconfigure import default_routes
 from engine.networks.record import EndpointRecord
-from engine.networks.reshape import default_routes
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST, SandboxRequest
 from engine.overlay.env import OverlayEnv
 from engine.ports.flows import FlowKind

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from api.addresses import Subnet
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from engine.core.networks.sandbox import mac_from, mac_of, parse_mac
+from engine.core.networks.link_names import mac_from, mac_of, parse_mac
 from engine.networks.record import ROUTERS, NetworkRecord
 from engine.networks.store import NetworkStore
 

@@ -12,17 +12,17 @@ import structlog
 from api.errors import Forbidden
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.firewall import NetworkRules
+from engine.core.networks.link_names import is_host_link, mac_from
 from engine.core.networks.network_options import NetworkOptions, parse_options
 from engine.core.networks.port_isolation import ISOLATED_GROUP
-from engine.core.networks.sandbox import is_host_link, mac_from
 from engine.networks.addresses import claim_addresses, with_mac
 from engine.networks.client_routes import has_other_link, masqueraded_clients
+from engine.networks.default_gateway import Gateways, gateways
+from engine.networks.dns_names import OUTSIDE
 from engine.networks.driver import FirewallPart, NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.forwarding import let_forward
-from engine.networks.gateway import Gateways, gateways
 from engine.networks.link import bridge_link
-from engine.networks.names import OUTSIDE
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import HOST
 from engine.ports.flows import FlowKind, TrackedFlows

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 
 from api.addresses import version_of
 from engine.core.networks.firewall import MasqueradedClients
+from engine.networks.default_gateway import gateways, publishing
 from engine.networks.env import NetworksEnv
-from engine.networks.gateway import gateways, publishing
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
 

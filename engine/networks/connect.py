@@ -13,8 +13,8 @@ from engine.networks.events import publish_event
 from engine.networks.open_sandbox import sandbox_of, without_state
 from engine.networks.overlap import check_apart
 from engine.networks.publish import release_ports
+from engine.networks.reconfigure import enforce, reshaped
 from engine.networks.record import NetworkRecord, SandboxRecord
-from engine.networks.reshape import enforce, reshaped
 from engine.networks.resolver import needs_resolver, open_resolver
 from engine.networks.sandbox import Sandbox
 

@@ -10,7 +10,7 @@ from api.errors import Conflict, Forbidden, InvalidArgument
 from api.ids import new_id
 from api.types.networks import NetworkCreateRequest, NetworkCreateResponse
 from engine.core.networks.network_options import NoSuchNetworkDriver, unknown_options
-from engine.networks.configuration import configuration_record, configured
+from engine.networks.config_only import configuration_record, configured
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import NAMES
 from engine.networks.record import NetworkRecord

@@ -12,8 +12,8 @@ from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
 from engine.networks.open_sandbox import sandbox_of
 from engine.networks.publish import release_ports
+from engine.networks.reconfigure import enforce, reshaped
 from engine.networks.record import SandboxRecord
-from engine.networks.reshape import enforce, reshaped
 from engine.networks.resolver import needs_resolver
 from engine.networks.sandbox import Sandbox
 

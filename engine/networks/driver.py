@@ -9,7 +9,7 @@ from typing import NamedTuple, Protocol
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.network_options import NetworkOptions, NoSuchNetworkDriver
-from engine.networks.gateway import Gateways
+from engine.networks.default_gateway import Gateways
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.ports.network import LinkOrder
 

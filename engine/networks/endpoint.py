@@ -10,12 +10,12 @@ from api.addresses import AddressOutside, AddressTaken, SubnetFull
 from api.errors import Forbidden, InvalidArgument
 from api.ids import new_id
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
+from engine.core.networks.link_names import host_link_name, parse_mac
 from engine.core.networks.network_options import asked_interface
-from engine.core.networks.sandbox import host_link_name, parse_mac
 from engine.core.runtime.sysctls import endpoint_sysctls
 from engine.networks.addresses import address_in, release_addresses
+from engine.networks.dns_names import DEFAULT_BRIDGE, dns_names
 from engine.networks.env import NetworksEnv
-from engine.networks.names import DEFAULT_BRIDGE, dns_names
 from engine.networks.record import EndpointRecord, NetworkRecord
 
 

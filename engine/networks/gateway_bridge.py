@@ -16,9 +16,9 @@ from msgspec.structs import replace
 from api.errors import Internal
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.networks.create import NetworkExists, create
+from engine.networks.dns_names import OUTSIDE
 from engine.networks.endpoint import Guest, make_endpoint
 from engine.networks.env import NetworksEnv
-from engine.networks.names import OUTSIDE
 from engine.networks.record import EndpointRecord, NetworkRecord
 
 log = structlog.get_logger(__name__)

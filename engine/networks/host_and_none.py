@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from api.errors import InvalidArgument
 from api.types.networks import EndpointSettings
+from engine.networks.default_gateway import Gateways
 from engine.networks.driver import NetworkDriver
-from engine.networks.gateway import Gateways
 from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.ports.network import LinkOrder
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.core.runtime.sysctls import endpoint_sysctls
-from engine.networks.gateway import Gateways
+from engine.networks.default_gateway import Gateways
 from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.ports.network import LinkOrder
 

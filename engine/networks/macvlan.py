@@ -12,9 +12,9 @@ from api.errors import Forbidden, SkepError
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.network_options import NetworkOptions, parse_options
 from engine.networks.addresses import claim_addresses, with_mac
+from engine.networks.default_gateway import Gateways
 from engine.networks.driver import FirewallPart, NetworkDriver
 from engine.networks.env import NetworksEnv
-from engine.networks.gateway import Gateways
 from engine.networks.link import bridge_link
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.ports.network import LinkOrder

@@ -16,10 +16,10 @@ from engine.core.networks.bindings import Wanted, wanted_ports
 from engine.core.networks.firewall import Publication
 from engine.core.networks.network_options import interface_names
 from engine.networks.close_sandbox import close_sandbox
+from engine.networks.default_gateway import Gateways, gateways, publishing
 from engine.networks.endpoint import Guest, make_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
-from engine.networks.gateway import Gateways, gateways, publishing
 from engine.networks.gateway_bridge import needs_outside, outside_endpoint, outside_network
 from engine.networks.overlap import check_apart
 from engine.networks.publish import (

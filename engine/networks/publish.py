@@ -19,8 +19,8 @@ from engine.core.networks.bindings import (
     host_addresses,
 )
 from engine.core.networks.firewall import WILDCARDS, Publication, is_forwarded, target_address
+from engine.networks.default_gateway import Publishing
 from engine.networks.env import NetworksEnv
-from engine.networks.gateway import Publishing
 
 
 class PublishingFailed(SkepError):

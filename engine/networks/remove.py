@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 
 from api.errors import Forbidden
-from engine.networks.configuration import refuse_in_use
+from engine.networks.config_only import refuse_in_use
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import NAMES
 from engine.networks.record import NetworkRecord

@@ -6,8 +6,8 @@ from itertools import count
 
 from engine.core.networks.dns import Forward
 from engine.core.networks.dns_cache import AnswerMemory
+from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.env import NetworksEnv
-from engine.networks.names import DEFAULT_BRIDGE
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import OWN_SANDBOXES
 

@@ -10,7 +10,7 @@ import msgspec
 from api.addresses import Subnet
 from api.errors import AmbiguousPrefix, NoSuchNetwork
 from engine.core.networks.dns import Directory, View
-from engine.networks.names import entries_of, view_of
+from engine.networks.dns_names import entries_of, view_of
 from engine.networks.record import LOCAL, NetworkRecord, SandboxRecord
 from engine.ports.records import Change, Records
 

@@ -9,7 +9,7 @@ from msgspec import Struct, field
 
 from api.errors import SkepError
 from api.types.connections import ConnectionCount
-from engine.core.networks.sandbox import host_link_name
+from engine.core.networks.link_names import host_link_name
 from engine.core.overlay.connections import ConnectionTable, Key
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from engine.core.networks.sandbox import OVERLAY_BRIDGE, mac_of_endpoint, parse_mac
+from engine.core.networks.link_names import OVERLAY_BRIDGE, mac_of_endpoint, parse_mac
 from engine.networks.addresses import claim_addresses
+from engine.networks.default_gateway import Gateways
 from engine.networks.driver import FirewallPart, NetworkDriver
-from engine.networks.gateway import Gateways
 from engine.networks.link import bridge_link
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import INGRESS_SANDBOX

@@ -9,7 +9,7 @@ from api.errors import InvalidArgument
 from engine.adapters.network import netlink
 from engine.adapters.network.host_links import exists, explained, kind_needed
 from engine.adapters.network.netlink import Message, NetlinkSocket
-from engine.core.networks.sandbox import DUMMY_PREFIX
+from engine.core.networks.link_names import DUMMY_PREFIX
 from engine.ports.network import LinkOrder
 
 _LAST_VLAN = 4094

@@ -17,7 +17,7 @@ from engine.adapters.network.netlink import Message, NetlinkError, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
 from engine.adapters.network.sysctl import write_sysctl
 from engine.adapters.own_thread import in_own_thread
-from engine.core.networks.sandbox import OVERLAY_BRIDGE, mac_from
+from engine.core.networks.link_names import OVERLAY_BRIDGE, mac_from
 from engine.core.overlay.overlay import Change, Tables, Tunnel, TunnelPortTaken, TunnelTaken
 from engine.ports.overlay import SpaceOrder
 

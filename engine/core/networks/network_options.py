@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from api.addresses import parse_ip
 from api.errors import InvalidArgument, NotFound, Unsupported
-from engine.core.networks.sandbox import DUMMY_PREFIX
+from engine.core.networks.link_names import DUMMY_PREFIX
 
 DRIVERS = frozenset({"bridge", "macvlan", "ipvlan"})
 _DOCKER = "com.docker.network."

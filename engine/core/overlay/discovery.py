@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from api.addresses import version_of
 from api.types.overlay import Member, OverlayService
 from engine.core.networks.dns import Entry
-from engine.core.networks.sandbox import mac_of_endpoint
+from engine.core.networks.link_names import mac_of_endpoint
 from engine.core.overlay.overlay import Peer
 
 TASKS_PREFIX = "tasks."

@@ -13,7 +13,7 @@ import pytest
 
 from api.types.networks import NetworkCreateRequest
 from engine.adapters.network.netlink import NetlinkSocket
-from engine.core.networks.sandbox import mac_of
+from engine.core.networks.link_names import mac_of
 from engine.core.overlay.overlay import Tunnel, TunnelPortTaken, TunnelTaken
 from engine.networks.create import create
 from engine.networks.inspect import inspect

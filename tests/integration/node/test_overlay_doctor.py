@@ -9,7 +9,7 @@ from itertools import count
 import pytest
 
 from api.types.overlay import OverlayService
-from engine.core.networks.sandbox import mac_of
+from engine.core.networks.link_names import mac_of
 from engine.overlay.examine import examine
 from engine.overlay.networks import set_services
 from tests.integration.cluster.lan import run

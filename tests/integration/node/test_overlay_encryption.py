@@ -14,7 +14,7 @@ from contextlib import contextmanager
 import pytest
 
 from api.types.overlay import OverlayKey
-from engine.core.networks.sandbox import mac_of
+from engine.core.networks.link_names import mac_of
 from engine.core.overlay.overlay import EncryptionUnavailable, default_mtu
 from engine.overlay.encryption import set_keys
 from engine.overlay.examine import examine

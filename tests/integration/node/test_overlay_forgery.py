@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from api.node_networks import NODE_NETWORKS
-from engine.core.networks.sandbox import mac_of
+from engine.core.networks.link_names import mac_of
 from engine.overlay.examine import examine
 from engine.overlay.networks import drop_overlay
 from tests.integration.node.node import wait_until

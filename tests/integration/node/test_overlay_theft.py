@@ -16,7 +16,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from engine.core.networks.sandbox import mac_of
+from engine.core.networks.link_names import mac_of
 from engine.core.overlay.source_guard import link_local_of
 from engine.overlay.examine import examine
 from engine.overlay.networks import put_overlay

@@ -13,10 +13,10 @@ from engine.networks.addresses import claim_addresses, with_mac
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect
 from engine.networks.create import create
+from engine.networks.default_gateway import Gateways
 from engine.networks.disconnect import disconnect
 from engine.networks.driver import NetworkDriver
 from engine.networks.env import NetworksEnv
-from engine.networks.gateway import Gateways
 from engine.networks.host_and_none import HostNetwork, NoneNetwork
 from engine.networks.link import bridge_link
 from engine.networks.open_sandbox import open_sandbox

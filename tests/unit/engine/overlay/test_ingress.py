@@ -8,7 +8,7 @@ import pytest
 
 from api.types.cluster_networks import PortConfig
 from api.types.overlay import Member, OverlayService
-from engine.networks.names import OUTSIDE
+from engine.networks.dns_names import OUTSIDE
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import open_ingress, published_targets, set_published

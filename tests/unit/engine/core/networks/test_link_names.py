@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.networks.sandbox import host_link_name, mac_of, parse_mac
+from engine.core.networks.link_names import host_link_name, mac_of, parse_mac
 
 
 def test_a_link_has_one_name_that_fits_the_kernel() -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from api.ids import short_id
 from engine.core.networks.dns import Entry, View
-from engine.networks.gateway import by_priority
+from engine.networks.default_gateway import by_priority
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
 

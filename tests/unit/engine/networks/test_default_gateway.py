@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from api.types.networks import EndpointSettings
-from engine.networks.gateway import by_priority, gateways, publishing
-from engine.networks.names import dns_names, entries_of, view_of
+from engine.networks.default_gateway import by_priority, gateways, publishing
+from engine.networks.dns_names import dns_names, entries_of, view_of
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 
 

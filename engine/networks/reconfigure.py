@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from api.types.networks import EndpointSettings
 from engine.core.networks.firewall import Publication, retargeted
+from engine.networks.default_gateway import Pair, gateways, publishing
 from engine.networks.env import NetworksEnv
-from engine.networks.gateway import Pair, gateways, publishing
 from engine.networks.open_sandbox import publish_at
 from engine.networks.publish import forward_ports, ports_shown
 from engine.networks.record import EndpointRecord, SandboxRecord
