@@ -20,19 +20,19 @@ from api.errors import Conflict, SkepError
 from api.http.listeners import Access, listen
 from manager.adapters.backup_file import BackupFiles
 from manager.adapters.external_issuer import CfsslIssuer
-from manager.adapters.http_measurements import HttpMeasurements
+from manager.adapters.host_probe import answers
+from manager.adapters.http_metrics_provider import HttpMeasurements
+from manager.adapters.instrumented import MeasuredLog, MeasuredProposer
 from manager.adapters.issuer import LocalIssuer
 from manager.adapters.keys import Keys
-from manager.adapters.leader_authority import GrpcLeaderAuthority
+from manager.adapters.leader_ca import GrpcLeaderAuthority
 from manager.adapters.leader_logs import LeaderLogs
-from manager.adapters.machines import answers
 from manager.adapters.manager_client import ManagerClient
-from manager.adapters.measured import MeasuredLog, MeasuredProposer
 from manager.adapters.membership_client import MembershipClient
 from manager.adapters.prometheus import PrometheusMetrics
 from manager.adapters.raft_transport import GrpcPeers
 from manager.cluster.env import ClusterEnv
-from manager.cluster.own import ManagerEnv
+from manager.cluster.manager_env import ManagerEnv
 from manager.consensus.consensus import Consensus
 from manager.core.network_keys import SECRET_BYTES
 from manager.core.rollout.results import CheckBoard
@@ -51,21 +51,21 @@ from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
 from manager.loops.raise_schema import SchemaLoop
 from manager.loops.roles import RoleLoop
-from manager.loops.rotate import RotationLoop
+from manager.loops.rotate_ca import RotationLoop
 from manager.ports.issuer import Issuer
 from manager.routes import (
     cluster,
-    contents,
     gateway,
     health,
     logs,
     networks,
     nodes,
-    proxies,
     rollouts,
+    secrets_and_configs,
     services,
     swarm,
     tasks,
+    traefik,
 )
 from manager.routes.app import ManagerApi
 from manager.routes.local_call import serve_forwarded, serve_own
@@ -109,13 +109,13 @@ log = structlog.get_logger(__name__)
 
 _ROUTES = (
     cluster,
-    contents,
+    secrets_and_configs,
     gateway,
     health,
     logs,
     networks,
     nodes,
-    proxies,
+    traefik,
     rollouts,
     services,
     swarm,

@@ -12,8 +12,8 @@ import grpc.aio
 from manager.core.member import Member
 from manager.core.store.state import FIRST_SCHEMA
 from manager.ports.leadership import Reply, Request
+from manager.ports.manager_status import OwnStatus
 from manager.ports.outcomes import NotDone, OutcomeUnknown, Unreachable
-from manager.ports.statuses import OwnStatus
 from manager.rpc.membership import from_wire
 from protos.errors import from_status
 from protos.skep.v1.control_pb2 import Header, HttpRequest, StatusRequest, StatusResponse

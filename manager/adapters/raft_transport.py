@@ -12,7 +12,7 @@ import structlog
 
 from manager.adapters.raft_stream import Outbox, StreamEnded, pour, write
 from manager.core.raft.messages import Message
-from manager.ports.peers import MemberRemoved, PeerEvents, SnapshotNotSent
+from manager.ports.transport import MemberRemoved, PeerEvents, SnapshotNotSent
 from manager.rpc.raft_wire import to_wire
 from process.backoff import Backoff
 from protos.errors import from_status

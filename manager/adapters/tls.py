@@ -14,7 +14,7 @@ class ServerTLS:
     """The gRPC server's certificate and trusted roots. Clients must present a trusted certificate.
 
     gRPC requests the settings at every handshake, from its own thread. Open connections stay, and
-    `manager.rpc.guard` judges their calls by the present trust.
+    `manager.rpc.auth` judges their calls by the present trust.
     """
 
     def __init__(self, credentials: Credentials, trust: Trust) -> None:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator
 from datetime import UTC, datetime
 
-from manager.cluster.own import ManagerEnv
+from manager.cluster.manager_env import ManagerEnv
 from manager.ports.backups import BackupAbout
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.types.configs import Config as Shown
 from api.types.configs import ConfigSpec
 from api.types.objects import ObjectVersion
-from manager.cluster.contents import Kind
+from manager.cluster.secrets_and_configs import Kind
 from manager.core.objects.config import Config
 from manager.core.store.tables import CONFIGS
 from manager.core.validate.secrets import check_config_spec

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from api.errors import Unavailable
-from manager.cluster.own import ManagerEnv
+from manager.cluster.manager_env import ManagerEnv
 from manager.core.object_events import ObjectEvent, to_object_event
 from manager.core.rollout.events import to_rollout_event
 from manager.core.store.apply import Event

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterable
 
 from api.types.tasks import TaskState
-from manager.cluster.own import ManagerEnv
+from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.rollout_metrics import rollout_gauges
 from manager.cluster.services.render import status_of
 from manager.core.objects.task import Task

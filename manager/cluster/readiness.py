@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.swarm_errors import ManagerNotReady
-from manager.cluster.own import ManagerEnv
+from manager.cluster.manager_env import ManagerEnv
 
 
 async def check_ready(env: ManagerEnv) -> None:

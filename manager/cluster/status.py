@@ -8,9 +8,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from api.errors import SkepError
-from manager.cluster.own import ManagerEnv
+from manager.cluster.manager_env import ManagerEnv
 from manager.core.member import Member
-from manager.ports.statuses import OwnStatus
+from manager.ports.manager_status import OwnStatus
 
 
 class MemberStatus(Struct, frozen=True, kw_only=True):

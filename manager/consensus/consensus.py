@@ -28,8 +28,8 @@ from manager.core.raft.ready import Ready
 from manager.core.raft.status import Role
 from manager.ports.log import Log, Stored, StoredSnapshot
 from manager.ports.outcomes import NotDone, NotLeader
-from manager.ports.peers import Peers, SnapshotNotSent
 from manager.ports.state_machine import StateMachine
+from manager.ports.transport import Peers, SnapshotNotSent
 from process.clock import Clock
 from process.error_groups import single
 

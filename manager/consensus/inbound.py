@@ -12,7 +12,7 @@ from manager.consensus.roster import Roster
 from manager.core.raft.messages import Message, MessageKind, SnapshotMeta
 from manager.core.raft.raft import Raft
 from manager.ports.log import Log, StoredSnapshot
-from manager.ports.peers import MemberRemoved, Peers, WrongMember
+from manager.ports.transport import MemberRemoved, Peers, WrongMember
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)

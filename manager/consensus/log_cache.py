@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from manager.consensus.packing import data_bytes, pack, unpack_within
+from manager.consensus.compression import data_bytes, pack, unpack_within
 from manager.core.raft.errors import SnapshotUnavailable
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import Entry, HardState, Snapshot

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from manager.core.objects.certificate import ACCOUNT_ID, AcmeAccount
-from manager.gateway.acme_authority import AcmeAuthority, ConnectAuthority
+from manager.gateway.acme_server import AcmeAuthority, ConnectAuthority
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError
 

@@ -21,14 +21,14 @@ from manager.core.store.query import View
 from manager.core.store.tables import CERTIFICATES, CLUSTERS, CONFIGS, SECRETS, SERVICES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.gateway.acme_authority import AcmeAuthority, ConnectAuthority
+from manager.gateway.acme_server import AcmeAuthority, ConnectAuthority
 from manager.gateway.acme_session import AcmeSession, new_account, new_key
 from manager.gateway.core import orders
 from manager.gateway.core.acme_settings import AcmeSettings, acme_settings
 from manager.gateway.core.certificate_label import CERTIFICATE, host_names
 from manager.gateway.core.certificates import has_gateways, last_change_ns
 from manager.gateway.core.orders import AcmeError, OrderStatus, RenewalAdvice, Step
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.ports.store import Store
 from process.cancelling import cancel
 from process.clock import Clock

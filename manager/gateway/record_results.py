@@ -14,7 +14,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import Match
 from manager.gateway.core.monitor import RolloutMonitor
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.ports.store import Store
 from process.clock import Clock
 

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from manager.gateway.analyse_requests import RequestLoop
 from manager.gateway.core.monitor import RolloutMonitor
-from manager.gateway.judge_requests import RequestLoop
 from manager.gateway.record_results import ResultLoop
 from manager.leader.run_loops import Loop
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
-from manager.loops.enforce import EnforceLoop
-from manager.loops.judge_connections import ConnectionLoop
+from manager.loops.analyse_connections import ConnectionLoop
+from manager.loops.cron_jobs import TimetableLoop
+from manager.loops.enforce_constraints import EnforceLoop
 from manager.loops.orchestrate import OrchestrateLoop
 from manager.loops.orphans import OrphanLoop
 from manager.loops.reap import ReapLoop
-from manager.loops.roll_out import RolloutLoop
+from manager.loops.rollouts import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
-from manager.loops.timetables import TimetableLoop
 from manager.notifications.loop import NotificationLoop
-from manager.ports.measurements import Measurements
+from manager.ports.metrics_provider import Measurements
 from manager.ports.store import Store
 from process.clock import Clock
 

@@ -23,7 +23,7 @@ from manager.core.store.tables import NETWORKS, NODES, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.gateway.allocate import GatewayAllocator
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.ports.store import Store
 from process.clock import Clock
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.loops.feed import NEVER
+from manager.loops.controller import NEVER
 
 # A subject rests for this many times as long as its last check took, while changes accumulate.
 _REST = 4.0

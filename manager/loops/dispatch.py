@@ -17,7 +17,7 @@ from manager.core.store.tables import TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.loops.agent_sessions import AgentSessions
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.ports.store import Store
 from process.clock import Clock
 

@@ -25,7 +25,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import TASKS
 from manager.core.store.watch import Match
 from manager.loops.agent_sessions import AgentSessions
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.loops.pipe import Pipe, Stalled
 from manager.ports.outcomes import NotLeader
 from manager.ports.store import Store

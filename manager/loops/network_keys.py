@@ -13,7 +13,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NETWORKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.ports.store import Store
 from process.clock import Clock
 

@@ -26,8 +26,8 @@ from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NODES, SERVICES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
+from manager.loops.controller import follow
 from manager.loops.delay_queue import Agenda
-from manager.loops.feed import follow
 from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import aborted_ns, is_rebalanced, rebalancing, service_view
 from manager.ports.store import Store

@@ -18,7 +18,7 @@ from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.core.task_state import observe
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.loops.isolation import RETRY_S, isolate
 from manager.ports.store import Store
 from process.clock import Clock

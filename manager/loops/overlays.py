@@ -40,7 +40,7 @@ from manager.core.store.watch import Match
 from manager.gateway.core.certificates import affected_services
 from manager.gateway.drain import Drains
 from manager.loops.agent_sessions import AgentSessions
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.ports.store import Store
 from process.clock import Clock
 from process.racing import race

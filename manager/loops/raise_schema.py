@@ -14,8 +14,8 @@ from api.errors import Unavailable
 from manager.core.member import Member
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.transaction import Transaction
+from manager.ports.manager_status import Statuses
 from manager.ports.members import Members
-from manager.ports.statuses import Statuses
 from manager.ports.store import Store
 from process.clock import Clock
 

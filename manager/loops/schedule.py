@@ -19,7 +19,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import NODES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.ports.store import Store
 from process.clock import Clock
 from process.times import to_api_time

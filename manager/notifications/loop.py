@@ -11,8 +11,8 @@ from manager.core.store.apply import Event
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import Match
-from manager.loops.feed import NEVER, follow
-from manager.ports.measurements import Measurements
+from manager.loops.controller import NEVER, follow
+from manager.ports.metrics_provider import Measurements
 from manager.ports.store import Store
 from process.clock import Clock
 

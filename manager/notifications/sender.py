@@ -14,7 +14,7 @@ from manager.core.secret_labels import read_credentials
 from manager.notifications.core import labels
 from manager.notifications.core.messages import choose_format, render
 from manager.notifications.core.queue import finish_notification
-from manager.ports.measurements import Measurements
+from manager.ports.metrics_provider import Measurements
 from manager.ports.store import Store
 from process.backoff import Backoff
 from process.clock import Clock

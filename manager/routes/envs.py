@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from fastapi import Depends, Request
 
 from manager.cluster.env import ClusterEnv
-from manager.cluster.own import ManagerEnv
+from manager.cluster.manager_env import ManagerEnv
 from manager.ports.leadership import Reply
 from manager.ports.leadership import Request as Forwarded
 from manager.routes.local_call import serve_own

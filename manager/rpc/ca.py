@@ -8,14 +8,14 @@ import grpc.aio
 
 from api.errors import Forbidden, InvalidArgument
 from api.swarm_errors import InvalidJoinToken, NoLeader
-from manager.cluster.authority.issue import Issued, admit, renew
-from manager.cluster.authority.sign import roots_pem
-from manager.cluster.authority.status import certificate_status
+from manager.cluster.ca.issue import Issued, admit, renew
+from manager.cluster.ca.sign import roots_pem
+from manager.cluster.ca.status import certificate_status
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.state import the_cluster
+from manager.cluster.swarm.cluster_object import the_cluster
 from manager.ports.leader_authority import LeaderAuthority
 from manager.ports.leadership import Leadership
-from manager.rpc.guard import caller
+from manager.rpc.auth import caller
 from pki.certificates import Identity, Role
 from pki.tokens import unlock_key_text
 from pki.trust import JOINING

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from manager.ports.leadership import Reply, Request
-from manager.ports.statuses import OwnStatus
+from manager.ports.manager_status import OwnStatus
 from protos.skep.v1.control_pb2 import (
     Header,
     HttpRequest,

@@ -21,7 +21,7 @@ from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.ports.outcomes import NotLeader
 from manager.rpc.assignments_wire import change_to_wire, status_from_wire
-from manager.rpc.guard import caller
+from manager.rpc.auth import caller
 from protos.connections import from_wire as connections_from_wire
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,

@@ -11,7 +11,7 @@ from api.types.logs import LogPosition
 from manager.core.logs.selection import Selection
 from manager.loops.log_broker import LogBroker, LogOrder, LogPiece
 from manager.ports.outcomes import NotLeader
-from manager.rpc.guard import caller
+from manager.rpc.auth import caller
 from protos.log_options import (
     from_wire,
     positions_from_wire,

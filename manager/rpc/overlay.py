@@ -17,7 +17,7 @@ from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
 from manager.ports.outcomes import NotLeader
 from manager.ports.store import Store
-from manager.rpc.guard import caller
+from manager.rpc.auth import caller
 from process.clock import Clock
 from protos.overlay import place_to_wire, report_from_wire, to_wire
 from protos.skep.v1 import overlay_pb2 as wire

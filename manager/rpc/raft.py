@@ -9,7 +9,7 @@ from typing import Any
 from api.errors import Expired, InvalidArgument
 from manager.consensus.inbound import Inbound
 from manager.core.raft.messages import Message
-from manager.rpc.guard import caller
+from manager.rpc.auth import caller
 from manager.rpc.raft_wire import from_wire
 from protos.skep.v1.raft_pb2 import (
     Greeting,

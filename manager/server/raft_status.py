@@ -10,7 +10,7 @@ from manager.consensus.consensus import Consensus
 from manager.core.dispatcher.session_info import FOLLOWER_WEIGHT, Peer
 from manager.core.member import Member
 from manager.core.store.migrate import SCHEMA
-from manager.ports.statuses import OwnStatus
+from manager.ports.manager_status import OwnStatus
 from process.version import own_version
 
 

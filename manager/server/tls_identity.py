@@ -17,7 +17,7 @@ from manager.core.objects.node import Node
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import Match
-from manager.rpc.guard import Guard
+from manager.rpc.auth import Guard
 from manager.startup.state_directory import State
 from manager.store.replicated_store import Store
 from pki.certificates import Identity, load_chain

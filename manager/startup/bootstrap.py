@@ -14,7 +14,7 @@ from api.ids import new_object_id
 from api.swarm_errors import SwarmLocked
 from manager.adapters.backup_file import BackupFiles, BadBackup
 from manager.adapters.external_issuer import CfsslIssuer
-from manager.cluster.authority.sign import roots_pem, sign
+from manager.cluster.ca.sign import roots_pem, sign
 from manager.cluster.networks.create import add_network, ingress_network
 from manager.cluster.swarm.init import adopt, former_node, lost_managers, new_cluster, new_node
 from manager.consensus.roster import Seat

@@ -32,7 +32,7 @@ from manager.consensus.consensus import Consensus
 from manager.consensus.roster import Seat
 from manager.consensus.settings import Settings
 from manager.ports.log import Stored
-from manager.rpc.guard import Guard
+from manager.rpc.auth import Guard
 from manager.rpc.membership import MembershipService
 from manager.rpc.raft import RaftService
 from pki.certificates import load_certificate

@@ -19,7 +19,7 @@ from api.errors import (
     Unauthenticated,
     Unavailable,
 )
-from manager.ports.peers import MemberRemoved, WrongMember
+from manager.ports.transport import MemberRemoved, WrongMember
 from pki.certificates import Identity, Role
 from pki.channels import Credentials, open_channel
 from protos.errors import raised_here

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from api.errors import InvalidArgument, SkepError, Unavailable
-from manager.adapters.http_measurements import HttpMeasurements
+from manager.adapters.http_metrics_provider import HttpMeasurements
 
 
 @asynccontextmanager

@@ -12,7 +12,7 @@ import pytest
 from aiohttp import web
 
 from api.errors import InvalidArgument, SkepError, Unavailable
-from manager.adapters.http_measurements import HttpMeasurements
+from manager.adapters.http_metrics_provider import HttpMeasurements
 from manager.core.credentials import NO_CREDENTIALS, parse_credentials
 from tests.contract.test_measurements import server, vector
 from tests.integration.cluster.receiver import server_context, write_certificate

@@ -16,7 +16,7 @@ from api.errors import InvalidArgument
 from manager.adapters.raft_stream import Outbox
 from manager.adapters.raft_transport import GrpcPeers
 from manager.core.raft.messages import Entry, Message, MessageKind, Snapshot, SnapshotMeta
-from manager.ports.peers import MemberRemoved, SnapshotNotSent
+from manager.ports.transport import MemberRemoved, SnapshotNotSent
 from manager.rpc.raft import RaftService
 from protos.errors import code_of, details_of, metadata_of
 from protos.skep.v1.raft_pb2_grpc import add_RaftServicer_to_server

@@ -13,12 +13,12 @@ from msgspec.structs import replace
 from api.types.gateway import HttpRoute
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
-from manager.cluster.contents import create_contents
 from manager.cluster.networks.create import add_network, ingress_network
 from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_contents
 from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.core.objects.certificate import Certificate, certificate_id
-from manager.gateway.acme_authority import ConnectAuthority
+from manager.gateway.acme_server import ConnectAuthority
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalAdvice
 from manager.gateway.core.routes import route_of

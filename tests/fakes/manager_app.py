@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from manager.ports.leadership import Request
-from manager.routes import contents, nodes, proxies, services, swarm, tasks
+from manager.routes import nodes, secrets_and_configs, services, swarm, tasks, traefik
 from manager.routes.app import ManagerApi
 from manager.routes.local_call import serve_own
 from tests.fakes.leadership import FakeLeader, FakeLeadership
@@ -22,7 +22,7 @@ class ManagerApp:
     def __init__(self, cluster: SmallCluster) -> None:
         self.app = ManagerApi(FakeLeadership(), FakeLeader(), cluster.store)
         self.app.state.cluster_env = cluster.env
-        for routes in (contents, nodes, proxies, services, swarm, tasks):
+        for routes in (secrets_and_configs, nodes, traefik, services, swarm, tasks):
             self.app.include_router(routes.router)
 
     async def ask(

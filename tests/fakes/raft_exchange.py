@@ -12,7 +12,7 @@ from manager.consensus.consensus import Consensus
 from manager.consensus.roster import Seat
 from manager.consensus.settings import Settings
 from manager.core.raft.messages import Message
-from manager.ports.peers import MemberRemoved, PeerEvents, SnapshotNotSent
+from manager.ports.transport import MemberRemoved, PeerEvents, SnapshotNotSent
 from tests.consensus.registers import Registers
 from tests.fakes.clock import FakeClock
 from tests.fakes.raft_log import FakeLog

@@ -22,26 +22,26 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.results import CheckBoard
+from manager.gateway.analyse_requests import RequestLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
-from manager.gateway.judge_requests import RequestLoop
 from manager.gateway.record_results import ResultLoop
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
+from manager.loops.analyse_connections import ConnectionLoop
+from manager.loops.cron_jobs import TimetableLoop
 from manager.loops.dispatch import DispatchLoop
-from manager.loops.enforce import EnforceLoop
-from manager.loops.judge_connections import ConnectionLoop
+from manager.loops.enforce_constraints import EnforceLoop
 from manager.loops.orchestrate import OrchestrateLoop
 from manager.loops.orphans import OrphanLoop
 from manager.loops.reap import ReapLoop
-from manager.loops.roll_out import RolloutLoop
+from manager.loops.rollouts import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
-from manager.loops.timetables import TimetableLoop
 from manager.notifications.loop import NotificationLoop
 from process.times import to_api_time
 from tests.fakes.clock import FakeClock
-from tests.fakes.measurements import FakeMeasurements
+from tests.fakes.metrics_provider import FakeMeasurements
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
 
 S = TaskState

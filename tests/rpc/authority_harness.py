@@ -20,9 +20,9 @@ from agent.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
 from api.types.nodes import NodeRole
 from api.types.swarm import CAConfig
-from manager.adapters.leader_authority import GrpcLeaderAuthority
+from manager.adapters.leader_ca import GrpcLeaderAuthority
 from manager.adapters.tls import ServerTLS
-from manager.cluster.authority.sign import sign
+from manager.cluster.ca.sign import sign
 from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.core.ca.signer import trusted_roots
 from manager.core.objects.cluster import Cluster
@@ -30,9 +30,9 @@ from manager.core.objects.node import IssuanceState, Node
 from manager.core.store.tables import CLUSTERS, NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.rotate import RotationLoop
+from manager.loops.rotate_ca import RotationLoop
+from manager.rpc.auth import Guard
 from manager.rpc.ca import Authority
-from manager.rpc.guard import Guard
 from pki.certificates import Identity, Role, load_certificate, new_request
 from pki.channels import SERVER_OPTIONS, Credentials
 from pki.join import join_authority

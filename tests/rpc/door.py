@@ -13,7 +13,7 @@ import grpc.aio
 
 from api.cluster_errors import NoSuchNode
 from manager.adapters.tls import ServerTLS
-from manager.rpc.guard import Guard, caller
+from manager.rpc.auth import Guard, caller
 from pki.certificates import Identity, Role, to_der
 from pki.channels import SERVER_OPTIONS, Credentials, open_channel
 from pki.join import join_authority

@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from api.errors import Forbidden, InvalidArgument, Unauthenticated, Unavailable
 from api.swarm_errors import FingerprintMismatch, InvalidJoinToken, NoLeader
 from api.types.nodes import NodeRole
-from manager.cluster.authority.issue import NotAMember
-from manager.cluster.authority.status import NotYours
+from manager.cluster.ca.issue import NotAMember
+from manager.cluster.ca.status import NotYours
 from manager.cluster.nodes.remove import remove_node
 from manager.core.objects.node import Node
 from manager.core.store.transaction import Transaction

@@ -26,8 +26,8 @@ from api.types.secrets import FileTarget, SecretReference, SecretSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from manager.adapters.tls import ServerTLS
-from manager.cluster.contents import create_contents
 from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_contents
 from manager.core.logs.selection import Selection
 from manager.core.objects.task import Task
 from manager.gateway.core.reports import GatewayReports
@@ -35,8 +35,8 @@ from manager.loops.agent_sessions import NoSession
 from manager.loops.log_broker import LogBroker, LogOrder, NobodyReads
 from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
+from manager.rpc.auth import Guard
 from manager.rpc.dispatcher import Dispatcher as DispatcherService
-from manager.rpc.guard import Guard
 from manager.rpc.logs import Logs
 from manager.rpc.overlay import Overlays
 from pki.certificates import Identity, Role

@@ -16,7 +16,7 @@ from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.loops.overlays import OverlayLoop
 from manager.store.replicated_store import Store
-from tests.fakes.measurements import FakeMeasurements
+from tests.fakes.metrics_provider import FakeMeasurements
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import SmallCluster
 from tests.stateful.virtual_time import VirtualLoop

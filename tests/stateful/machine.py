@@ -28,11 +28,11 @@ from api.errors import Conflict, NotFound, SkepError
 from api.types.networks import NetworkCreateRequest
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
-from manager.cluster.content_versions import rotate_contents
-from manager.cluster.contents import create_contents, remove_contents
 from manager.cluster.networks.create import create_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.nodes.update import update_node
+from manager.cluster.secret_rotation import rotate_contents
+from manager.cluster.secrets_and_configs import create_contents, remove_contents
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import return_to_revision

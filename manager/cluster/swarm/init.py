@@ -17,7 +17,7 @@ from api.types.nodes import (
     NodeStatus,
 )
 from api.types.swarm import SwarmInitRequest
-from manager.cluster.authority.change import founded, without_signer
+from manager.cluster.ca.change import founded, without_signer
 from manager.cluster.nodes.remove import certificate_end_ns
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate

@@ -6,8 +6,8 @@ from msgspec import UNSET, UnsetType
 
 from api.types.swarm import ClusterInfo, PeerNode, Swarm, SwarmInfo
 from manager.cluster.env import ClusterEnv
+from manager.cluster.swarm.cluster_object import the_cluster
 from manager.cluster.swarm.render import to_info, to_swarm
-from manager.cluster.swarm.state import the_cluster
 
 _HARMFUL = 2
 TWO_MANAGERS = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.types.swarm import UnlockKeyResponse
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.state import the_cluster
+from manager.cluster.swarm.cluster_object import the_cluster
 from pki.tokens import unlock_key_text
 
 

@@ -9,9 +9,9 @@ from api.cluster_errors import StaleVersion
 from api.label_log import check_and_log_labels
 from api.labels import Place
 from api.types.swarm import SwarmSpec
-from manager.cluster.authority.change import changed, normalised, with_new_tokens, without_signer
+from manager.cluster.ca.change import changed, normalised, with_new_tokens, without_signer
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.state import the_cluster
+from manager.cluster.swarm.cluster_object import the_cluster
 from manager.core.features import NOTIFICATIONS, FeatureUnavailable
 from manager.core.objects.cluster import Cluster
 from manager.core.secret_labels import check_named_secrets

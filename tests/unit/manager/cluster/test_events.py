@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import msgspec
 
 from api.types.secrets import SecretSpec
-from manager.cluster.contents import create_contents
 from manager.cluster.events import stream_events
 from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_contents
 from manager.store.replicated_store import Store
 from tests.fakes.clock import FakeClock
 from tests.fakes.proposer import FakeProposer

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from api.errors import Unavailable
 from manager.adapters.backup_file import BackupFiles
 from manager.adapters.prometheus import PrometheusMetrics
-from manager.cluster.own import ManagerEnv
+from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.status import ClusterStatus, cluster_status
-from manager.ports.statuses import OwnStatus
+from manager.ports.manager_status import OwnStatus
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from manager.consensus.compression import PackedEntry
 from manager.consensus.log_cache import Mirror
-from manager.consensus.packing import PackedEntry
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import ConfState, Entry, Snapshot, SnapshotMeta
 from tests.fakes.raft_log import FakeLog

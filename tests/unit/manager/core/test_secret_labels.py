@@ -8,13 +8,13 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec, UsedByServices
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
-from manager.cluster.content_versions import rotate_contents
-from manager.cluster.contents import create_contents, remove_contents
+from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_contents, remove_contents
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from tests.fakes.small_cluster import SmallCluster, small_cluster
-from tests.unit.manager.loops.test_roll_out import rolled
+from tests.unit.manager.loops.test_rollouts import rolled
 
 LABELS = {"strategy": "canary", "webhook": "http://hook", "webhook.secret": "token"}
 

@@ -21,9 +21,9 @@ from manager.core.rollout.history import MAX_RESULTS
 from manager.core.rollout.machine import Verb
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.gateway.test_judge_requests import begun, http_spec, traffic
-from tests.unit.manager.loops import test_judge_connections, test_roll_out
-from tests.unit.manager.loops.test_roll_out import rollout
+from tests.unit.manager.gateway.test_analyse_requests import begun, http_spec, traffic
+from tests.unit.manager.loops import test_analyse_connections, test_rollouts
+from tests.unit.manager.loops.test_rollouts import rollout
 
 
 def status(cluster: ServiceCluster) -> RolloutStatus:
@@ -69,8 +69,8 @@ async def test_status_has_the_numbers_of_each_side_and_check() -> None:
 
 
 async def test_status_measures_connections_without_an_http_port() -> None:
-    async with service_cluster() as cluster, test_judge_connections.traffic(cluster):
-        await test_roll_out.begun(cluster, strategy="canary", steps="25:pause,100", interval="1s")
+    async with service_cluster() as cluster, test_analyse_connections.traffic(cluster):
+        await test_rollouts.begun(cluster, strategy="canary", steps="25:pause,100", interval="1s")
 
         # The clients connect to each of the five tasks alike, whatever its weight.
         await cluster.settle(
@@ -141,7 +141,7 @@ async def test_no_result_is_stored_while_a_manager_is_older(
 ) -> None:
     monkeypatch.setattr("tests.fakes.small_cluster.SCHEMA", 2)
     async with service_cluster() as cluster:
-        service_id = await test_roll_out.begun(cluster, strategy="blue-green", bake="1s")
+        service_id = await test_rollouts.begun(cluster, strategy="blue-green", bake="1s")
 
         await cluster.settle(lambda: rollout(cluster, service_id).is_over)
         await cluster.settle(lambda: not cluster.sessions.connections.tallies)

@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 
 from api.cluster_errors import InvalidSpec
-from manager.cluster.content_versions import rotate_contents
+from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import Verb
 from manager.core.rollout.policy import policy_of
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.test_secret_labels import add_secret
-from tests.unit.manager.loops.test_roll_out import begun, rolled, rollout
-from tests.unit.manager.loops.test_roll_out_faults import say, until
+from tests.unit.manager.loops.test_rollouts import begun, rolled, rollout
+from tests.unit.manager.loops.test_rollouts_faults import say, until
 
 R = RolloutState
 TIMED = {

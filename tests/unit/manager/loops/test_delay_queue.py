@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from manager.loops.controller import NEVER
 from manager.loops.delay_queue import Agenda
-from manager.loops.feed import NEVER
 
 
 def test_subject_is_due_once_at_its_earliest_moment() -> None:

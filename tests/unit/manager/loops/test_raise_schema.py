@@ -10,7 +10,7 @@ import pytest
 from api.errors import Unavailable
 from manager.core.store import command
 from manager.loops.raise_schema import SchemaLoop
-from manager.ports.statuses import OwnStatus
+from manager.ports.manager_status import OwnStatus
 from manager.store.replicated_store import Store
 from tests.fakes.clock import FakeClock
 from tests.fakes.membership import FakeMembership, member

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec, UsedByServices
 from api.errors import InvalidArgument, Unavailable
-from manager.cluster.contents import remove_contents
 from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import remove_contents
 from manager.cluster.services.rollout import retry_rollout, show_rollout
 from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.core.objects.rollout import RolloutState
@@ -19,8 +19,8 @@ from manager.notifications.sender import MAX_ATTEMPTS
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.test_secret_labels import add_secret
 from tests.unit.manager.gateway.test_record_results import at_gate
-from tests.unit.manager.loops.test_roll_out import begun, images, rolled, rollout
-from tests.unit.manager.loops.test_roll_out_faults import say, until
+from tests.unit.manager.loops.test_rollouts import begun, images, rolled, rollout
+from tests.unit.manager.loops.test_rollouts_faults import say, until
 
 R = RolloutState
 RECEIVER = "http://receiver"

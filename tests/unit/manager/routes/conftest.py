@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 
 from tests.fakes.small_cluster import small_cluster
-from tests.unit.manager.routes.bed import Bed
+from tests.unit.manager.routes.harness import Bed
 
 
 @pytest_asyncio.fixture

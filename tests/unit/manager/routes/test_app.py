@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from tests.api.swagger import Reference
-from tests.unit.manager.routes.bed import DATA, WEB, Bed
+from tests.unit.manager.routes.harness import DATA, WEB, Bed
 
 _BESIDE = Path(__file__).parents[5] / "shared" / "docker-api" / "swagger.yaml"
 SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _BESIDE))

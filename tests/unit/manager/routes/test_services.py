@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from api.types.tasks import TaskState, TaskStatus
-from tests.unit.manager.routes.bed import DATA, WEB, Bed
+from tests.unit.manager.routes.harness import DATA, WEB, Bed
 
 
 async def test_new_service_is_shown_as_docker_shows_it(bed: Bed) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.types.tasks import TaskSpec, TaskState
-from tests.unit.manager.routes.bed import WEB, Bed
+from tests.unit.manager.routes.harness import WEB, Bed
 
 
 async def test_filters_choose_tasks(bed: Bed) -> None:

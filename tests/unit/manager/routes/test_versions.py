@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.manager.routes.bed import Bed
+from tests.unit.manager.routes.harness import Bed
 
 
 @pytest.mark.parametrize(

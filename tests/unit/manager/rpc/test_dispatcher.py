@@ -16,7 +16,7 @@ from api.types.nodes import NodeDescription
 from manager.core.dispatcher.session_info import Peer
 from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.ports.outcomes import NotLeader
-from manager.rpc import guard
+from manager.rpc import auth
 from manager.rpc.dispatcher import Dispatcher
 from pki.certificates import Identity, Role
 from protos.skep.v1.dispatcher_pb2 import (
@@ -56,7 +56,7 @@ def _serving(cluster: SmallCluster) -> tuple[Dispatcher, AgentSessions]:
 
 
 def _call_as(node_id: str) -> None:
-    guard._caller.set(Identity(node_id, Role.WORKER, "c1"))
+    auth._caller.set(Identity(node_id, Role.WORKER, "c1"))
 
 
 async def _first(stream: AsyncIterator[SessionMessage]) -> SessionMessage:

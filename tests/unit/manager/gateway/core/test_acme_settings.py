@@ -6,9 +6,9 @@ import pytest
 
 from api.errors import InvalidArgument
 from api.types.swarm import SwarmSpec
-from manager.cluster.content_versions import rotate_contents
-from manager.cluster.contents import remove_contents
+from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import remove_contents
 from manager.core.features import Write, missing_feature
 from manager.gateway.core.acme_settings import CA, DIRECTORY, EMAIL, AcmeSettings, acme_settings
 from tests.fakes.acme import https_cluster

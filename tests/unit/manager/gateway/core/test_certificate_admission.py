@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
-from manager.cluster.content_versions import rotate_contents
-from manager.cluster.contents import remove_contents
+from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import remove_contents
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.update import roll_back_service

@@ -8,9 +8,9 @@ from agent.adapters.dispatcher_client import join_pieces
 from api.types.gateway import HostCertificate, HttpRoute
 from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from api.types.secrets import SecretSpec
-from manager.cluster.content_versions import rotate_contents
-from manager.cluster.contents import create_contents
+from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_contents
 from manager.cluster.services.remove import remove_service
 from manager.core.store.tables import SECRETS
 from manager.core.store.watch import Match

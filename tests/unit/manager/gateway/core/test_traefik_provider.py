@@ -10,7 +10,7 @@ from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import Verb
 from tests.fakes.manager_app import ManagerApp
 from tests.unit.manager.loops.test_overlays import bed, on_net
-from tests.unit.manager.loops.test_roll_out_faults import say, until
+from tests.unit.manager.loops.test_rollouts_faults import say, until
 
 ROUTER = "traefik.http.routers.shop."
 BALANCER = "traefik.http.services.shop.loadbalancer."

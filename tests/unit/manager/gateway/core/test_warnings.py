@@ -14,7 +14,7 @@ from api.types.tasks import ContainerSpec
 from manager.core.objects.config import Config
 from manager.gateway.core.warnings import gateway_warnings
 from tests.unit.manager.loops.test_overlays import bed, on_net
-from tests.unit.manager.loops.test_roll_out_results import update
+from tests.unit.manager.loops.test_rollouts_results import update
 
 CANARY = {"skep.rollout.strategy": "canary"}
 BLUE_GREEN = {"skep.rollout.strategy": "blue-green"}

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from api.errors import Forbidden
 from api.ids import new_object_id
 from api.types.nodes import NodeAvailability, NodeRole, NodeSpec
-from manager.cluster.authority.sign import roots_pem, sign
+from manager.cluster.ca.sign import roots_pem, sign
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.state import the_cluster
+from manager.cluster.swarm.cluster_object import the_cluster
 from manager.core.ca.tokens import role_of_token
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate

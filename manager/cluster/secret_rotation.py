@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from api.ids import new_object_id
 from api.types.contents import Rotated
 from api.types.services import ServiceSpec, UpdateState
-from manager.cluster.contents import Kind, T, check_https_content, older_version_ids
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
+from manager.cluster.secrets_and_configs import Kind, T, check_https_content, older_version_ids
 from manager.cluster.services.update import next_spec_version, updated
 from manager.core.content_names import VERSION_OF, name_in_references, old_name
 from manager.core.content_references import content_ids, with_versions

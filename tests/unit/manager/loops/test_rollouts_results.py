@@ -21,8 +21,8 @@ from manager.core.rollout.reasons import NO_REPLICAS
 from manager.core.store.transaction import Transaction
 from process.times import to_api_time
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.loops.test_roll_out import ANALYSED, begun, images, rolled, rollout
-from tests.unit.manager.loops.test_roll_out_faults import GATED, down, fail_new, say, until
+from tests.unit.manager.loops.test_rollouts import ANALYSED, begun, images, rolled, rollout
+from tests.unit.manager.loops.test_rollouts_faults import GATED, down, fail_new, say, until
 
 R = RolloutState
 STACK_IMAGE = "com.docker.stack.image"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from api.errors import Forbidden
-from manager.cluster.authority.issue import ROLES, Issued, NotAMember
-from manager.cluster.authority.sign import roots_pem
+from manager.cluster.ca.issue import ROLES, Issued, NotAMember
+from manager.cluster.ca.sign import roots_pem
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.state import the_cluster
+from manager.cluster.swarm.cluster_object import the_cluster
 from manager.core.objects.node import IssuanceState
 from pki.certificates import Identity, Role
 

@@ -25,7 +25,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import NODES, ROLLOUTS, SERVICES, TASKS
 from manager.core.store.watch import Match
 from manager.gateway.core.reports import GatewayReports
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.ports.store import Store
 from process.clock import Clock
 

@@ -9,8 +9,8 @@ from contextlib import suppress
 import structlog
 from msgspec.structs import replace
 
-from manager.cluster.authority.change import completed
-from manager.cluster.swarm.state import the_cluster
+from manager.cluster.ca.change import completed
+from manager.cluster.swarm.cluster_object import the_cluster
 from manager.core.ca.rotation import Progress, asked, progress
 from manager.core.ca.signer import signer_of
 from manager.core.objects.cluster import Cluster, RootCA

@@ -18,7 +18,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.loops.isolation import isolate
 from manager.loops.orchestrate import is_alike
 from manager.ports.store import Store

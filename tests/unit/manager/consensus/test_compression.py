@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from manager.consensus.packing import data_bytes, pack, unpack
+from manager.consensus.compression import data_bytes, pack, unpack
 from manager.core.raft.messages import Entry
 
 

@@ -6,7 +6,7 @@ import base64
 
 import pytest
 
-from tests.unit.manager.routes.bed import DATA, Bed
+from tests.unit.manager.routes.harness import DATA, Bed
 
 
 @pytest.mark.parametrize("noun", ["secret", "config"])

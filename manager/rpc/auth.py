@@ -18,7 +18,7 @@ import grpc.aio
 import structlog
 
 from api.errors import Forbidden, SkepError
-from manager.ports.peers import NodeRemoved
+from manager.ports.transport import NodeRemoved
 from manager.rpc.roles import METHODS
 from pki.certificates import Identity, Role
 from pki.errors import BadCertificate

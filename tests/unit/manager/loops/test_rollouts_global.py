@@ -11,7 +11,7 @@ from api.types.cluster_networks import EndpointSpec, PortConfig
 from api.types.nodes import NodeState
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import Placement, RestartPolicy, TaskState
-from manager.cluster.content_versions import rotate_contents
+from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
 from manager.cluster.services.rollout import retry_rollout, show_rollout
 from manager.cluster.services.update import update_service
@@ -25,8 +25,8 @@ from tests.fakes.small_cluster import worker_node
 from tests.stateful.specs import toggle_reference
 from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB
 from tests.unit.manager.core.test_secret_labels import add_secret
-from tests.unit.manager.loops.test_roll_out import rolled, rollout
-from tests.unit.manager.loops.test_roll_out_faults import fail_new, say, until
+from tests.unit.manager.loops.test_rollouts import rolled, rollout
+from tests.unit.manager.loops.test_rollouts_faults import fail_new, say, until
 
 S = TaskState
 R = RolloutState

@@ -15,8 +15,9 @@ from api.labels import Place
 from api.types.contents import ContentVersion
 from api.versions import spell, version_of
 from manager.cluster.configs import CONFIG
-from manager.cluster.content_versions import rotate_contents
-from manager.cluster.contents import (
+from manager.cluster.secret_rotation import rotate_contents
+from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import (
     Kind,
     create_contents,
     inspect_contents,
@@ -24,7 +25,6 @@ from manager.cluster.contents import (
     remove_contents,
     update_contents,
 )
-from manager.cluster.secrets import SECRET
 from manager.core.content_names import ROTATE
 from manager.routes.envs import Cluster
 from manager.routes.versions import version_argument

@@ -25,11 +25,11 @@ from api.types.objects import Driver
 from api.types.secrets import FileTarget, SecretReference, SecretSpec
 from api.types.services import ServiceSpec, UpdateConfig
 from api.types.tasks import TaskState
-from manager.cluster.content_versions import rotate_contents
-from manager.cluster.contents import create_contents, remove_contents, update_contents
 from manager.cluster.networks.create import add_network, ingress_network
 from manager.cluster.networks.remove import remove_network
+from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
+from manager.cluster.secrets_and_configs import create_contents, remove_contents, update_contents
 from manager.cluster.services.create import create_service
 from manager.cluster.services.revisions import return_to_revision
 from manager.cluster.services.rollout import retry_rollout, steer_rollout

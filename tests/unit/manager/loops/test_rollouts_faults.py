@@ -20,7 +20,7 @@ from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import Verb
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
-from tests.unit.manager.loops.test_roll_out import ANALYSED, begun, images, rolled, rollout
+from tests.unit.manager.loops.test_rollouts import ANALYSED, begun, images, rolled, rollout
 
 pytestmark = pytest.mark.usefixtures("leaders")
 S = TaskState

@@ -8,9 +8,9 @@ from typing import Protocol
 
 from manager.ports.backups import Backups
 from manager.ports.leadership import Leadership
+from manager.ports.manager_status import Statuses
 from manager.ports.members import Members
 from manager.ports.metrics import Metrics
-from manager.ports.statuses import Statuses
 from manager.ports.store import Store
 from process.clock import Clock
 

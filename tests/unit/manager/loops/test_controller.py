@@ -13,7 +13,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until, worker_node
 

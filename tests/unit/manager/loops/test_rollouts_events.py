@@ -7,7 +7,7 @@ from manager.core.rollout.events import to_rollout_event
 from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import Match
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.loops.test_roll_out import begun, rollout
+from tests.unit.manager.loops.test_rollouts import begun, rollout
 
 
 async def test_every_state_and_step_is_told_once() -> None:

@@ -14,8 +14,8 @@ from manager.core.rollout.reasons import GATE
 from manager.core.rollout.smoke import SmokeTestIncomplete
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import spec
-from tests.unit.manager.loops.test_roll_out import begun, images, rollout
-from tests.unit.manager.loops.test_roll_out_faults import fail_new, say, until
+from tests.unit.manager.loops.test_rollouts import begun, images, rollout
+from tests.unit.manager.loops.test_rollouts_faults import fail_new, say, until
 
 LABELS = {"strategy": "blue-green", "steps": "100", "bake": "1s", "smoke": "smoke"}
 

@@ -11,7 +11,7 @@ import pytest
 from api.types.connections import ConnectionCount as Count
 from manager.core.objects.rollout import RolloutState as R
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.loops.test_roll_out import begun, images, rollout
+from tests.unit.manager.loops.test_rollouts import begun, images, rollout
 
 pytestmark = pytest.mark.usefixtures("leaders")
 STEPS = {"strategy": "canary", "steps": "25:20s,100", "bake": "20s", "interval": "1s"}

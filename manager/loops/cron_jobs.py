@@ -17,7 +17,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.feed import NEVER, follow
+from manager.loops.controller import NEVER, follow
 from manager.loops.isolation import RETRY_S, isolate
 from manager.ports.store import Store
 from process.clock import Clock

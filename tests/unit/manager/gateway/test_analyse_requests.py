@@ -15,7 +15,7 @@ from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import Verb
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.loops.test_roll_out import images, rolled, rollout
+from tests.unit.manager.loops.test_rollouts import images, rolled, rollout
 
 STEPS = {"strategy": "canary", "steps": "25:5s,100", "bake": "5s"}
 WAITS = "waits until this step has had 20 requests to the new tasks"
