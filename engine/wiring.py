@@ -53,12 +53,12 @@ from engine.builder.classic.build import ClassicEnv
 from engine.builder.env import BuildEnv
 from engine.builder.executor.cgroups import KernelBuildGroups
 from engine.builder.executor.emulation import platforms_here
-from engine.builder.executor.host_mounts import DiskStepMounts
 from engine.builder.executor.runc import ForegroundRunner
 from engine.builder.exporters.export import export as export_build
 from engine.builder.fileops.files import BuildFilesOnDisk
+from engine.builder.mounts import DiskStepMounts
+from engine.builder.snapshots.snapshotter import StepSnapshotter
 from engine.builder.solver.running_steps import RunningSteps
-from engine.builder.solver.snapshotter import StepSnapshotter
 from engine.builder.sources.disk import BuildSourcesOnDisk
 from engine.builder.sources.fetch import Sources
 from engine.builder.sources.uploaded_contexts import UploadedContexts

@@ -12,7 +12,7 @@ from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.client import Client
 from engine.builder.buildkit.http2.server import Handler, Server
 from engine.builder.buildkit.http2.status import code_of
-from engine.builder.buildkit.send_folder import send_folder
+from engine.builder.buildkit.send_directory import send_folder
 from process.cancelling import cancel
 from tests.fakes.carrier import SocketCarrier
 

@@ -18,7 +18,7 @@ from engine.builder.plan.sbom_scan import LISTS
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles
 from engine.builder.ports.files import FileTree, NewLayer
 from engine.builder.requests import Built, BuiltImage
-from engine.builder.solver.views import viewing
+from engine.builder.snapshots.views import viewing
 from engine.core.images.manifest import Descriptor
 from process.cancelling import to_the_end
 

@@ -12,8 +12,8 @@ from api.errors import InvalidArgument, NotFound, SkepError, Unsupported
 from engine.builder.buildkit.builder import LendCopy
 from engine.builder.buildkit.headers import encoded
 from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.receive_folder import receive_folder
-from engine.builder.buildkit.send_folder import send_folder
+from engine.builder.buildkit.receive_directory import receive_folder
+from engine.builder.buildkit.send_directory import send_folder
 from engine.builder.buildkit.session_auth import find_login
 from engine.builder.buildkit.session_content_store import ClientStore
 from engine.builder.buildkit.sessions import Session

@@ -16,7 +16,7 @@ from engine.builder.cache.core.usage import (
 )
 from engine.builder.cache.usage import usage
 from engine.builder.env import BuildEnv
-from engine.builder.solver.layers import remove_doubles
+from engine.builder.exporters.layers import remove_doubles
 from engine.images.release import release
 
 # Cache directories may hold many files: after builds they are counted now and then.

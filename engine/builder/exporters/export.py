@@ -10,9 +10,9 @@ from api.references import Reference
 from engine.builder.attestations.attest import is_attested
 from engine.builder.attestations.attest_image import Attester
 from engine.builder.attestations.core.manifest import annotated_manifest
-from engine.builder.cache.export_cache import export_cache
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.archive import described, export_archive
+from engine.builder.exporters.export_cache import export_cache
 from engine.builder.exporters.image import export_image
 from engine.builder.exporters.index import export_index
 from engine.builder.exporters.local import export_folder, export_tar

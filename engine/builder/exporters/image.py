@@ -9,12 +9,12 @@ from contextlib import ExitStack
 from msgspec.structs import replace
 
 from api.references import Reference
-from engine.builder.cache.export_cache import with_cache
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.core.image_config import finished
+from engine.builder.exporters.export_cache import with_cache
+from engine.builder.exporters.layers import image_layers
 from engine.builder.progress.events import IMAGE_EXISTS
 from engine.builder.requests import BuiltImage
-from engine.builder.solver.layers import image_layers
 from engine.core.images.digest import digest_of
 from engine.core.images.image_config import encode_config
 from engine.core.timestamps import format_utc

@@ -11,7 +11,7 @@ from engine.builder.exporters.core.tars import joined
 from engine.builder.plan.export_options import read_flag
 from engine.builder.ports.client import BuildClient
 from engine.builder.requests import Built, BuiltImage, Export
-from engine.builder.solver.views import viewing
+from engine.builder.snapshots.views import viewing
 from engine.containers.user_namespace import packed_ids
 from engine.core.images.platform import write_platform
 from engine.ports.trees import StillTree

@@ -18,8 +18,8 @@ from engine.builder.cache.record import StepRecord
 from engine.builder.plan.options import CONTEXT, ContextKind
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles, LocalFiles, Step, StepFiles
 from engine.builder.ports.files import FileTree
+from engine.builder.snapshots.views import viewing
 from engine.builder.solver.job import Course, Tree
-from engine.builder.solver.views import viewing
 
 # Stands in a key for the tree of another step, whatever that is.
 _ANY_TREE = "any tree"

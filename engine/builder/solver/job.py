@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 from api.types.containers import HostConfig
-from engine.builder.cache.import_cache import ImportedCache
 from engine.builder.env import BuildEnv
 from engine.builder.executor.limits import in_own_group, in_time
 from engine.builder.executor.sandboxes import Sandboxes
@@ -17,6 +16,7 @@ from engine.builder.plan.steps import Source
 from engine.builder.ports.client import BuildClient
 from engine.builder.ports.files import FileTree
 from engine.builder.progress.journal import Journal
+from engine.builder.solver.import_cache import ImportedCache
 from process.cancelling import to_the_end
 
 Tree = tuple[str, ...]

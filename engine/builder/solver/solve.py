@@ -11,14 +11,14 @@ from msgspec.structs import replace
 from api.errors import SkepError
 from engine.builder.cache.core.keys import reads_of
 from engine.builder.dockerfile.errors import DockerfileError
+from engine.builder.exporters.layers import write_records
 from engine.builder.plan.steps import Step, StepFiles, UseImage
 from engine.builder.ports.step_runner import Output
 from engine.builder.progress.events import LogNews, StepNews
 from engine.builder.progress.report import telling
 from engine.builder.solver.cache_lookup import find, wanted
+from engine.builder.solver.execute import make_step
 from engine.builder.solver.job import Course, Tree
-from engine.builder.solver.layers import write_records
-from engine.builder.solver.make_step import make_step
 from process.cancelling import to_the_end
 from process.error_groups import single
 

@@ -19,7 +19,7 @@ from engine.builder.dockerfile.instructions import Lines
 from engine.builder.exporters.export import export
 from engine.builder.progress.events import WarningNews
 from engine.builder.requests import Export
-from engine.builder.solver.views import viewing
+from engine.builder.snapshots.views import viewing
 from engine.builder.subrequests import answer
 from engine.core.images.digest import blob_member
 from engine.images.load import load

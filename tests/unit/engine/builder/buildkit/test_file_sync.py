@@ -12,7 +12,7 @@ import pytest
 from api.errors import InvalidArgument
 from engine.builder.buildkit.file_modes import to_go
 from engine.builder.buildkit.file_sync import BadListing, FolderSync
-from engine.builder.buildkit.send_folder import Folder
+from engine.builder.buildkit.send_directory import Folder
 from protos.buildkit.files_pb2 import Packet, Stat
 
 END = Packet(type=Packet.PACKET_STAT)

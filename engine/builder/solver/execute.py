@@ -8,12 +8,12 @@ from contextlib import AsyncExitStack
 from api.ids import new_id
 from engine.builder.cache.record import StepRecord
 from engine.builder.executor.run_step import run_command
+from engine.builder.exporters.layers import keep
 from engine.builder.plan.steps import CopyFiles, MakeDirectory, RunCommand, StepFiles, UseImage
 from engine.builder.ports.step_runner import Output
+from engine.builder.snapshots.views import viewing
 from engine.builder.solver.cache_lookup import Wanted
 from engine.builder.solver.job import Course, Tree
-from engine.builder.solver.layers import keep
-from engine.builder.solver.views import viewing
 from process.cancelling import to_the_end
 
 

@@ -14,12 +14,12 @@ from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
 from api.errors import InvalidArgument
-from engine.adapters.images.mount_places import make_places
 from engine.adapters.images.overlayfs import OverlaySnapshotter, staging_in
 from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.mounts import detach, mount
 from engine.builder.ports.files import NewLayer
 from engine.builder.ports.step_trees import Place, Space
+from engine.builder.snapshots.mount_points import make_places
 from engine.core.images.manifest import MAX_LAYERS
 from process.cancelling import to_the_end
 
