@@ -19,7 +19,7 @@ from agent.startup.notify import notify, notify_reloading
 from agent.startup.origin import write_origin
 from agent.startup.ownership import DataRoot, Inner, PidFile
 from agent.startup.remapping import remapped
-from agent.startup.root_group import leave_root_group
+from agent.startup.root_cgroup import leave_root_group
 from agent.startup.system_stop import are_containers_to_stop
 from agent.swarm.resume import resume
 from api.errors import SkepError

@@ -13,7 +13,7 @@ from functools import partial
 
 import structlog
 
-from agent.adapters.authority_client import GrpcAuthority
+from agent.adapters.ca_client import GrpcAuthority
 from agent.adapters.certificate_files import DiskCertificates
 from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.adapters.engine_attachments import ManagerAttachments

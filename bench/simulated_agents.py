@@ -24,9 +24,9 @@ from agent.adapters.assignments_wire import to_wire
 from api.types.nodes import EngineDescription, NodeDescription, Platform
 from api.types.resources import ResourceObject
 from api.types.tasks import TaskState, TaskStatus
-from pki.admission import joining_channel
 from pki.certificates import new_request
 from pki.channels import Credentials, open_channel
+from pki.join_channel import joining_channel
 from pki.keys import key_to_pem, new_key
 from pki.tokens import parse_join_token
 from protos.skep.v1 import dispatcher_pb2 as wire

@@ -18,8 +18,8 @@ from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from pki.certificates import to_der, to_pem
 from pki.channels import Credentials
 from pki.errors import BadCertificate, ManagerUnreachable
-from pki.in_memory import load_into
 from pki.join import join_credentials
+from pki.ssl_context import load_into
 from pki.tokens import JoinToken, root_digest
 
 _DER = 2  # ssl's own number for the form of a certificate's bytes

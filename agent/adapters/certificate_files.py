@@ -9,7 +9,7 @@ from typing import TypeVar
 from api.errors import Internal
 from pki.certificate_files import CertificateFiles
 from pki.channels import Credentials
-from pki.joining_request import forget_joining_request, joining_request
+from pki.join_csr import forget_joining_request, joining_request
 from pki.keyring import KEY_FILE, KeyFile, read_key_file
 from process.cancelling import finish_in_thread
 

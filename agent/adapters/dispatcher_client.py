@@ -38,7 +38,7 @@ from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import OverlayUpdate, Place, Settled
 from api.types.tasks import TaskStatus
 from pki.channels import Credentials, open_channel
-from pki.refusal import refusal
+from pki.handshake_errors import refusal
 from protos.connections import to_wire as connections_to_wire
 from protos.errors import raised_here
 from protos.log_options import from_wire, positions_from_wire, positions_to_wire

@@ -10,14 +10,14 @@ from pathlib import Path
 
 from agent.cli.confirmation import agreed
 from agent.cli.host_flag import socket_of
-from agent.cli.progress_lines import ProgressLines
+from agent.core.migration.inventory import Json, is_running, name_of, restart_policy_of
 from agent.core.migration.plan import KINDS, Plan, plan
 from agent.core.migration.requests import keeps_subnets
-from agent.core.migration.side import Json, is_running, name_of, restart_policy_of
 from agent.migration.daemon import Daemon
 from agent.migration.env import MigrationEnv
 from agent.migration.journal_file import open_journal
 from agent.migration.move import move
+from agent.migration.progress import ProgressLines
 from agent.migration.stack import write_stack
 from agent.migration.swarm import load_swarm, save_swarm
 from agent.migration.switch import settle

@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from agent.adapters.unix_http import Failed, ask
-from agent.core.migration.side import Side, root_ids_of
+from agent.core.migration.inventory import Side, root_ids_of
 from api.errors import SkepError, Unavailable
 
 _TIMEOUT_S = 600.0

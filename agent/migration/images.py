@@ -6,8 +6,8 @@ import json
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
+from agent.core.migration.inventory import Json
 from agent.core.migration.plan import ImageMove
-from agent.core.migration.side import Json
 from agent.migration.daemon import Daemon, Refused, query
 from agent.migration.env import MigrationEnv
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from agent.core.migration.inventory import Side, name_of, volumes_of
 from agent.core.migration.plan import Plan
 from agent.core.migration.requests import network_request
-from agent.core.migration.side import Side, name_of, volumes_of
 from agent.migration.env import MigrationEnv
 from agent.migration.images import copy_images, families_of
 from agent.migration.switch import settle, switch_over

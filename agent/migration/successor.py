@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from agent.core.migration.own_files import deleted_paths, own_paths
+from agent.core.migration.changed_files import deleted_paths, own_paths
+from agent.core.migration.inventory import Json, Side, name_of
 from agent.core.migration.requests import container_request
-from agent.core.migration.side import Json, Side, name_of
 from agent.migration.daemon import query
 from agent.migration.env import MigrationEnv
 from agent.migration.images import image_for

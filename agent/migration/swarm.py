@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from agent.core.migration.side import PREDEFINED, Json
+from agent.core.migration.inventory import PREDEFINED, Json
 from agent.core.migration.swarm import (
     Missing,
     SavedSwarm,

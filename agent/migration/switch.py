@@ -16,8 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from msgspec.structs import replace
 
 from agent.core.migration.groups import Group
+from agent.core.migration.inventory import Json, Side, is_running, name_of, restart_policy_of
 from agent.core.migration.journal import Member, Switch
-from agent.core.migration.side import Json, Side, is_running, name_of, restart_policy_of
 from agent.migration.daemon import Daemon, Refused
 from agent.migration.env import MigrationEnv
 from agent.migration.successor import create_successor

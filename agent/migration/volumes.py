@@ -6,9 +6,9 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
+from agent.core.migration.inventory import Json, Side, has_own_files, name_of
 from agent.core.migration.journal import last_start
 from agent.core.migration.requests import volume_request
-from agent.core.migration.side import Json, Side, has_own_files, name_of
 from agent.migration.env import MigrationEnv
 from api.errors import Conflict, Internal
 

@@ -17,7 +17,7 @@ import structlog
 from cryptography import x509
 from msgspec.structs import replace
 
-from agent.ports.authority import Answer, Authority
+from agent.ports.ca import Answer, Authority
 from agent.ports.certificate_store import CertificateStore
 from agent.ports.certificates import Managers
 from agent.ports.random_source import Chance

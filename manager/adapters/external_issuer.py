@@ -33,7 +33,7 @@ from pki.certificates import (
 )
 from pki.channels import Credentials
 from pki.errors import BadCertificate
-from pki.in_memory import load_into
+from pki.ssl_context import load_into
 
 _CROSS_SIGN_PROFILE = "CA"
 _REASON_LIMIT = 500

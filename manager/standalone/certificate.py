@@ -13,7 +13,6 @@ import structlog
 from api.errors import Conflict, SkepError, Unavailable
 from api.types.nodes import NodeAvailability
 from manager.startup.state_directory import State
-from pki.admission import joining_channel
 from pki.certificates import (
     Role,
     issuer_among,
@@ -23,7 +22,8 @@ from pki.certificates import (
 )
 from pki.channels import Credentials
 from pki.errors import BadCertificate
-from pki.joining_request import forget_joining_request, joining_request
+from pki.join_channel import joining_channel
+from pki.join_csr import forget_joining_request, joining_request
 from pki.keys import key_from_pem, key_to_pem, new_key
 from pki.renewal import renewal_time
 from pki.tokens import parse_join_token

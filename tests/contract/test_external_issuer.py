@@ -29,8 +29,8 @@ from pki.certificates import (
     new_request,
 )
 from pki.channels import Credentials
-from pki.in_memory import load_into
 from pki.keys import key_to_pem, new_key
+from pki.ssl_context import load_into
 
 MANAGER = Identity("node1", Role.MANAGER, "cluster1")
 LOCALHOST = Identity("localhost", Role.MANAGER, "cluster1")

@@ -27,7 +27,7 @@ from pki.certificates import Role, load_certificate
 from pki.errors import BadCertificate
 from pki.tls_info import tls_info
 from pki.tokens import new_unlock_key, unlock_key_text
-from tests.fakes.authority import HOUR_NS, FakeAuthority
+from tests.fakes.ca import HOUR_NS, FakeAuthority
 from tests.fakes.clock import FakeClock
 
 MANAGERS = ("m1:2377", "m2:2377")

@@ -15,7 +15,7 @@ import grpc.aio
 from cryptography import x509
 from msgspec.structs import replace
 
-from agent.adapters.authority_client import GrpcAuthority
+from agent.adapters.ca_client import GrpcAuthority
 from agent.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
 from api.types.nodes import NodeRole

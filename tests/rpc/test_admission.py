@@ -4,8 +4,8 @@ import pytest
 
 from api.swarm_errors import InvalidJoinToken
 from manager.ports.outcomes import OutcomeUnknown
-from pki.admission import joining_channel
 from pki.certificates import Role
+from pki.join_channel import joining_channel
 from pki.trust import Trust
 from tests.rpc.door import ask, opened
 

@@ -13,8 +13,8 @@ import pytest
 import uvloop
 
 from pki.channels import Credentials
-from pki.in_memory import load_into
-from pki.refusal import refusal
+from pki.handshake_errors import refusal
+from pki.ssl_context import load_into
 from tests.authority import Authority
 from tests.rpc.door import MANAGER, WORKER
 

@@ -15,7 +15,7 @@ from api.swarm_errors import FingerprintMismatch
 from api.types.swarm import CAConfig
 from manager.adapters.issuer import LocalIssuer
 from manager.cluster.nodes.remove import remove_node
-from pki.refusal import NotAccepted, NotTrusted, refusal
+from pki.handshake_errors import NotAccepted, NotTrusted, refusal
 from tests.fakes.small_cluster import until
 from tests.rpc.authority_harness import Joiner, Managers, joiners, managers
 

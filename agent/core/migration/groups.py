@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.core.migration.side import (
+from agent.core.migration.inventory import (
     NAMESPACE_KEYS,
     PREDEFINED,
     Json,

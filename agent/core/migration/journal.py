@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from agent.core.migration.side import Side
+from agent.core.migration.inventory import Side
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True):

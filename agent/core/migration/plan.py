@@ -6,9 +6,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from agent.core.migration.groups import Group, groups_of
-from agent.core.migration.journal import Journal, last_start
-from agent.core.migration.requests import differences
-from agent.core.migration.side import (
+from agent.core.migration.inventory import (
     PREDEFINED,
     Json,
     Side,
@@ -18,6 +16,8 @@ from agent.core.migration.side import (
     name_of,
     volumes_of,
 )
+from agent.core.migration.journal import Journal, last_start
+from agent.core.migration.requests import differences
 from api.errors import InvalidArgument
 
 KINDS = ("images", "networks", "volumes", "containers")

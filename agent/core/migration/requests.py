@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.core.migration.side import NAMESPACE_KEYS, Json, Side, endpoints_of, is_running
+from agent.core.migration.inventory import NAMESPACE_KEYS, Json, Side, endpoints_of, is_running
 
 _LOG_DRIVERS = frozenset(
     {"", "fluentd", "gelf", "journald", "json-file", "local", "none", "syslog"}

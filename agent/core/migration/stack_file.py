@@ -12,7 +12,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from agent.core.migration.side import Json
+from agent.core.migration.inventory import Json
 from agent.core.migration.stack_service import own_labels, service_entry, without_unset
 from agent.core.migration.swarm import SavedSwarm, attachments_of
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.core.migration.side import PREDEFINED, Json
+from agent.core.migration.inventory import PREDEFINED, Json
 from agent.core.migration.swarm import (
     SavedSwarm,
     attachments_of,

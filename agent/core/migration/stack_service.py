@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from agent.core.migration.side import Json
+from agent.core.migration.inventory import Json
 
 _NANO = 1_000_000_000
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from agent.core.migration.side import Json
+from agent.core.migration.inventory import Json
 
 _NODE_ID = re.compile(r"(\s*node\.id\s*[=!]=\s*)(\w+)\s*", re.IGNORECASE)
 _NETWORK_KEYS = ("Name", "Driver", "Internal", "Attachable", "EnableIPv6", "Labels", "IPAM")

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from pki.admission import joining_channel
 from pki.certificate_files import CertificateFiles
 from pki.certificates import new_request
 from pki.channels import Credentials
+from pki.join_channel import joining_channel
 from pki.keys import key_to_pem, new_key
 from pki.tokens import parse_join_token
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest

@@ -22,8 +22,8 @@ from manager.rpc.roles import METHODS
 from pki.certificate_files import CertificateFiles
 from pki.certificates import Identity, Role
 from pki.channels import MESSAGE_LIMIT_BYTES, Credentials, open_channel
-from pki.in_memory import load_into
 from pki.join import join_credentials
+from pki.ssl_context import load_into
 from pki.tokens import parse_join_token
 from protos.errors import raised_here
 from protos.skep.v1 import (

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
+from agent.core.migration.changed_files import own_paths
+from agent.core.migration.inventory import Side
 from agent.core.migration.journal import Journal
-from agent.core.migration.own_files import own_paths
 from agent.core.migration.plan import plan
 from agent.core.migration.requests import container_request, differences
-from agent.core.migration.side import Side
 from api.errors import InvalidArgument
 
 DATABASE: dict[str, Any] = {

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.unit.agent.swarm.bed import Bed
+from tests.unit.agent.swarm.harness import Bed
 
 
 @pytest.fixture

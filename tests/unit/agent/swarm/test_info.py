@@ -6,7 +6,7 @@ from agent.swarm.info import SwarmView
 from agent.swarm.init import init
 from api.types.swarm import SwarmInfo, SwarmInitRequest
 from tests.fakes.manager_api import FakeAnswer
-from tests.unit.agent.swarm.bed import Bed
+from tests.unit.agent.swarm.harness import Bed
 
 
 async def test_info_tells_the_place_and_what_the_manager_knows(bed: Bed) -> None:

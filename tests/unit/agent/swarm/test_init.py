@@ -13,7 +13,7 @@ from agent.ports.manager_process import ManagerFailed, Ready
 from agent.swarm.init import InitTimedOut, init
 from api.swarm_errors import AlreadyInSwarm
 from api.types.swarm import SwarmInitRequest
-from tests.unit.agent.swarm.bed import Bed
+from tests.unit.agent.swarm.harness import Bed
 
 
 async def test_init_makes_a_manager_and_answers_its_id(bed: Bed) -> None:

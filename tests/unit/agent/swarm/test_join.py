@@ -15,7 +15,7 @@ from api.swarm_errors import InvalidJoinToken, JoinTimedOut
 from api.types.nodes import NodeRole
 from api.types.swarm import SwarmJoinRequest
 from tests.fakes.dispatchers import news
-from tests.unit.agent.swarm.bed import JOIN, SELF, Bed
+from tests.unit.agent.swarm.harness import JOIN, SELF, Bed
 
 
 @pytest.mark.parametrize("role", [NodeRole.WORKER, NodeRole.MANAGER])

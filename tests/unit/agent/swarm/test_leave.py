@@ -12,7 +12,7 @@ from api.swarm_errors import CutOffManagerLeaves, NotInSwarm
 from api.types.nodes import NodeRole
 from api.types.swarm import SwarmInitRequest
 from tests.fakes.manager_api import FakeAnswer
-from tests.unit.agent.swarm.bed import JOIN, Bed
+from tests.unit.agent.swarm.harness import JOIN, Bed
 
 LEAVE = (b"POST", b"/swarm/leave?force=0")
 

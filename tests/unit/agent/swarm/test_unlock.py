@@ -15,7 +15,7 @@ from agent.swarm.unlock import unlock
 from api.swarm_errors import LeaveLocked, NotManager, SwarmNotLocked
 from api.types.swarm import SwarmInitRequest, SwarmUnlockRequest
 from tests.fakes.manager_api import FakeAnswer
-from tests.unit.agent.swarm.bed import SELF, Bed
+from tests.unit.agent.swarm.harness import SELF, Bed
 
 UNLOCK = (b"POST", b"/swarm/unlock")
 

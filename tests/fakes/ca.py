@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from agent.ports.authority import Answer
+from agent.ports.ca import Answer
 from api.errors import SkepError, Unavailable
 from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from manager.adapters.issuer import LocalIssuer

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from pathlib import PurePosixPath
 
-from agent.core.migration.side import Json
+from agent.core.migration.inventory import Json
 
 _ADDED, _DELETED = 1, 2
 

@@ -13,7 +13,7 @@ from api.errors import SkepError
 from pki.certificates import MANAGER_NAME
 from pki.channels import Credentials
 from pki.errors import BadCertificate
-from pki.in_memory import load_into
+from pki.ssl_context import load_into
 
 
 class NotAccepted(BadCertificate):

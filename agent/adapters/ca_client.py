@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import grpc.aio
 
-from agent.ports.authority import Answer
-from pki.admission import joining_channel
+from agent.ports.ca import Answer
 from pki.channels import Credentials, open_channel
+from pki.join_channel import joining_channel
 from pki.tokens import JoinToken
 from protos.errors import raised_here
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
