@@ -103,7 +103,7 @@ from manager.store.replicated_store import Store
 from pki.channels import Credentials
 from process.clock import Clock, SystemClock
 from process.malloc import share_heaps
-from process.racing import first_to_end
+from process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
@@ -170,7 +170,7 @@ async def run(
             health_server = serve_http(HealthFront(switch), health_port(options.health))
             await stack.enter_async_context(health_server)
         if options.peers:
-            begun = await first_to_end(_begin_alone(options, state, clock), _stopped(stop))
+            begun = await wait_first(_begin_alone(options, state, clock), _stopped(stop))
             if begun is None:
                 return
             options, orders = begun
@@ -188,7 +188,7 @@ async def run(
         if is_locked:
             switch.app = lock.app
             await serve((await state.identity()).node_id)
-            await first_to_end(_unlocked(lock, options, clock), stop.wait())
+            await wait_first(_unlocked(lock, options, clock), stop.wait())
             if stop.is_set():
                 return
         manager = await _open(state, options, orders, clock)
@@ -216,7 +216,7 @@ async def _stopped(stop: asyncio.Event) -> None:
 async def _unlocked(lock: Lock, options: Options, clock: Clock) -> bool:
     """Wait until a client's request, or the key in a file, opens the keys."""
     if options.unlock_key_file is not None:
-        await first_to_end(
+        await wait_first(
             lock.opened.wait(), unlock_by_file(options.unlock_key_file, lock.unlock, clock)
         )
     return await lock.opened.wait()
@@ -307,7 +307,7 @@ class Manager:
                     group.create_task(self._end_if_removed()),
                 ]
                 async with serve_grpc(self._services(), self._options.listen, self._standing):
-                    await first_to_end(self._enter(), _stopped(stop))
+                    await wait_first(self._enter(), _stopped(stop))
                     if not stop.is_set():
                         await show(self.app)
                         if self._options.peers:

@@ -4,24 +4,62 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from typing import TYPE_CHECKING, Generic, TypeVar, cast
+
+if TYPE_CHECKING:
+    import typing_extensions
+
+    T = typing_extensions.TypeVar("T", default=None)  # `typing` has defaults from Python 3.13 on
+else:
+    T = TypeVar("T")
 
 
-class Signal:
-    """Wakes all waiting tasks each time it is given."""
+class Notifier(Generic[T]):
+    """A condition variable without a lock: `notify` wakes the current waiters, oldest first.
+
+    Unlike `asyncio.Event` it has no state, so a notification without waiters is lost. A
+    notification may carry a value, such as an exit code.
+    """
 
     def __init__(self) -> None:
-        self._next = asyncio.Event()
+        self._waiters: dict[asyncio.Future[T], None] = {}  # an ordered set
 
-    def give(self) -> None:
-        """Wake all waiting tasks."""
-        self._next.set()
-        self._next = asyncio.Event()
+    @property
+    def has_waiters(self) -> bool:
+        """Whether any caller waits for the next notification."""
+        return any(not waiter.done() for waiter in self._waiters)
 
-    async def next(self) -> None:
-        """Wait for the next signal."""
-        await self._next.wait()
+    def notify(self, value: T | None = None) -> None:
+        """Wake all waiters."""
+        if self._waiters:
+            waiters, self._waiters = self._waiters, {}
+            for waiter in waiters:
+                if not waiter.done():
+                    waiter.set_result(cast("T", value))
 
-    async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait until the condition holds; check it now and at each signal."""
-        while not condition():
-            await self.next()
+    def subscribe(self) -> asyncio.Future[T]:
+        """Return a future for the next notification; cancel it to unsubscribe.
+
+        Unlike `wait`, it registers immediately: call it before the action that causes the change.
+        """
+        waiter: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._waiters[waiter] = None
+        waiter.add_done_callback(self._remove)
+        return waiter
+
+    async def wait(self) -> T:
+        """Wait for the next notification, and return its value."""
+        waiter: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._waiters[waiter] = None
+        try:
+            return await waiter
+        finally:
+            self._remove(waiter)
+
+    async def wait_for(self, predicate: Callable[[], bool]) -> None:
+        """Wait until the predicate is true; check it now and after each notification."""
+        while not predicate():
+            await self.wait()
+
+    def _remove(self, waiter: asyncio.Future[T]) -> None:
+        self._waiters.pop(waiter, None)

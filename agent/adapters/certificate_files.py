@@ -11,7 +11,7 @@ from pki.certificate_files import CertificateFiles
 from pki.channels import Credentials
 from pki.join_csr import forget_joining_request, joining_request
 from pki.keyring import KEY_FILE, KeyFile, read_key_file
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 T = TypeVar("T")
 

@@ -13,7 +13,7 @@ import httptools
 
 from agent.ports.manager_api import Header, Incoming, ManagerGone, Outgoing
 from api.swarm_errors import ManagerNotReady
-from process.cancelling import cancel
+from process.tasks import cancel
 
 _CONNECT_TIMEOUT_S = 5.0
 _IDLE_LIMIT = 32

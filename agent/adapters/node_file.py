@@ -14,7 +14,7 @@ import structlog
 
 from agent.core.node_state import VERSION, NodeState
 from api.errors import Conflict, Internal
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

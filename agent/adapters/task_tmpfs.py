@@ -13,7 +13,7 @@ from api.errors import Internal
 from engine.adapters.mounts import mount
 from engine.adapters.volume_mount import is_mounted, unmount_all
 from engine.core.runtime.id_maps import IdMaps
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 T = TypeVar("T")
 

@@ -21,6 +21,7 @@ from api.types.cluster_networks import ClusterNetwork
 from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate, Place, Settled
 from process.backoff import Backoff
 from process.clock import Clock
+from process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 
@@ -323,7 +324,7 @@ class _Inbox:
     def __init__(self) -> None:
         self._waiting: OverlayUpdate | None = None
         self._is_over = False
-        self._stirred = asyncio.Event()
+        self._changed = Notifier()
 
     async def hear(self, told: AsyncIterator[OverlayUpdate]) -> None:
         """Receive updates until they end. Errors: those of the stream."""
@@ -331,20 +332,19 @@ class _Inbox:
             async for update in told:
                 waiting = self._waiting
                 self._waiting = update if waiting is None else merge_updates(waiting, update)
-                self._stirred.set()
+                self._changed.notify()
         finally:
             self.end()
 
     def end(self) -> None:
         """Stop waiting for updates."""
         self._is_over = True
-        self._stirred.set()
+        self._changed.notify()
 
     async def next(self) -> OverlayUpdate | None:
         """Return the next update, once there is one; None at the end."""
         while self._waiting is None and not self._is_over:
-            self._stirred.clear()
-            await self._stirred.wait()
+            await self._changed.wait()
         update, self._waiting = self._waiting, None
         return update
 

@@ -42,8 +42,8 @@ from pki.tls_info import tls_info
 from pki.tokens import parse_join_token, parse_unlock_key
 from process.backoff import Backoff
 from process.clock import Clock
-from process.notifier import Signal
-from process.racing import first_to_end
+from process.notifier import Notifier
+from process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
@@ -80,7 +80,7 @@ class NodeCertificates:
         self._shown: _Shown | None = None
         self._credentials: Credentials | None = None
         self._passphrase: bytes | None = None
-        self._signal = Signal()
+        self._signal = Notifier()
         self._wanted = asyncio.Event()
         self._writing = asyncio.Lock()
 
@@ -178,13 +178,13 @@ class NodeCertificates:
                 self._show(roots, self._shown.chain)
                 if self._credentials is not None:
                     self._credentials = dataclasses.replace(self._credentials, roots=roots)
-            self._signal.give()
+            self._signal.notify()
         if issuer_among(self._shown.leaf, told[-1:]) is None:
             self.want()
 
     async def changed(self) -> None:
         """Wait for the next change of certificate, key or trusted roots."""
-        await self._signal.next()
+        await self._signal.wait()
 
     async def release(self, forget_manager: Callable[[], Awaitable[None]]) -> None:
         """Store the key without a manager's lock; then let that manager's keys be removed."""
@@ -196,7 +196,7 @@ class NodeCertificates:
                     await self._store.seal(self._passphrase, None)
             await forget_manager()
             self._passphrase = None
-        self._signal.give()
+        self._signal.notify()
 
     async def _load(self) -> None:
         public = await self._store.read_public()
@@ -210,7 +210,7 @@ class NodeCertificates:
                 self._passphrase = unwrap(keys, None, KEY_FILE).node_key
         is_open = self._passphrase is not None or not await self._store.is_sealed()
         self._credentials = await self._store.load(self._passphrase) if is_open else None
-        self._signal.give()
+        self._signal.notify()
 
     async def _keep_valid(self, managers: Managers) -> None:
         failures = 0
@@ -237,7 +237,7 @@ class NodeCertificates:
 
     async def _look_again(self) -> None:
         """Wait for a while, or until a renewal is requested."""
-        await first_to_end(self._wanted.wait(), self._clock.sleep(_LOOK_S))
+        await wait_first(self._wanted.wait(), self._clock.sleep(_LOOK_S))
 
     def _is_due(self) -> bool:
         if self._shown is None or self._credentials is None:
@@ -273,7 +273,7 @@ class NodeCertificates:
             await self._store.replace(credentials, self._passphrase if is_manager else None)
             self._show(answer.roots, answer.chain)
             self._credentials = credentials
-        self._signal.give()
+        self._signal.notify()
 
     async def _keep_sealed(self) -> None:
         """Encrypt the key once the local manager has keys; decrypt it when the manager opens."""

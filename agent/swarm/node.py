@@ -36,7 +36,7 @@ from api.types.nodes import NodeDescription
 from process.backoff import Backoff
 from process.clock import Clock
 from process.error_groups import first_error
-from process.notifier import Signal
+from process.notifier import Notifier
 
 if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
     from pki.channels import Credentials
@@ -71,8 +71,8 @@ class Node:
     def __init__(self, env: NodeEnv, state: NodeState) -> None:
         self._env = env
         self.state = state
-        self._changed = Signal()
-        self._supervisor = Supervisor(env.launcher, env.clock, env.chance, self._changed.give)
+        self._changed = Notifier()
+        self._supervisor = Supervisor(env.launcher, env.clock, env.chance, self._changed.notify)
         self._task: asyncio.Task[None] | None = None
         self._session: ManagerSession | None = None
         self._has_session = False
@@ -138,7 +138,7 @@ class Node:
         if self._known_by_s:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(self._known_by_s):
-                    await self._changed.until(self._is_known)
+                    await self._changed.wait_for(self._is_known)
             self._known_by_s = 0.0
 
     async def ready(self) -> None:
@@ -147,7 +147,7 @@ class Node:
         A locked manager counts as ready.
         Errors:  the reason if the node can never become ready.
         """
-        await self._changed.until(self._is_settled)
+        await self._changed.wait_for(self._is_settled)
         if self._task is not None and self._task.done():
             await self._task
 
@@ -168,7 +168,7 @@ class Node:
 
     async def changed(self, condition: Callable[[Standing], bool]) -> None:
         """Wait until the node's place in the swarm meets the condition."""
-        await self._changed.until(lambda: condition(self.standing))
+        await self._changed.wait_for(lambda: condition(self.standing))
 
     async def unlocked(self, unlock_key: str) -> None:
         """Record that the manager accepted its unlock key, which also opens the node's own key."""
@@ -198,7 +198,7 @@ class Node:
         if error is not None:
             self._failure = str(error)
             log.error("swarm.failed", error=self._failure, exc_info=_unexpected(error))
-        self._changed.give()
+        self._changed.notify()
 
     async def _run(self, beginning: Beginning) -> None:
         try:
@@ -232,12 +232,12 @@ class Node:
                     raise
                 failures += 1
                 self._refusal = error.message
-                self._changed.give()
+                self._changed.notify()
                 wait_s = _JOIN_BACKOFF.wait_s(failures, self._env.chance())
                 log.warning("swarm.join_failed", error=error.message, again_in_s=round(wait_s, 1))
                 await self._env.clock.sleep(wait_s)
         self._refusal = ""
-        self._changed.give()
+        self._changed.notify()
         if pending is not None:
             await self._save(msgspec.structs.replace(self.state, pending=None))
 
@@ -318,12 +318,12 @@ class Node:
         managers = tuple(KnownManager(*each) for each in news.managers)
         if managers and managers != self.state.managers:
             await self._save(msgspec.structs.replace(self.state, managers=managers))
-        self._changed.give()
+        self._changed.notify()
 
     def _on_loss(self, error: SkepError) -> None:
         self._session_error = error.message
         self._refusal = error.message if isinstance(error, RemovedFromSwarm) else ""
-        self._changed.give()
+        self._changed.notify()
 
     def _credentials(self) -> Credentials:
         credentials = self._env.certificates.credentials

@@ -13,7 +13,7 @@ from agent.ports.manager_process import ManagerArguments, Ready
 from agent.ports.node_file import NodeFile
 from agent.swarm.supervisor import Supervisor
 from api.types.nodes import NodeRole
-from process.racing import race
+from process.tasks import race
 
 log = structlog.get_logger(__name__)
 

@@ -19,7 +19,7 @@ from agent.ports.random_source import Chance
 from api.errors import Forbidden, NotFound, SkepError, Unauthenticated, Unavailable
 from process.backoff import Backoff
 from process.clock import Clock
-from process.racing import first_to_end
+from process.tasks import wait_first
 
 if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs none of it
     from pki.channels import Credentials
@@ -167,7 +167,7 @@ class ManagerSession:
         await self._hear(first)
         self._held = dispatcher
         try:
-            return await first_to_end(
+            return await wait_first(
                 self._listen(messages),
                 self._beat(dispatcher, first),
                 self._until_described_anew(registration),

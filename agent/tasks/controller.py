@@ -22,7 +22,7 @@ from api.types.assignments import AssignedTask
 from api.types.gateway import PORT_LABEL
 from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, READY_PORT_LABEL, UNHEALTHY
 from process.durations import duration_ns
-from process.racing import race
+from process.tasks import race
 
 log = structlog.get_logger(__name__)
 

@@ -10,7 +10,7 @@ from agent.ports.dispatcher import Dispatcher
 from agent.ports.task_records import TaskRecords
 from api.errors import SkepError
 from process.clock import Clock
-from process.notifier import Signal
+from process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 
@@ -29,7 +29,7 @@ class DiskWatch:
         self._records = records
         self._clock = clock
         self._requested = asyncio.Event()
-        self._changed = Signal()
+        self._changed = Notifier()
         self.trouble = ""
 
     def request_check(self) -> None:
@@ -54,9 +54,9 @@ class DiskWatch:
         next session makes the node ready.
         Errors:  the SkepError of the call.
         """
-        await self._changed.until(lambda: bool(self.trouble))
+        await self._changed.wait_for(lambda: bool(self.trouble))
         await dispatcher.pause(session_id, _PAUSE_TIMEOUT_S)
-        await self._changed.until(lambda: not self.trouble)
+        await self._changed.wait_for(lambda: not self.trouble)
 
     async def _look(self) -> None:
         before = self.trouble
@@ -71,4 +71,4 @@ class DiskWatch:
         elif before and not self.trouble:
             log.info("disk.takes_tasks_again")
         if self.trouble != before:
-            self._changed.give()
+            self._changed.notify()

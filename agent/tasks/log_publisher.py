@@ -16,7 +16,7 @@ from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
 from api.types.logs import LogOptions
 from api.types.tasks import TaskState
-from process.notifier import Signal
+from process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 
@@ -28,7 +28,7 @@ class LogPublisher:
     """`runner` finds a task of this node; `seen` is set whenever a task changes its state."""
 
     def __init__(
-        self, logs: TaskLogs, runner: Callable[[str], TaskRunner | None], seen: Signal
+        self, logs: TaskLogs, runner: Callable[[str], TaskRunner | None], seen: Notifier
     ) -> None:
         self._logs = logs
         self._runner = runner
@@ -93,7 +93,7 @@ class LogPublisher:
     async def _with_container(self, task_id: str, options: LogOptions) -> TaskRunner | None:
         """Return a task; if its log is followed, wait until its container has started."""
         if options.follow:
-            await self._seen.until(lambda: self._has_begun(task_id))
+            await self._seen.wait_for(lambda: self._has_begun(task_id))
         return self._runner(task_id)
 
     def _has_begun(self, task_id: str) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from agent.ports.dispatcher import Dispatcher
 from api.types.tasks import TaskStatus
-from process.notifier import Signal
+from process.notifier import Notifier
 
 _BATCH = 1000
 # A message may have 4 MiB, and only a status' texts can be long.
@@ -20,7 +20,7 @@ class Reporter:
     def __init__(self) -> None:
         self._waiting: dict[str, TaskStatus] = {}
         self._news = asyncio.Event()
-        self._moved = Signal()
+        self._moved = Notifier()
 
     def report(self, task_id: str, status: TaskStatus) -> None:
         """Queue a status, replacing an unsent one of the same task."""
@@ -30,11 +30,11 @@ class Reporter:
     def forget(self, task_id: str) -> None:
         """Stop reporting a task that the managers no longer know."""
         self._waiting.pop(task_id, None)
-        self._moved.give()
+        self._moved.notify()
 
     async def sent(self, task_id: str) -> None:
         """Wait until all reports on a task are sent."""
-        await self._moved.until(lambda: task_id not in self._waiting)
+        await self._moved.wait_for(lambda: task_id not in self._waiting)
 
     async def run(self, dispatcher: Dispatcher, session_id: str) -> None:
         """Send reports over this session until it fails. Errors: the SkepError of the call."""
@@ -51,7 +51,7 @@ class Reporter:
         for task_id, status in batch.items():
             if self._waiting.get(task_id) is status:
                 del self._waiting[task_id]
-        self._moved.give()
+        self._moved.notify()
 
 
 def _first(waiting: Mapping[str, TaskStatus]) -> dict[str, TaskStatus]:

@@ -14,8 +14,8 @@ from agent.tasks.controller import Controller, NonZeroExit
 from api.errors import SkepError
 from api.types.assignments import AssignedTask
 from api.types.tasks import UNHEALTHY, ContainerStatus, PortStatus, TaskState, TaskStatus
-from process.notifier import Signal
-from process.racing import race
+from process.notifier import Notifier
+from process.tasks import race
 
 log = structlog.get_logger(__name__)
 
@@ -44,7 +44,7 @@ class TaskRunner:
         self._controller = controller
         self._now = now
         self._observe = observe
-        self._changed = Signal()
+        self._changed = Notifier()
 
     @property
     def container_id(self) -> str | None:
@@ -54,14 +54,14 @@ class TaskRunner:
     def update(self, task: AssignedTask) -> None:
         """Replace the desired state; a task's spec never changes."""
         self.task = replace(self.task, DesiredState=max(self.task.DesiredState, task.DesiredState))
-        self._changed.give()
+        self._changed.notify()
 
     async def run(self) -> None:
         """Drive the task until it has ended."""
         while not is_over(self.status.State):
             todo = step(self.status.State, self.task.DesiredState)
             if todo is None:
-                await self._changed.next()
+                await self._changed.wait()
                 continue
             try:
                 is_done, exit_code = await self._perform(todo)
@@ -95,7 +95,7 @@ class TaskRunner:
     async def _until_interrupted(self, todo: Step) -> None:
         if todo.call is Call.SHUT_DOWN:
             await asyncio.get_running_loop().create_future()
-        await self._changed.until(lambda: wish_of(self.task.DesiredState) is Wish.END)
+        await self._changed.wait_for(lambda: wish_of(self.task.DesiredState) is Wish.END)
 
     async def _call(self, call: Call) -> int | None:
         match call:

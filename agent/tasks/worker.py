@@ -38,8 +38,8 @@ from api.types.cluster_networks import ClusterNetwork
 from api.types.tasks import TaskState, TaskStatus
 from process.backoff import Backoff
 from process.clock import Clock
-from process.notifier import Signal
-from process.racing import first_to_end
+from process.notifier import Notifier
+from process.tasks import wait_first
 from process.times import to_api_time
 
 log = structlog.get_logger(__name__)
@@ -78,7 +78,7 @@ class Worker:
         self._env = env
         self._assigned = Assignments()
         self._reporter = Reporter()
-        self._seen = Signal()
+        self._seen = Notifier()
         self._runners: dict[str, TaskRunner] = {}
         self._publisher = LogPublisher(env.logs, self._runners.get, self._seen)
         self._driving: dict[str, asyncio.Task[None]] = {}
@@ -173,7 +173,7 @@ class Worker:
     async def _settle(self, task: AssignedTask) -> None:
         """Wait, for a limited time, until all nodes know a task's status, and it has drained."""
         if self._env.networks.is_connected:
-            await first_to_end(self._reporter.sent(task.ID), self._env.clock.sleep(_TOLD_WITHIN_S))
+            await wait_first(self._reporter.sent(task.ID), self._env.clock.sleep(_TOLD_WITHIN_S))
         # A task may be older than its service's label, and a restarted daemon has no routes yet.
         serves_http = self._env.networks.has_route(task.ServiceID) or bool(http_port(task))
         await self._env.networks.settle(task.ID, serves_http=serves_http)
@@ -290,7 +290,7 @@ class Worker:
     async def _observe(self, task: AssignedTask, status: TaskStatus) -> None:
         """Report a task's status, and store it."""
         self._reporter.report(task.ID, status)
-        self._seen.give()
+        self._seen.notify()
         if status.State in _MAYBE_FOR_DISK:
             self._disk.request_check()
         if status.State in _CHEAP:

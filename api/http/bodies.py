@@ -21,7 +21,7 @@ from api.go_json import go_cleaner
 from api.http.hijack import connection_of
 from api.json_errors import describe_json_error
 from api.json_keys import KeyScanner, check_value_count
-from process.racing import race
+from process.tasks import race
 
 JSON_LIMIT_BYTES = 4 << 20
 # A larger body is decoded in a thread, so that the event loop runs between its passes.

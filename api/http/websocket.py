@@ -21,7 +21,7 @@ from api.http.websocket_frames import (
     pack,
     pack_close,
 )
-from process.racing import first_to_end
+from process.tasks import wait_first
 
 _GOING, _NORMAL = 1001, 1000
 
@@ -56,7 +56,7 @@ class WebSocketStream:
 
     async def closed(self) -> None:
         """Return when the client has closed, or is gone."""
-        await first_to_end(self._raw.closed(), self._over.wait())
+        await wait_first(self._raw.closed(), self._over.wait())
 
     def close(self) -> None:
         """Close the connection."""

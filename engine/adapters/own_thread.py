@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 from typing import TypeVar
 
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 T = TypeVar("T")
 
@@ -30,4 +30,4 @@ async def in_own_thread(work: Callable[[], T]) -> T:
             loop.call_soon_threadsafe(done.set_result, result)
 
     threading.Thread(target=run, name="namespace", daemon=True).start()
-    return await to_the_end(done)
+    return await run_to_completion(done)

@@ -14,7 +14,7 @@ from api.errors import Internal, InvalidArgument, NotFound
 from engine.adapters.mounts import mount
 from engine.adapters.openat2 import open_beneath, open_in_root
 from engine.adapters.volume_mount import unmount_all
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 T = TypeVar("T")
 

@@ -27,7 +27,7 @@ from engine.core.volume import (
     with_server_address,
     without_secrets,
 )
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

@@ -25,7 +25,7 @@ from engine.builder.sources.fetch import Sources
 from engine.builder.sources.local_context import ClientFolders
 from engine.builder.sources.read_dockerfile import Definition, read_definition
 from engine.builder.sources.remote_context import with_context
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 
 async def build(
@@ -113,7 +113,7 @@ async def _build(
         raise
     finally:
         images.let_go()
-        await to_the_end(folders.close())
+        await run_to_completion(folders.close())
 
 
 def _wants_inline(request: BuildRequest) -> bool:

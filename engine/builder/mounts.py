@@ -20,8 +20,8 @@ from engine.adapters.mounts import mount
 from engine.adapters.trash import Trash
 from engine.builder.ports.step_mounts import Access, Exchange
 from engine.core.runtime.id_maps import IdMaps
-from process.cancelling import finish_in_thread
 from process.streams import send
+from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

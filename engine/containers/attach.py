@@ -22,7 +22,7 @@ from engine.core.containers.container_state import Status
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.logs.logline import LogQuery
 from engine.ports.runtime import MonitorStream
-from process.racing import first_to_end
+from process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
@@ -89,7 +89,7 @@ async def _serve(
         stream: MonitorStream | None = None
         if query.stream:
             publish_event(env, record, "attach")
-            exited = env.live.of(record.id).exited.expect()
+            exited = env.live.of(record.id).exited.subscribe()
             leaving.callback(exited.cancel)
             stream = await _join(env, record.id, client)
             if stream is None:
@@ -109,7 +109,7 @@ async def _serve(
             ]
             with suppress(TimeoutError):
                 async with asyncio.timeout(_EXIT_TIMEOUT_S):
-                    await first_to_end(*ends)
+                    await wait_first(*ends)
     if ending is Ending.DETACHED:
         publish_event(env, record, "detach")
     log.debug("container.attach_ended", container_id=record.id, ending=ending.name)
@@ -122,7 +122,7 @@ async def _until_stopped(env: ContainersEnv, container_id: str) -> None:
         record = env.store.find(container_id)
         if record is None or not record.state.has_process:
             return
-        exited = live.exited.expect()
+        exited = live.exited.subscribe()
     await exited
 
 
@@ -168,7 +168,7 @@ async def _join(env: ContainersEnv, container_id: str, client: Duplex) -> Monito
         return await env.monitor.attach(live.monitored.directory)
     waiter = _StartWaiter()
     live.attachers.append(waiter)
-    removed = live.removed.expect()
+    removed = live.removed.subscribe()
     leaving = asyncio.create_task(client.closed())
     late = asyncio.create_task(_join_late(env, live, container_id, waiter))
     waited: set[asyncio.Future[Any]] = {waiter.stream, removed, leaving}

@@ -20,7 +20,7 @@ from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
 from engine.core.containers.merge import merge
 from engine.images.commit import CommitOrder, commit_image, commit_reference
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 
@@ -76,7 +76,7 @@ async def _standing_still(
     try:
         yield
     finally:
-        await to_the_end(_go_on(env, record.id))
+        await run_to_completion(_go_on(env, record.id))
 
 
 async def _go_on(env: ContainersEnv, container_id: str) -> None:

@@ -15,7 +15,7 @@ from engine.networks.connect import connect as plug
 from engine.networks.connect import know_network
 from engine.networks.endpoint import check_wishes
 from engine.networks.host_and_none import NoneNetwork
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 
 class SharesNetwork(InvalidArgument):
@@ -66,7 +66,7 @@ async def connect(env: ContainersEnv, ref: str, wanted: NetworkConnectRequest) -
         try:
             await record_networks(env, record, changed)
         except BaseException:
-            await to_the_end(undo_connection(env, record, changed, network.id))
+            await run_to_completion(undo_connection(env, record, changed, network.id))
             raise
 
 

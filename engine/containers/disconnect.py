@@ -13,7 +13,7 @@ from engine.containers.connect import check_changeable
 from engine.containers.env import ContainersEnv
 from engine.networks.disconnect import disconnect as unplug
 from engine.networks.host_and_none import HostNetwork
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 
 class NotOnNetwork(Internal):
@@ -57,7 +57,7 @@ async def disconnect(env: ContainersEnv, ref: str, wanted: NetworkDisconnectRequ
         try:
             await unplug(env.networks, record.id, network_id)
         finally:
-            await to_the_end(record_sandbox(env, changed, record))
+            await run_to_completion(record_sandbox(env, changed, record))
 
 
 def _without(endpoints: Mapping[str, EndpointSettings], name: str) -> dict[str, EndpointSettings]:

@@ -52,7 +52,7 @@ async def vanish(
     env.store.hide(record.id)
     live = env.live.of(record.id)
     publish_event(env, record, "destroy")
-    live.removed.fire(record.state.exit_code)
+    live.removed.notify(record.state.exit_code)
     return record
 
 

@@ -44,7 +44,7 @@ async def kill(env: ContainersEnv, ref: str, signal: str = "") -> None:
         live.stop_asked = True
         if await cancel_restart(env, record.id):
             return
-    exited = live.exited.expect()
+    exited = live.exited.subscribe()
     try:
         await deliver(env, record.id, number)
         if number == KILL and not (await asyncio.wait({exited}, timeout=_KILL_TIMEOUT_S))[0]:

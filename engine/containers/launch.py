@@ -26,7 +26,7 @@ from engine.core.containers.health import HealthState, probe_of
 from engine.core.errors import RuntimeFailed
 from engine.networks.sandbox import Sandbox
 from engine.ports.runtime import Monitored, MonitorOrder
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 
@@ -48,7 +48,7 @@ async def launch(env: ContainersEnv, record: ContainerRecord) -> Monitored:
         sandbox, monitored = await _bring_up(env, record, live)
         record = _running(env, record, sandbox, monitored)
     except BaseException as error:
-        await to_the_end(_fall_back(env, record, error))
+        await run_to_completion(_fall_back(env, record, error))
         raise
     live.monitored = monitored
     env.store.set(record)
@@ -101,7 +101,7 @@ async def _both(
         await asyncio.shield(both)
     except asyncio.CancelledError:
         network.cancel()
-        await to_the_end(both)
+        await run_to_completion(both)
         raise
     return root.result(), network.result()
 

@@ -15,6 +15,7 @@ from engine.containers.readings import Readings
 from engine.containers.recent_exits import RecentExits
 from engine.containers.record import ContainerRecord
 from engine.ports.runtime import Monitored, MonitorStream
+from process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 
@@ -41,31 +42,6 @@ class LogSender(Protocol):
         """Return when all is sent, or the server is found dead; then give up."""
 
 
-class Signal:
-    """A repeated event with an exit code; any number of callers can wait for the next one."""
-
-    def __init__(self) -> None:
-        self._waiters: set[asyncio.Future[int]] = set()
-
-    def expect(self) -> asyncio.Future[int]:
-        """Return a future of the next event; cancel it to stop waiting."""
-        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._waiters.add(future)
-        future.add_done_callback(self._waiters.discard)
-        return future
-
-    @property
-    def has_waiters(self) -> bool:
-        """Whether a caller waits for the next event."""
-        return any(not future.done() for future in self._waiters)
-
-    def fire(self, exit_code: int) -> None:
-        """Wake all waiting callers."""
-        for future in list(self._waiters):
-            if not future.done():
-                future.set_result(exit_code)
-
-
 @dataclass(slots=True)
 class Live:
     """The handles of one container.
@@ -83,8 +59,8 @@ class Live:
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     monitored: Monitored | None = None
-    exited: Signal = field(default_factory=Signal)
-    removed: Signal = field(default_factory=Signal)
+    exited: Notifier[int] = field(default_factory=Notifier)
+    removed: Notifier[int] = field(default_factory=Notifier)
     attachers: list[Attacher] = field(default_factory=list)
     execs: dict[str, Any] = field(default_factory=dict)
     teardown: asyncio.Task[None] | None = None

@@ -151,7 +151,7 @@ class Delivery:
 
     async def _step(self, cursor: LogCursor, write: LineWriter) -> bool:
         """Send the next block, or wait for one; return False at the end of it all."""
-        exited = self._env.live.of(self._record.id).exited.expect()
+        exited = self._env.live.of(self._record.id).exited.subscribe()
         grown = self._ports.expect_growth(self._path)
         try:
             self._looks_again = self._is_running()

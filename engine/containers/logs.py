@@ -12,13 +12,13 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument, Unsupported
 from engine.containers.env import ContainersEnv
-from engine.containers.live import Signal
 from engine.containers.log_source import tag_of
 from engine.containers.record import ContainerRecord
 from engine.core.logs.log_details import log_details
 from engine.core.logs.log_options import is_readable
 from engine.core.logs.logline import LogQuery, LogRenderer
 from engine.ports.logs import LogCursor
+from process.notifier import Notifier
 
 _NS = 1_000_000_000
 
@@ -100,7 +100,7 @@ async def _read(
     if not record.log_path:
         return
     current = env.store.find(record.id)
-    exited = (env.live.of(record.id).exited if current else Signal()).expect()
+    exited = (env.live.of(record.id).exited if current else Notifier[int]()).subscribe()
     ends = asyncio.Event()
     if not (follow and current is not None and current.state.has_process):
         ends.set()

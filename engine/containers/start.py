@@ -11,7 +11,7 @@ from engine.containers.launch import launch
 from engine.containers.log_delivery import reach_server
 from engine.containers.supervise import supervise
 from engine.core.containers.container_state import Event, next_status
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 
 async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) -> None:
@@ -34,7 +34,7 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
             monitored = await launch(env, record)
         except (SkepError, asyncio.CancelledError):
             if record.host_config.AutoRemove:
-                await to_the_end(auto_remove(env, env.store.get(record.id)))
+                await run_to_completion(auto_remove(env, env.store.get(record.id)))
             raise
         supervise(env, record.id, monitored)
 

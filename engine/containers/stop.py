@@ -61,7 +61,7 @@ async def end(env: ContainersEnv, record: ContainerRecord, number: int, timeout_
     """End a running container; its restart policy does not apply."""
     live = env.live.of(record.id)
     live.stop_asked = True
-    exited = live.exited.expect()
+    exited = live.exited.subscribe()
     try:
         if await cancel_restart(env, record.id):
             return
@@ -121,7 +121,7 @@ async def cancel_restart(env: ContainersEnv, container_id: str) -> bool:
             live.retry = None
         state = moved(record.state, Event.GIVE_UP, record.id)
         await env.store.put(replace(record, state=state, stopped_by_user=True))
-    live.exited.fire(state.exit_code)
+    live.exited.notify(state.exit_code)
     return True
 
 

@@ -76,7 +76,7 @@ async def ended(env: ContainersEnv, record: ContainerRecord, seen: MonitorExit) 
     leave_networks(env.networks, record.id)
     noted = asyncio.Event()
     live.teardown = env.live.spawn(teardown(env, record, noted), f"teardown:{record.id}")
-    live.exited.fire(record.state.exit_code)
+    live.exited.notify(record.state.exit_code)
     try:
         if is_removed:
             await auto_remove(env, record, durable=False)
@@ -171,7 +171,7 @@ async def _retry(
                 start_once_available(env, container_id)
             if expected is Status.EXITED:
                 return  # the exit was published
-            live.exited.fire(env.store.get(container_id).state.exit_code)
+            live.exited.notify(env.store.get(container_id).state.exit_code)
             publish_event(env, record, "die", exitCode="128", execDuration="0", error=error.message)
             return
         supervise(env, container_id, monitored)

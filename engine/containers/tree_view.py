@@ -15,7 +15,7 @@ from engine.containers.user_namespace import own_ids, packed_ids
 from engine.core.containers.container_state import Status
 from engine.ports.trees import Bind, Chunks, LiveTree, StillTree, TreeView
 from engine.volumes.unmount import unmount as unmount_volume
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 Result = TypeVar("Result")
 
@@ -55,7 +55,7 @@ async def tree_view(
         try:
             yield await _still_view(env, record, mounts=mounts)
         finally:
-            await to_the_end(_put_back(env, record, mounts=mounts))
+            await run_to_completion(_put_back(env, record, mounts=mounts))
 
 
 def _live_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> TreeView:

@@ -35,9 +35,9 @@ def wait(
     live = env.live.of(record.id)
     future: asyncio.Future[int]
     if condition == "removed":
-        future = live.removed.expect()
+        future = live.removed.subscribe()
     elif condition == "next-exit" or record.state.is_running:
-        future = live.exited.expect()
+        future = live.exited.subscribe()
     else:
         future = asyncio.get_running_loop().create_future()
         future.set_result(record.state.exit_code)

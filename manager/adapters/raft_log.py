@@ -25,7 +25,7 @@ from manager.adapters.serial_executor import Lane
 from manager.core.raft.messages import EntryId
 from manager.ports.cipher import CannotOpen, Cipher
 from manager.ports.log import Batch, LogDamaged, LogFailed, Stored, StoredSnapshot
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

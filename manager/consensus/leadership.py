@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 from manager.core.raft.messages import NONE
 from manager.core.raft.status import Role
+from process.notifier import Notifier
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +29,7 @@ class LeadershipNews:
     def __init__(self) -> None:
         self.lead = Lead()
         self._role = Role.FOLLOWER
-        self._changed = asyncio.Event()
+        self._changed = Notifier()
 
     def turned(self, term: int, leader: int, role: Role) -> bool:
         """Update role and leader; return whether this member lost leadership."""
@@ -49,15 +49,13 @@ class LeadershipNews:
         """Yield the present leader, then each new one; a slow reader skips some."""
         seen: Lead | None = None
         while True:
-            changed = self._changed
             if self.lead != seen:
                 seen = self.lead
                 yield seen
             else:
-                await changed.wait()
+                await self._changed.wait()
 
     def _set(self, lead: Lead) -> None:
         if lead != self.lead:
             self.lead = lead
-            self._changed.set()
-            self._changed = asyncio.Event()
+            self._changed.notify()

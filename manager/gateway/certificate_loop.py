@@ -30,9 +30,8 @@ from manager.gateway.core.certificates import has_gateways, last_change_ns
 from manager.gateway.core.orders import AcmeError, OrderStatus, RenewalAdvice, Step
 from manager.loops.controller import NEVER, follow
 from manager.ports.store import Store
-from process.cancelling import cancel
 from process.clock import Clock
-from process.racing import race
+from process.tasks import cancel, race
 
 log = structlog.get_logger(__name__)
 

@@ -17,7 +17,7 @@ from manager.core.store.query import View
 from manager.core.store.watch import Match
 from manager.ports.store import Changes, Store
 from process.clock import Clock
-from process.racing import first_to_end
+from process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
@@ -68,7 +68,7 @@ async def _news(changes: Changes, clock: Clock, pause_s: float) -> list[Event]:
     if pause_s == NEVER:
         return await anext(changes)
     # The pending read is over on return, so that nobody else reads the changes.
-    return await first_to_end(_next(changes), _nothing_after(clock, pause_s))
+    return await wait_first(_next(changes), _nothing_after(clock, pause_s))
 
 
 async def _next(changes: Changes) -> list[Event]:

@@ -43,7 +43,8 @@ from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import NEVER, follow
 from manager.ports.store import Store
 from process.clock import Clock
-from process.racing import race
+from process.notifier import Notifier
+from process.tasks import race
 
 # Time that a committed change may take to be queued for the nodes.
 _TAKEN_IN_S = 0.01
@@ -212,7 +213,7 @@ class _Outbox:
         self._noted = 0
         self._taken = 0
         self._is_over = False
-        self._stirred = asyncio.Event()
+        self._changed = Notifier()
 
     def next_update(
         self, touched: Mapping[str, Touched], view: View, *, is_complete: bool = False
@@ -223,7 +224,7 @@ class _Outbox:
         keys = self.sent.keys(view)
         if changes or keys is not None or is_complete:
             self._sent += 1
-        self._stir()
+        self._changed.notify()
         return OverlayUpdate(
             networks=tuple(changes), keys=keys, is_complete=is_complete, sequence=self._sent
         )
@@ -231,28 +232,24 @@ class _Outbox:
     def confirm(self, sequence: int) -> None:
         """Record that the node has applied all updates up to this one."""
         self._confirmed = max(self._confirmed, sequence)
-        self._stir()
+        self._changed.notify()
 
     def end(self) -> None:
         """Record that the stream has ended."""
         self._is_over = True
-        self._stir()
+        self._changed.notify()
 
     async def until_confirmed(self) -> bool:
         """Wait until the node has confirmed all updates queued so far; False if its stream ends."""
         noted = self._noted
         while not self._sent and not self._is_over:
-            await self._stirred.wait()
+            await self._changed.wait()
         while self._taken < noted and not self._is_over:
-            await self._stirred.wait()
+            await self._changed.wait()
         sent = self._sent
         while self._confirmed < sent and not self._is_over:
-            await self._stirred.wait()
+            await self._changed.wait()
         return not self._is_over
-
-    def _stir(self) -> None:
-        self._stirred.set()
-        self._stirred = asyncio.Event()
 
     def add(self, touched: Mapping[str, Touched], *, is_own: bool) -> None:
         for network_id, each in touched.items():

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 
+from process.notifier import Notifier
+
 
 class Stalled(Exception):
     """The reader has not read for too long."""
@@ -19,7 +21,7 @@ class Pipe:
         self._pieces: deque[bytes] = deque()
         self._held_bytes = 0
         self._is_ended = False
-        self._changed = asyncio.Event()
+        self._changed = Notifier()
 
     async def write(self, piece: bytes) -> None:
         """Add a piece, waiting for room. Errors: Stalled."""
@@ -31,12 +33,12 @@ class Pipe:
             raise Stalled from error
         self._pieces.append(piece)
         self._held_bytes += len(piece)
-        self._notify()
+        self._changed.notify()
 
     def end(self) -> None:
         """End the stream after the bytes held now."""
         self._is_ended = True
-        self._notify()
+        self._changed.notify()
 
     async def read(self) -> bytes | None:
         """Return all bytes held, once there are some; None at the end."""
@@ -47,9 +49,5 @@ class Pipe:
         data = b"".join(self._pieces)
         self._pieces.clear()
         self._held_bytes = 0
-        self._notify()
+        self._changed.notify()
         return data
-
-    def _notify(self) -> None:
-        self._changed.set()
-        self._changed = asyncio.Event()

@@ -17,7 +17,7 @@ from api.swarm_errors import NoLeader
 from api.versions import spell
 from manager.ports.leadership import Leader, Leadership, Reply, Request
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
-from process.racing import race
+from process.tasks import race
 
 # An election takes a second or two; a longer wait means that there is no quorum.
 LEADER_WAIT_S = 4.0

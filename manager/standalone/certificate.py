@@ -27,9 +27,8 @@ from pki.join_csr import forget_joining_request, joining_request
 from pki.keys import key_from_pem, key_to_pem, new_key
 from pki.renewal import renewal_time
 from pki.tokens import parse_join_token
-from process.cancelling import finish_in_thread
 from process.clock import Clock
-from process.racing import first_to_end
+from process.tasks import finish_in_thread, wait_first
 from protos.errors import raised_here
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from protos.skep.v1.ca_pb2_grpc import CAStub
@@ -108,7 +107,7 @@ class Renewal:
                     await self._clock.sleep(_LOOK_S)
                     self._wanted.set()
                     continue
-            await first_to_end(self._wanted.wait(), self._clock.sleep(_LOOK_S))
+            await wait_first(self._wanted.wait(), self._clock.sleep(_LOOK_S))
 
     async def _is_due(self) -> bool:
         _, chain = await asyncio.to_thread(self._state.certificates.read_public)

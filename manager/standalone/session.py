@@ -16,7 +16,7 @@ from api.types.nodes import EngineDescription, NodeDescription, Platform
 from api.wire_version import as_plugins
 from process.backoff import Backoff
 from process.clock import Clock
-from process.racing import first_to_end
+from process.tasks import wait_first
 from process.version import own_version
 from protos.errors import raised_here
 from protos.skep.v1.dispatcher_pb2 import (
@@ -82,7 +82,7 @@ class NodeSession:
                     if first.HasField("leader"):
                         return str(first.leader.address)
                     self._take(first)
-                    await first_to_end(self._hear(messages), self._beat(stub, first))
+                    await wait_first(self._hear(messages), self._beat(stub, first))
             finally:
                 call.cancel()
         return self._own

@@ -16,8 +16,8 @@ from manager.core.store.watch import Match
 from manager.routes.locked import locked_api
 from manager.store.replicated_store import Store
 from pki.tokens import parse_unlock_key
-from process.cancelling import finish_in_thread
 from process.clock import Clock
+from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

@@ -22,7 +22,7 @@ from pki.certificates import Identity, identity_of, load_certificate
 from pki.channels import Credentials
 from pki.keyring import KEY_FILE
 from process.atomic_files import replace_file, sync_directory
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

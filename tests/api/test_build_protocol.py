@@ -17,7 +17,7 @@ from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.client import Client
 from engine.builder.buildkit.http2.server import Handler
 from engine.routes import buildkit
-from process.cancelling import cancel
+from process.tasks import cancel
 from protos.buildkit.control_pb2 import CacheOptions, Exporter, SolveRequest, SolveResponse
 from protos.buildkit.files_pb2 import Packet, Stat
 from tests.api import served

@@ -23,7 +23,7 @@ from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalAdvice
 from manager.gateway.core.routes import route_of
 from manager.gateway.core.status import gateway_status
-from process.cancelling import cancel
+from process.tasks import cancel
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.fakes.web_certificates import make_certificate
 from tests.unit.manager.core.orchestrator.world import replicas, spec

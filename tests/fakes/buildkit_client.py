@@ -13,7 +13,7 @@ from engine.builder.buildkit.http2.client import Client
 from engine.builder.buildkit.http2.server import Handler, Server
 from engine.builder.buildkit.http2.status import code_of
 from engine.builder.buildkit.send_directory import send_folder
-from process.cancelling import cancel
+from process.tasks import cancel
 from tests.fakes.carrier import SocketCarrier
 
 FILES = "/moby.filesync.v1.FileSync/DiffCopy"

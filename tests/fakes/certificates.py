@@ -9,7 +9,7 @@ from api.errors import SkepError
 from api.swarm_errors import InvalidUnlockKey
 from api.types.nodes import NodeRole, TLSInfo
 from pki.channels import Credentials
-from process.notifier import Signal
+from process.notifier import Notifier
 
 
 class FakeCertificates:
@@ -32,8 +32,8 @@ class FakeCertificates:
         self.roots = b""
         self.released = 0
         self._number = 0
-        self._wanted = Signal()
-        self._changed = Signal()
+        self._wanted = Notifier()
+        self._changed = Notifier()
 
     @property
     def node_id(self) -> str:
@@ -65,13 +65,13 @@ class FakeCertificates:
     async def keep(self, managers: Managers) -> None:
         """Renew each time it is wanted."""
         while True:
-            await self._wanted.next()
+            await self._wanted.wait()
             self.asked.append((tuple(managers()), "", ""))
             self._grant()
 
     def want(self) -> None:
         """Renew now."""
-        self._wanted.give()
+        self._wanted.notify()
 
     async def trust(self, roots: bytes) -> None:
         """Note the roots."""
@@ -79,7 +79,7 @@ class FakeCertificates:
 
     async def changed(self) -> None:
         """Return when something has become another."""
-        await self._changed.next()
+        await self._changed.wait()
 
     async def release(self, forget_manager: Callable[[], Awaitable[None]]) -> None:
         """Count."""
@@ -92,7 +92,7 @@ class FakeCertificates:
         self.role = role
         if not self.is_locked:
             self.credentials = Credentials(b"roots", b"chain %d" % self._number, b"key")
-        self._changed.give()
+        self._changed.notify()
 
     def _grant(self) -> None:
         granted = self.granted.pop(0) if len(self.granted) > 1 else self.granted[0]

@@ -144,4 +144,4 @@ class World:
         self.become(Status.EXITED)
         live = self.live.of(CONTAINER_ID)
         live.monitored = None
-        live.exited.fire(0)
+        live.exited.notify(0)

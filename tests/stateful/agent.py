@@ -14,7 +14,7 @@ from api.types.nodes import NodeDescription
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.dispatcher.assign import Item, Key
 from manager.core.dispatcher.node_status import Arrival
-from process.racing import first_to_end
+from process.tasks import wait_first
 from tests.stateful.leader import Leader
 from tests.unit.manager.loops.test_overlays import Ear
 
@@ -82,7 +82,7 @@ class Agent:
             arrival = Arrival(description=description, address=f"10.9.0.{self.node_id[1:]}")
             session_id = await leader.sessions.register(self.node_id, arrival)
             parts = self._beat, self._take_assignments, self._take_overlays, self._report
-            await first_to_end(*(part(leader, session_id) for part in parts))
+            await wait_first(*(part(leader, session_id) for part in parts))
 
     async def _beat(self, leader: Leader, session_id: str) -> None:
         while True:

@@ -23,7 +23,7 @@ from engine.adapters.unpacking.source import Stream, decompressed
 from engine.adapters.unpacking.tar import Entry
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, hex_of, member_algorithm
-from process.cancelling import finish_in_thread, to_the_end
+from process.tasks import finish_in_thread, run_to_completion
 
 _MAX_MEMBERS = 20_000
 _MAX_LINKS = 8
@@ -150,7 +150,7 @@ async def stage_archive(chunks: AsyncIterator[bytes], directory: Path, blobs: Pa
     try:
         await read_in_thread(chunks, lambda read: staging.take(Stream(decompressed(read))))
     except BaseException as error:
-        await to_the_end(staging.discard())
+        await run_to_completion(staging.discard())
         if isinstance(error, tar.TarError):
             raise InvalidArgument(f"invalid image archive: {error}") from error
         if isinstance(error, OSError):

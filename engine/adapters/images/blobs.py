@@ -25,7 +25,7 @@ from engine.adapters.unpacking.source import decompressed
 from engine.adapters.unpacking.tar import TarError
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, hex_of
-from process.cancelling import cancel, finish_in_thread
+from process.tasks import cancel, finish_in_thread
 
 _CHUNK = 1 << 20
 _CATCH_UP_S = 0.05

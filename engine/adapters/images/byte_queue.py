@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import TypeVar
 
 from api.errors import Internal
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 Result = TypeVar("Result")
 
@@ -104,7 +104,7 @@ async def read_in_thread(
         await queue.feed(chunks)
         return await asyncio.shield(reader)
     except BaseException:
-        await to_the_end(asyncio.wait([reader]))
+        await run_to_completion(asyncio.wait([reader]))
         if not reader.cancelled():
             reader.exception()
         raise

@@ -44,7 +44,7 @@ from engine.core.images.chain import chain_id
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.storage import Layer
 from process.atomic_files import replace_file
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 
@@ -111,7 +111,7 @@ class OverlaySnapshotter:
             chain = chain_id(parent, found.diff_id)
             self._known[chain] = await self._run(self._commit, staging, chain)
         except BaseException:
-            await to_the_end(self._run(self._trash.take, staging))
+            await run_to_completion(self._run(self._trash.take, staging))
             raise
         return Layer(found.diff_id, chain, found.size)
 
@@ -214,7 +214,7 @@ class OverlaySnapshotter:
             await self._settle(links)
             await self._run(self._make_tree, tree_id, links, marks, durable)
         except BaseException:
-            await to_the_end(self.remove(tree_id))
+            await run_to_completion(self.remove(tree_id))
             raise
 
     async def _run(self, work: Callable[[*Args], Result], *args: *Args) -> Result:
@@ -222,7 +222,7 @@ class OverlaySnapshotter:
         loop = asyncio.get_running_loop()
         with _translated():
             # No cancellation stops a thread: what follows must not run beside it.
-            return await to_the_end(loop.run_in_executor(self._lane, work, *args))
+            return await run_to_completion(loop.run_in_executor(self._lane, work, *args))
 
     async def _settle(self, links: Sequence[str]) -> None:
         """See to the unlisted directories of layers, top first, before the first mount of them."""

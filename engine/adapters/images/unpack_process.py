@@ -22,7 +22,7 @@ from engine.adapters.unpacking import worker
 from engine.adapters.unpacking.source import compression
 from engine.core.errors import NoSpaceLeft
 from engine.core.runtime.id_maps import IdMaps
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 _LIMIT_S = 3600.0
 _NICE = 3
@@ -85,7 +85,7 @@ class UnpackProcesses:
                 last = await asyncio.shield(done)
         except BaseException:
             work.kill()
-            await to_the_end(asyncio.wait([done]))
+            await run_to_completion(asyncio.wait([done]))
             raise
         if last.error or not (last.diff_id or work.plain):
             raise _error(last)

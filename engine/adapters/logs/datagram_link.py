@@ -17,7 +17,7 @@ import structlog
 
 from api.errors import Unavailable
 from engine.core.logs.log_server import LogServer
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 
@@ -57,7 +57,7 @@ class DatagramLink:
         try:
             while messages:
                 filling = loop.run_in_executor(self._lane, self._fill, messages)
-                if await to_the_end(filling):
+                if await run_to_completion(filling):
                     await self._writable()
         except OSError as error:
             reason = (error.strerror or "i/o timeout").lower()

@@ -17,7 +17,7 @@ from engine.adapters.logs.log_growth import LogGrowth
 from engine.adapters.logs.stream_link import StreamLink
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.ports.log_delivery import LogLink
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 _CONNECT_S = 10.0
 _LANE_THREADS = 3
@@ -72,7 +72,9 @@ class LogServers:
             raise Unavailable(f"dial {server}: connect: {reason.lower()}") from error
 
     async def _run(self, work: Callable[..., T], *args: Any) -> T:
-        return await to_the_end(asyncio.get_running_loop().run_in_executor(self._lane, work, *args))
+        return await run_to_completion(
+            asyncio.get_running_loop().run_in_executor(self._lane, work, *args)
+        )
 
 
 def _context(options: TlsOptions) -> ssl.SSLContext:

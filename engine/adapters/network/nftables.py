@@ -32,7 +32,7 @@ from engine.core.networks.foreign_firewall import closing_text, is_foreign, open
 from engine.core.networks.nft_batch import removal
 from engine.core.networks.port_isolation import isolation_removal_text, isolation_text
 from engine.core.networks.router_guard import close_router_text, open_router_text
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 
@@ -189,7 +189,7 @@ class Nftables:
 
     async def _run(self, work: Callable[[*Arguments], None], *arguments: *Arguments) -> None:
         loop = asyncio.get_running_loop()
-        await to_the_end(loop.run_in_executor(self._lane, work, *arguments))
+        await run_to_completion(loop.run_in_executor(self._lane, work, *arguments))
 
     def _look_again(self) -> None:
         with suppress(RuntimeError):  # the lane has ended

@@ -12,7 +12,7 @@ from typing import Self
 
 from api.errors import Internal, InvalidArgument
 from engine.core.errors import NoSpaceLeft
-from process.cancelling import finish_in_thread, to_the_end
+from process.tasks import finish_in_thread, run_to_completion
 
 _PIECE = 1 << 20
 _MAX_BUFFERS = 512
@@ -80,7 +80,7 @@ class BlobFile:
     async def _finish(self, writing: asyncio.Future[None] | None, pending: list[bytes]) -> None:
         """Write the rest, even after a broken connection: the download can resume from there."""
         if writing is not None:
-            await to_the_end(writing)
+            await run_to_completion(writing)
         if pending and self.size + sum(map(len, pending)) <= self._total:
             await finish_in_thread(self._write, pending)
             self.size += sum(map(len, pending))

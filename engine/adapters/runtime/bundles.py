@@ -15,7 +15,7 @@ import msgspec
 from api.errors import Internal
 from engine.core.errors import RuntimeFailed
 from engine.settings import LiveSettings
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 
 class BundleDirectories:

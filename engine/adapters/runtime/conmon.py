@@ -39,7 +39,7 @@ from engine.core.runtime.runtime_errors import (
 )
 from engine.ports.runtime import ExecOrder, Monitored, MonitorExit, MonitorOrder
 from engine.settings import LiveSettings, RuntimeBinary
-from process.cancelling import finish_in_thread, to_the_end
+from process.tasks import finish_in_thread, run_to_completion
 
 log = structlog.get_logger(__name__)
 
@@ -258,14 +258,14 @@ class Conmon:
                 line = await _line(spawned.reports)
             report = msgspec.json.decode(line, type=_Report) if line else _Report(-1)
         except (TimeoutError, asyncio.CancelledError, msgspec.MsgspecError) as error:
-            await to_the_end(_end(spawned.pid))
+            await run_to_completion(_end(spawned.pid))
             if isinstance(error, asyncio.CancelledError):
                 raise
             raise Internal(
                 "the monitor did not report whether the container was created"
             ) from error
         if report.data <= 0:
-            await to_the_end(_end(spawned.pid))
+            await run_to_completion(_end(spawned.pid))
         return report
 
 
@@ -276,7 +276,7 @@ async def _connect_early(directory: Path, spawned: _Spawned) -> ConmonStream:
             await _line(spawned.attached)
         return await connect(directory)
     except BaseException as error:
-        await to_the_end(_end(spawned.pid))
+        await run_to_completion(_end(spawned.pid))
         if isinstance(error, TimeoutError):
             raise Internal("the monitor did not start in time") from error
         raise

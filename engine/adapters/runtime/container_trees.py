@@ -38,8 +38,8 @@ from engine.ports.trees import (
     TreeChange,
     TreeView,
 )
-from process.cancelling import to_the_end
 from process.streams import send
+from process.tasks import run_to_completion
 
 Result = TypeVar("Result")
 
@@ -118,7 +118,7 @@ class ContainerTrees:
                 await _feed(process, chunks)
                 return await _ending(process)
             except BaseException:
-                await to_the_end(_kill(process))
+                await run_to_completion(_kill(process))
                 raise
         finally:
             opened.close()
@@ -145,7 +145,7 @@ class ContainerTrees:
         try:
             error = await _ending(process)
         finally:
-            await to_the_end(_kill(process))
+            await run_to_completion(_kill(process))
         if error is not None:
             if error.splitlines()[-1].startswith("space "):
                 raise NoSpaceLeft("the data root cannot take the image")
@@ -225,7 +225,7 @@ class _Output:
     async def aclose(self) -> None:
         """End the process, unless it has ended."""
         try:
-            await to_the_end(_kill(self._process))
+            await run_to_completion(_kill(self._process))
         finally:
             if self._view is not None:
                 view, self._view = self._view, None

@@ -21,7 +21,7 @@ from typing import TypeVar
 from engine.adapters.mounts import own_mounts
 from engine.adapters.openat2 import open_in_root
 from engine.ports.trees import Bind, LiveTree, StillTree, TreeView
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 Result = TypeVar("Result")
 
@@ -216,7 +216,7 @@ async def in_own_thread(work: Callable[[], Result], discard: Callable[[Result], 
 
     threading.Thread(target=run, name="view", daemon=True).start()
     try:
-        return await to_the_end(future)
+        return await run_to_completion(future)
     except asyncio.CancelledError:
         if future.exception() is None:
             discard(future.result())

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from api.errors import Internal, InvalidArgument
 from engine.adapters.openat2 import open_in_root
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 _ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EACCES, errno.ENXIO})
 _DIRECTORY = os.O_PATH | os.O_DIRECTORY

@@ -26,7 +26,7 @@ from engine.core.errors import RuntimeFailed
 from engine.core.runtime.block_limits import group_lines
 from engine.core.runtime.runtime_errors import exit_code_of, last_error
 from engine.settings import LiveSettings, RuntimeBinary
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 _TIMEOUT_S = 60.0
 _START_TIMEOUT_S = 10.0

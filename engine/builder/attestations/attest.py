@@ -20,7 +20,7 @@ from engine.builder.ports.files import FileTree, NewLayer
 from engine.builder.requests import Built, BuiltImage
 from engine.builder.snapshots.views import viewing
 from engine.core.images.manifest import Descriptor
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 _PROVENANCE = "provenance.json"
 _MODE = 0o600
@@ -103,7 +103,7 @@ async def attested_view(
         await _write(env, documents, root_layer=NewLayer(root))
         yield FileTree(root)
     finally:
-        await to_the_end(env.trees.discard(tree_id))
+        await run_to_completion(env.trees.discard(tree_id))
 
 
 async def _write(env: BuildEnv, documents: InlineFiles, root_layer: NewLayer) -> None:

@@ -21,7 +21,7 @@ from engine.builder.buildkit.small_files import read_files
 from engine.builder.plan.options import CONTEXT
 from engine.builder.ports.client import BuildClient, FilesWanted, Login
 from engine.ports.registry import Registry
-from process.cancelling import cancel
+from process.tasks import cancel
 from protos.buildkit.secrets_pb2 import GetSecretRequest, GetSecretResponse
 from protos.buildkit.session_pb2 import BytesMessage
 from protos.buildkit.ssh_pb2 import CheckAgentRequest, CheckAgentResponse

@@ -23,7 +23,7 @@ from engine.builder.buildkit.worker import builder_version, worker
 from engine.builder.cache.core.usage import fits
 from engine.builder.plan.export_options import check_exporter
 from engine.builder.progress.events import CANCELED
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 from protos.buildkit import control_pb2 as wire
 from protos.buildkit.status_pb2 import Status
 
@@ -73,7 +73,7 @@ class Control:
             await build.stop()
             self._builds.end(build)
             if not request.Internal:
-                await to_the_end(self._keep(build, outcome))
+                await run_to_completion(self._keep(build, outcome))
         return wire.SolveResponse(ExporterResponse=outcome)
 
     async def _keep(self, build: ClientBuild, outcome: dict[str, str] | Status) -> None:

@@ -14,9 +14,9 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import NotFound
-from engine.builder.buildkit.http2.signal import Signal
 from engine.builder.progress.events import News
-from process.cancelling import finish_in_thread
+from process.notifier import Notifier
+from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
@@ -78,7 +78,7 @@ class BuildHistory:
         self._builds: dict[str, PastBuild] = {}
         self._is_loaded = False
         self._disk = asyncio.Lock()
-        self.changed = Signal()
+        self.changed = Notifier()
 
     async def all(self) -> list[PastBuild]:
         """Return all builds, the oldest first."""
@@ -123,7 +123,7 @@ class BuildHistory:
         async with self._disk:
             self._builds.pop(ref, None)
             await finish_in_thread(self._path(ref).unlink, missing_ok=True)
-        self.changed.fire()
+        self.changed.notify()
 
     def _path(self, ref: str) -> Path:
         return self._directory / f"{hashlib.sha256(ref.encode()).hexdigest()[:32]}.json.gz"
@@ -142,7 +142,7 @@ class BuildHistory:
             lines = [msgspec.json.encode(stored), *news]
             await finish_in_thread(_write, self._path(build.ref), lines)
             self._builds[build.ref] = build
-        self.changed.fire()
+        self.changed.notify()
 
     def _load(self) -> dict[str, PastBuild]:
         found = {}

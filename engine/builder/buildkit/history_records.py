@@ -12,7 +12,7 @@ from engine.builder.buildkit.history_provenance import provenance_of, to_results
 from engine.builder.buildkit.progress import moment
 from engine.builder.plan.git_url import without_password
 from engine.builder.progress.events import StepNews, WarningNews
-from process.cancelling import cancel
+from process.tasks import cancel
 from protos.buildkit.control_pb2 import (
     COMPLETE,
     DELETED,

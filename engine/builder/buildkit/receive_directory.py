@@ -13,7 +13,7 @@ from api.errors import Internal, Unavailable
 from engine.builder.buildkit.file_sync import FolderSync
 from engine.builder.buildkit.http2.call import Call
 from engine.core.errors import NoSpaceLeft
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 Result = TypeVar("Result")
 

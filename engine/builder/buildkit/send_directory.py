@@ -14,8 +14,8 @@ from google.protobuf.message import DecodeError
 from api.errors import InvalidArgument
 from engine.builder.buildkit.file_modes import to_go
 from engine.builder.buildkit.http2.call import Call
-from engine.builder.buildkit.http2.signal import Signal
-from process.cancelling import cancel, finish_in_thread
+from process.notifier import Notifier
+from process.tasks import cancel, finish_in_thread
 from protos.buildkit.files_pb2 import Packet, Stat
 
 _PIECE_BYTES = 32 << 10
@@ -29,7 +29,7 @@ async def send_folder(call: Call, root: Path, folder: str = "") -> None:
     Errors:  InvalidArgument with the client's own words, Unavailable.
     """
     files = Folder(os.fsencode(root), os.fsencode(folder))
-    news = Signal()
+    news = Notifier()
     sending = asyncio.create_task(_send(call, files, news))
     try:
         while messages := await call.receive():
@@ -41,7 +41,7 @@ async def send_folder(call: Call, root: Path, folder: str = "") -> None:
                     files.is_over = True
                 elif packet.type == Packet.PACKET_ERR:
                     raise InvalidArgument(packet.data.decode(errors="replace"))
-            news.fire()
+            news.notify()
             if sending.done():
                 await sending
         await sending
@@ -49,7 +49,7 @@ async def send_folder(call: Call, root: Path, folder: str = "") -> None:
         await cancel(sending)
 
 
-async def _send(call: Call, folder: Folder, news: Signal) -> None:
+async def _send(call: Call, folder: Folder, news: Notifier) -> None:
     entries = folder.entries()
     while batch := await finish_in_thread(_take, entries):
         await call.send(*batch)

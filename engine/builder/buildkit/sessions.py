@@ -13,8 +13,8 @@ from api.errors import NotFound, SkepError, Unavailable, Unsupported
 from engine.builder.buildkit.http2.call import Call, Headers
 from engine.builder.buildkit.http2.client import Client
 from engine.builder.buildkit.http2.link import Carrier
-from engine.builder.buildkit.http2.signal import Signal
-from process.racing import race
+from process.notifier import Notifier
+from process.tasks import race
 from protos.buildkit.health_pb2 import HealthCheckRequest
 
 log = structlog.get_logger(__name__)
@@ -86,14 +86,14 @@ class Sessions:
 
     def __init__(self) -> None:
         self._open: dict[str, Session] = {}
-        self._changed = Signal()
+        self._changed = Notifier()
 
     async def serve(self, client: Carrier, headers: Headers) -> None:
         """Keep a client's session open until one side ends it."""
         connection = Client(client)
         session = Session(connection, headers)
         self._open[session.id] = session
-        self._changed.fire()
+        self._changed.notify()
         try:
             async with race(connection.serve(), session.watch()) as (serving, _):
                 if not serving.done():

@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from engine.builder.cache.record import COPY_OF, CacheFolderRecord
 from engine.builder.ports.step_mounts import Access, StepMounts
 from engine.ports.records import Change, Records
-from process.cancelling import to_the_end
 from process.clock import Clock
+from process.tasks import run_to_completion
 
 Fill = Callable[[Path], Awaitable[None]]
 
@@ -88,7 +88,7 @@ class CacheFolders:
         try:
             yield self._disk.folder(name)
         finally:
-            await to_the_end(self._give_back(name))
+            await run_to_completion(self._give_back(name))
 
     def lend_copy(self, key: str) -> AbstractAsyncContextManager[Path]:
         """Lend the copy of a client's folder; no other build has it meanwhile."""
@@ -155,7 +155,7 @@ class CacheFolders:
             )
         except BaseException:
             del self._users[name]
-            await to_the_end(self.drop([name]))
+            await run_to_completion(self.drop([name]))
             raise
         return name
 

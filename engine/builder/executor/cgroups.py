@@ -12,7 +12,7 @@ import structlog
 from api.errors import Internal
 from engine.adapters.runtime.cgroup import MOUNT, hierarchies, is_unified
 from engine.builder.executor.cgroup_limits import SWAP_FILES, GroupLimits, limit_files
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 

@@ -26,7 +26,7 @@ from engine.core.errors import RuntimeFailed
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.users import User
 from engine.networks.sandbox import Sandbox
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 _ETC = ("hosts", "resolv.conf")
 # Mount points that are kept out of the layer. As with BuildKit, /dev, /proc and /sys are not.
@@ -116,7 +116,7 @@ async def _run(
     except TimeoutError as error:
         raise Expired(f"the command ran longer than {limit_s} seconds, the limit here") from error
     finally:
-        await to_the_end(_clean(course, order))
+        await run_to_completion(_clean(course, order))
 
 
 async def _clean(course: Course, order: StepOrder) -> None:

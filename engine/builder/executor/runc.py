@@ -20,7 +20,7 @@ from engine.builder.ports.step_runner import Output, StepOrder
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.runtime_errors import exit_code_of, last_error
 from engine.settings import LiveSettings
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
 
@@ -48,7 +48,7 @@ class ForegroundRunner:
             for pipe in pipes:
                 await pipe.drained()
         except BaseException:
-            await to_the_end(_end(process, order.bundle))
+            await run_to_completion(_end(process, order.bundle))
             raise
         finally:
             for pipe in pipes:
@@ -66,11 +66,11 @@ class ForegroundRunner:
         # Not in the loop's thread, which stands still until the runtime's program is loaded.
         starting = asyncio.ensure_future(asyncio.to_thread(self._start, order))
         try:
-            return await to_the_end(starting)
+            return await run_to_completion(starting)
         except asyncio.CancelledError:
             if starting.exception() is None:
                 process = starting.result()
-                await to_the_end(_end(process, order.bundle))
+                await run_to_completion(_end(process, order.bundle))
                 for each in (process.descriptor, *process.pipes):
                     os.close(each)
             raise

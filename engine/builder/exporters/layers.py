@@ -21,7 +21,7 @@ from engine.images.record import LayerRecord
 from engine.images.register import LayerBlob, unpack_layer
 from engine.ports.storage import Layer
 from engine.ports.trees import LayerPaths
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 _PACKED_AT_ONCE = 8  # each has all layers below it open
 
@@ -79,7 +79,7 @@ async def image_layers(
     chains = chain_ids([blob.diff_id for blob in blobs])
     held.enter_context(images.store.holding(chains))
     # A cancellation between a rename and its record would hide the layer from other builds.
-    await to_the_end(asyncio.ensure_future(_name(env, tree, blobs, chains)))
+    await run_to_completion(asyncio.ensure_future(_name(env, tree, blobs, chains)))
     parents = [None, *chains]
     layers = [await unpack_layer(images, *each) for each in zip(parents, blobs, strict=False)]
     return list(zip(layers, blobs, strict=True))

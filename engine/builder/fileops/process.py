@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 
 from engine.adapters.build import start
 from engine.builder.fileops.errors import translated
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 Result = TypeVar("Result")
 
@@ -87,7 +87,7 @@ async def in_thread(lane: Executor, work: Callable[[Processes], Result]) -> Resu
         return await asyncio.shield(done)
     except BaseException:
         processes.kill()
-        await to_the_end(asyncio.wait([done]))
+        await run_to_completion(asyncio.wait([done]))
         raise
 
 

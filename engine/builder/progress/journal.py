@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 
 from engine.builder.progress.events import LogNews, News
+from process.notifier import Notifier
 
 _LOG_BYTES = 2 << 20  # of one step, as BuildKit cuts it; a note says so
 _BUILD_LOG_BYTES = 128 << 20
@@ -17,7 +17,7 @@ class Journal:
     def __init__(self) -> None:
         self._news: list[News] = []
         self._is_closed = False
-        self._changed = asyncio.Event()
+        self._changed = Notifier()
         self._logged: dict[str, int] = {}
         self._kept_bytes = 0
 
@@ -26,12 +26,12 @@ class Journal:
         if isinstance(news, LogNews) and not self._may_log(news):
             return
         self._news.append(news)
-        self._wake()
+        self._changed.notify()
 
     def close(self) -> None:
         """Let followers end once they have read everything."""
         self._is_closed = True
-        self._wake()
+        self._changed.notify()
 
     @property
     def news(self) -> tuple[News, ...]:
@@ -42,14 +42,13 @@ class Journal:
         """Yield everything, a list for each wait, until the journal is closed."""
         at = 0
         while True:
-            changed = self._changed
             if at < len(self._news):
                 found, at = self._news[at:], len(self._news)
                 yield found
             elif self._is_closed:
                 return
             else:
-                await changed.wait()
+                await self._changed.wait()
 
     def _may_log(self, news: LogNews) -> bool:
         """Count output; a step that reaches its own limit or the build's gets a note instead."""
@@ -70,8 +69,4 @@ class Journal:
         self._logged[news.step] = _LOG_BYTES
         note = f"\n[output clipped, log limit {limit_bytes >> 20}MiB reached]\n".encode()
         self._news.append(LogNews(step=news.step, stream=news.stream, data=note, at_ns=news.at_ns))
-        self._wake()
-
-    def _wake(self) -> None:
-        changed, self._changed = self._changed, asyncio.Event()
-        changed.set()
+        self._changed.notify()

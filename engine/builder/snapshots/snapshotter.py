@@ -21,7 +21,7 @@ from engine.builder.ports.files import NewLayer
 from engine.builder.ports.step_trees import Place, Space
 from engine.builder.snapshots.mount_points import make_places
 from engine.core.images.manifest import MAX_LAYERS
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 _VOLATILE = ",volatile"
 
@@ -71,7 +71,7 @@ class StepSnapshotter(OverlaySnapshotter):
         try:
             await self._run(self._finish, tree_id, layer_id)
         except asyncio.CancelledError:
-            await to_the_end(self.remove_layer(layer_id))
+            await run_to_completion(self.remove_layer(layer_id))
             raise
 
     async def discard(self, tree_id: str) -> None:

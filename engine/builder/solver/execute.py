@@ -14,7 +14,7 @@ from engine.builder.ports.step_runner import Output
 from engine.builder.snapshots.views import viewing
 from engine.builder.solver.cache_lookup import Wanted
 from engine.builder.solver.job import Course, Tree
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 
 async def make_step(
@@ -29,7 +29,7 @@ async def make_step(
         await _do(course, tree_id, asked, trees, output)
         return await keep(course, tree_id, asked)
     except BaseException:
-        await to_the_end(course.env.trees.discard(tree_id))
+        await run_to_completion(course.env.trees.discard(tree_id))
         raise
 
 

@@ -17,7 +17,7 @@ from engine.builder.ports.client import BuildClient
 from engine.builder.ports.files import FileTree
 from engine.builder.progress.journal import Journal
 from engine.builder.solver.import_cache import ImportedCache
-from process.cancelling import to_the_end
+from process.tasks import run_to_completion
 
 Tree = tuple[str, ...]
 """Layers, base first: chain ids of images, and ids of the build cache's records."""
@@ -72,4 +72,4 @@ async def under_way(
                     yield course
             finally:
                 env.cache.end_use(course.used)
-                await to_the_end(sandboxes.close())
+                await run_to_completion(sandboxes.close())

@@ -19,8 +19,8 @@ from engine.builder.progress.report import telling
 from engine.builder.solver.cache_lookup import find, wanted
 from engine.builder.solver.execute import make_step
 from engine.builder.solver.job import Course, Tree
-from process.cancelling import to_the_end
 from process.error_groups import single
+from process.tasks import run_to_completion
 
 _STEPS_PER_TURN = 100
 
@@ -51,7 +51,7 @@ async def solve(course: Course, steps: Sequence[Step]) -> dict[str, Tree]:
     except BaseExceptionGroup as failures:
         raise single(failures) from failures
     finally:
-        await to_the_end(write_records(course.env))
+        await run_to_completion(write_records(course.env))
     return solving.trees
 
 

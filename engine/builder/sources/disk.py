@@ -22,8 +22,8 @@ from engine.builder.ports.files import BuildFiles, FileTree, NewLayer
 from engine.builder.ports.sources import GitAccess, KeptSource, LentFiles, Progress
 from engine.builder.sources.git import Repositories
 from engine.builder.sources.source_cache import About, KeptSources
-from process.cancelling import finish_in_thread
 from process.clock import Clock
+from process.tasks import finish_in_thread
 
 if TYPE_CHECKING:
     from engine.builder.sources.http_download import Downloads

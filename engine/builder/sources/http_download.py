@@ -28,7 +28,7 @@ from engine.builder.plan.steps import RemoteFile
 from engine.builder.ports.sources import LentFiles, Progress
 from engine.builder.sources.source_cache import About, KeptSources
 from engine.core.images.proxies import proxy_for, read_proxies
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 _KIND = "source.http"
 _MAX_BYTES = 100 << 30

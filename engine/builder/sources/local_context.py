@@ -16,7 +16,7 @@ from engine.builder.ports.files import FileTree
 from engine.builder.progress.events import StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.progress.report import Transfer, step_id, telling
-from process.cancelling import cancel
+from process.tasks import cancel
 
 
 class ClientFolders:

@@ -21,8 +21,8 @@ from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.trash import Trash
 from engine.builder.ports.files import FileTree
 from engine.builder.ports.sources import KeptSource, LentFiles
-from process.cancelling import finish_in_thread
 from process.clock import Clock
+from process.tasks import finish_in_thread
 
 _TRASH = "trash"
 

@@ -22,7 +22,7 @@ from engine.builder.ports.client import SMALL_FILE_BYTES, BuildClient, FilesWant
 from engine.core.images.auth import registry_domain
 from engine.ports.registry import Registry
 from engine.ports.trees import PlaceOrder, StillTree, Trees
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 _FOLDERS = frozenset({CONTEXT, "dockerfile"})
 _TRASH = ".trash"

@@ -18,7 +18,7 @@ from engine.gateway.core.haproxy.certificates import (
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.haproxy import files
 from engine.gateway.haproxy.runtime_api import RuntimeApi
-from process.cancelling import finish_in_thread
+from process.tasks import finish_in_thread
 
 
 class CertificateStore:

@@ -17,8 +17,8 @@ from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import in_own_thread
 from engine.gateway.core.haproxy.slots import Slot
 from process.backoff import Backoff
-from process.cancelling import cancel
 from process.clock import Clock
+from process.tasks import cancel
 
 log = structlog.get_logger(__name__)
 

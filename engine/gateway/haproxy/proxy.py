@@ -32,8 +32,8 @@ from engine.gateway.haproxy.certificate_store import CertificateStore
 from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.worker import Worker
-from process.cancelling import cancel, finish_in_thread, to_the_end
 from process.clock import Clock
+from process.tasks import cancel, finish_in_thread, run_to_completion
 
 log = structlog.get_logger(__name__)
 
@@ -106,7 +106,7 @@ class HaProxy:
             if is_complete:
                 changes = {**dict.fromkeys(self._pool.keys() | self._problems.keys()), **changes}
             with _as_internal("configure"):
-                await to_the_end(self._apply(changes))
+                await run_to_completion(self._apply(changes))
 
     def port_of(self, key: str) -> int:
         """Return a route's port; 0 if it has none."""
@@ -226,7 +226,7 @@ class HaProxy:
                 self._put(self._pool[probed_number].with_probes(results), scope)
             if probed:
                 with _as_internal("configure"), self._doubting_on_failure():
-                    await to_the_end(self._load(scope))
+                    await run_to_completion(self._load(scope))
 
     async def _load(self, scope: Scope) -> None:
         """Bring the files and then the worker up to date."""

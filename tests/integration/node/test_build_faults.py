@@ -16,7 +16,7 @@ from api.errors import Expired
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from engine.settings import BuilderSettings
-from process.cancelling import cancel
+from process.tasks import cancel
 from tests.integration.node.build_harness import Bed, build_bed, open_bed, settings_in
 from tests.integration.node.build_victim import DOCKERFILE
 from tests.integration.node.network_harness import run

@@ -27,7 +27,7 @@ from engine.builder.plan.steps import (
 from engine.builder.progress.events import CANCELED, StepNews
 from engine.builder.solver.solve import solve
 from engine.settings import RuntimeBinary
-from process.cancelling import cancel
+from process.tasks import cancel
 from tests.integration.node.build_harness import CONTEXT, Bed, build_bed
 from tests.integration.node.node import PATIENCE
 

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from api.errors import InvalidArgument, SkepError, Unavailable
 from engine.builder.buildkit.http2.frames import BadFrame, ErrorCode, MessageReader, pack_message
-from engine.builder.buildkit.http2.signal import Signal
+from process.notifier import Notifier
 
 # What the other end may send that is not read yet: it bounds the memory that a call takes.
 WINDOW_BYTES = 2 << 20
@@ -46,7 +46,7 @@ class Call:
         self._messages: list[bytes] = []
         self._unreturned = 0  # bytes that came, and that the other end may not replace yet
         self._lent = 0  # the part of them that `receive` gave to its caller
-        self._changed = Signal()
+        self._changed = Notifier()
         self._error: SkepError | None = None
         self.has_all = False  # the other end sends no more
         self.is_over = False
@@ -121,19 +121,19 @@ class Call:
             raise BadFrame("more data than was agreed on", ErrorCode.FLOW_CONTROL_ERROR)
         if found := self._reader.feed(data):
             self._messages += found
-            self._changed.fire()
+            self._changed.notify()
         elif not self._messages:
             # A message may be longer than the window.
             self._return_window(self._unreturned - self._lent)
 
     def tell(self) -> None:
         """Wake those who wait for the call to go on."""
-        self._changed.fire()
+        self._changed.notify()
 
     def end_input(self) -> None:
         """Note that the other end sends no more."""
         self.has_all = True
-        self._changed.fire()
+        self._changed.notify()
 
     def end(self, error: SkepError | None) -> None:
         """Note how the call ended; only the first end counts."""

@@ -48,7 +48,7 @@ class Client(Link):
             if self._calls.pop(stream, None) is not None:
                 self._write(pack(Kind.RST_STREAM, 0, stream, _CANCEL))
             call.end(Unavailable("the call was cancelled"))
-            self._call_ended.fire()
+            self._call_ended.notify()
 
     async def _wait_for_stream(self) -> None:
         try:
@@ -66,7 +66,7 @@ class Client(Link):
     def _take_goaway(self, last_stream: int) -> None:
         for stream in [each for each in self._calls if each > last_stream]:
             self._end(stream, Unavailable(ENDED))
-        self._call_ended.fire()
+        self._call_ended.notify()
 
     def finish(self, call: Call) -> None:
         """Fulfil `Line.finish`."""

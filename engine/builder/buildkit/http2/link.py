@@ -33,8 +33,8 @@ from engine.builder.buildkit.http2.frames import (
     read_settings,
     unpadded,
 )
-from engine.builder.buildkit.http2.signal import Signal
-from process.cancelling import cancel
+from process.notifier import Notifier
+from process.tasks import cancel
 
 ENDED = "the client has ended the connection"
 
@@ -87,7 +87,7 @@ class Link(ABC):
         self._last_stream = 0  # the highest that the other end has opened
         self._max_calls = WINDOW_LIMIT  # that the other end accepts at a time
         self._is_draining = False  # the other end has sent GOAWAY
-        self._call_ended = Signal()
+        self._call_ended = Notifier()
         # A block of headers that comes in parts: flags, stream, parts.
         self._begun: tuple[int, int, bytes] | None = None
         self._window = FIRST_WINDOW
@@ -147,7 +147,7 @@ class Link(ABC):
         for call in self._calls.values():
             call.end(error)
         self._calls.clear()
-        self._call_ended.fire()
+        self._call_ended.notify()
 
     @abstractmethod
     def finish(self, call: Call) -> None:
@@ -283,7 +283,7 @@ class Link(ABC):
         self._write(pack(Kind.SETTINGS, ACK, 0))
         self._frame_limit = settings.get(Setting.MAX_FRAME_SIZE, self._frame_limit)
         self._max_calls = settings.get(Setting.MAX_CONCURRENT_STREAMS, self._max_calls)
-        self._call_ended.fire()
+        self._call_ended.notify()
         window = settings.get(Setting.INITIAL_WINDOW_SIZE, self._call_window)
         if window == self._call_window:
             return
@@ -306,7 +306,7 @@ class Link(ABC):
     def _end(self, stream: int, error: SkepError | None) -> None:
         if call := self._calls.pop(stream, None):
             call.end(error)
-            self._call_ended.fire()
+            self._call_ended.notify()
 
 
 def _text(value: str | bytes) -> str:

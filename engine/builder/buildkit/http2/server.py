@@ -22,7 +22,7 @@ from engine.builder.buildkit.http2.frames import (
     pack,
 )
 from engine.builder.buildkit.http2.link import MAX_CALLS, Carrier, Link
-from process.cancelling import cancel
+from process.tasks import cancel
 
 log = structlog.get_logger(__name__)
 

@@ -13,7 +13,7 @@ from agent.swarm.session import ManagerSession, SessionEnv
 from api.errors import NotFound, SkepError, Unavailable
 from api.types.nodes import NodeDescription
 from pki.channels import Credentials
-from process.notifier import Signal
+from process.notifier import Notifier
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeDispatchers, FakeManager, news
 from tests.unit.agent.waiting import until
@@ -30,7 +30,7 @@ class Bed:
         self.dispatchers = FakeDispatchers(dict(self.managers))
         self.clock = FakeClock()
         self.hostname = "a"
-        self.renewed = Signal()
+        self.renewed = Notifier()
         self.credentials = Credentials(b"", b"chain", b"")
         self.heard: list[News] = []
         self.losses: list[SkepError] = []
@@ -48,11 +48,11 @@ class Bed:
 
     def renew(self) -> None:
         self.credentials = Credentials(b"", b"new chain", b"")
-        self.renewed.give()
+        self.renewed.notify()
 
     async def _until_outdated(self, credentials: Credentials) -> None:
         while credentials == self.credentials:
-            await self.renewed.next()
+            await self.renewed.wait()
 
     async def _register(self, previous: str) -> Registration:
         return Registration(

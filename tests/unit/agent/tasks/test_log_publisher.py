@@ -14,7 +14,7 @@ from agent.tasks.runner import TaskRunner
 from api.types.assignments import AssignedTask
 from api.types.logs import LogOptions, LogPosition
 from api.types.tasks import TaskState, TaskStatus
-from process.notifier import Signal
+from process.notifier import Notifier
 from tests.fakes.dispatchers import FakeManager
 from tests.fakes.small_cluster import until
 from tests.fakes.task_logs import FakeTaskLogs
@@ -26,7 +26,7 @@ class Bench:
     def __init__(self) -> None:
         self.logs = FakeTaskLogs()
         self.manager = FakeManager()
-        self.seen = Signal()
+        self.seen = Notifier()
         self.runners: dict[str, Any] = {}
         self.publisher = LogPublisher(self.logs, self._runner, self.seen)
 
@@ -36,7 +36,7 @@ class Bench:
             container_id=container_id,
             status=TaskStatus(State=state),
         )
-        self.seen.give()
+        self.seen.notify()
 
     def _runner(self, task_id: str) -> TaskRunner | None:
         return cast("TaskRunner | None", self.runners.get(task_id))

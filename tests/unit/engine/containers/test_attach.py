@@ -125,7 +125,7 @@ async def test_waiting_for_a_start_ends_when_either_side_goes(world: World, how:
     if how == "client":
         client.vanish()
     else:
-        world.live.of(CONTAINER_ID).removed.fire(0)
+        world.live.of(CONTAINER_ID).removed.notify(0)
     await asyncio.wait_for(serving, 5)
 
     assert world.live.of(CONTAINER_ID).attachers == []

@@ -14,7 +14,7 @@ import pytest
 from api.errors import NotFound, Unavailable, Unsupported
 from engine.builder.buildkit.http2.call import MESSAGE_LIMIT_BYTES, WINDOW_BYTES
 from engine.builder.buildkit.http2.client import Client
-from process.cancelling import cancel
+from process.tasks import cancel
 from tests.fakes.carrier import SocketCarrier, exchanged, received
 
 LARGE = 3 * WINDOW_BYTES

@@ -29,7 +29,7 @@ from engine.builder.buildkit.http2.frames import (
 )
 from engine.builder.buildkit.http2.link import MAX_CALLS, Link
 from engine.builder.buildkit.http2.server import Server
-from process.cancelling import cancel
+from process.tasks import cancel
 from tests.fakes.carrier import SocketCarrier
 
 PING = pack(Kind.PING, 0, 0, bytes(8))

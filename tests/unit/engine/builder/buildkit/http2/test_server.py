@@ -17,7 +17,7 @@ from engine.builder.buildkit.http2.client import Client
 from engine.builder.buildkit.http2.methods import many, one
 from engine.builder.buildkit.http2.server import Server
 from engine.builder.buildkit.http2.status import code_of
-from process.cancelling import cancel
+from process.tasks import cancel
 from protos.buildkit.control_pb2 import BytesMessage
 from tests.fakes.carrier import SocketCarrier, exchanged
 

@@ -1,0 +1,102 @@
+"""Cancel, race and finish asyncio tasks without leaking a task or losing a cancellation."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager
+from typing import Any, ParamSpec, TypeVar
+
+T = TypeVar("T")
+OtherT = TypeVar("OtherT")
+P = ParamSpec("P")
+
+
+async def cancel(*tasks: asyncio.Future[Any]) -> None:
+    """Cancel tasks and wait until all are done; ignore their results.
+
+    If the caller is cancelled meanwhile, it still waits, and then raises CancelledError. Each task
+    is cancelled only once, since a second cancellation would interrupt its clean-up. Awaiting a
+    task under `suppress(CancelledError)` is no substitute: it would swallow the caller's own
+    cancellation.
+    """
+    for task in tasks:
+        task.cancel()
+    cancellation: asyncio.CancelledError | None = None
+    while pending := [task for task in tasks if not task.done()]:
+        try:
+            await asyncio.wait(pending)
+        except asyncio.CancelledError as error:
+            cancellation = error
+    if cancellation is not None:
+        raise cancellation
+
+
+async def run_to_completion(work: Awaitable[T]) -> T:
+    """Return the result of `work`, deferring the caller's cancellation until it is done.
+
+    Use it for clean-up, and for work in threads. Under `asyncio.shield` the caller would leave
+    immediately and release its locks, while the work still needs them. `asyncio.shield` suits only
+    a wait for a task that has another owner.
+    """
+    task = asyncio.ensure_future(work)
+    try:
+        return await asyncio.shield(task)
+    except asyncio.CancelledError:
+        while not task.done():
+            try:
+                await asyncio.wait([task])
+            except asyncio.CancelledError:
+                continue
+        _retrieve_exception(task)
+        raise
+
+
+async def finish_in_thread(work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    """Run blocking work in a thread, deferring the caller's cancellation until it is done.
+
+    Use it for all work that changes files or the kernel's state; `asyncio.to_thread` is for reads.
+    """
+    return await run_to_completion(asyncio.to_thread(work, *args, **kwargs))
+
+
+async def wait_first(*awaitables: Awaitable[T]) -> T:
+    """Return the result of the first awaitable to complete, or raise its error; cancel the rest.
+
+    If several complete in one iteration of the loop, the earliest argument wins. All are done on
+    return.
+    """
+    tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        return next(task for task in tasks if task.done()).result()
+    finally:
+        await _discard(tasks)
+
+
+@asynccontextmanager
+async def race(
+    work: Awaitable[T], other: Awaitable[OtherT]
+) -> AsyncIterator[tuple[asyncio.Future[T], asyncio.Future[OtherT]]]:
+    """Yield both futures once either is done; after the block, cancel the other.
+
+    For callers that need to know the winner, or let the loser continue. Errors stay in the futures.
+    """
+    tasks = asyncio.ensure_future(work), asyncio.ensure_future(other)
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        yield tasks
+    finally:
+        await _discard(tasks)
+
+
+async def _discard(tasks: Iterable[asyncio.Future[Any]]) -> None:
+    for task in tasks:
+        task.add_done_callback(_retrieve_exception)
+    await cancel(*tasks)
+
+
+def _retrieve_exception(task: asyncio.Future[Any]) -> None:
+    """Keep asyncio from logging "exception was never retrieved"."""
+    if not task.cancelled():
+        task.exception()
