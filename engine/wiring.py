@@ -12,9 +12,9 @@ import structlog
 from fastapi import FastAPI
 
 from engine.adapters.database import open_records
-from engine.adapters.hostfacts import KernelFacts
-from engine.adapters.hostinfo import HostInfo
+from engine.adapters.host import HostInfo
 from engine.adapters.images.blobs import FileBlobStore
+from engine.adapters.kernel import KernelFacts
 from engine.adapters.logs.log_delivery import LogServers
 from engine.adapters.logs.log_files import DiskLogFiles
 from engine.adapters.logs.log_rotator import DiskLogRotator
@@ -31,9 +31,9 @@ from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.adapters.pinned_paths import BoundPaths
 from engine.adapters.registry.registry import DeferredRegistry
 from engine.adapters.runtime.bundles import BundleDirectories
+from engine.adapters.runtime.chroot_archiver import ContainerTrees
 from engine.adapters.runtime.conmon import Conmon
 from engine.adapters.runtime.container_files import DiskContainerFiles
-from engine.adapters.runtime.container_trees import ContainerTrees
 from engine.adapters.runtime.processes import HostProcesses
 from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.runtime.runc import Runc
@@ -64,12 +64,12 @@ from engine.builder.sources.fetch import Sources
 from engine.builder.sources.uploaded_contexts import UploadedContexts
 from engine.builder.subrequests import answer
 from engine.containers.env import ContainersEnv
-from engine.containers.etc import host_gateway
+from engine.containers.etc_files import host_gateway
+from engine.containers.in_use import image_uses
 from engine.containers.live import LiveContainers
 from engine.containers.restore import restore as restore_containers
 from engine.containers.restore import shutdown as shut_down_containers
 from engine.containers.store import ContainerStore
-from engine.containers.uses import image_uses
 from engine.core.containers.container_state import Status
 from engine.core.images.manifest import Platform
 from engine.events.bus import EventBus
@@ -98,10 +98,10 @@ from engine.routes import (
     containers_io,
     containers_stats,
     images,
-    missing,
     networks,
     registry,
     system,
+    unsupported,
     volumes,
 )
 from engine.routes import (
@@ -127,7 +127,7 @@ _ROUTES = (
     containers_stats,
     execs,
     images,
-    missing,
+    unsupported,
     networks,
     registry,
     system,

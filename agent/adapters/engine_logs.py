@@ -9,7 +9,7 @@ from agent.ports.task_logs import LogChunk
 from api.types.logs import LogOptions
 from engine.containers.env import ContainersEnv
 from engine.containers.logs import check_readable, details_of, open_log
-from engine.core.logs.logline import LogQuery, LogRenderer
+from engine.core.logs.log_renderer import LogQuery, LogRenderer
 
 
 class EngineLogs:

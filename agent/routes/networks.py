@@ -22,7 +22,7 @@ from api.http.bodies import Answer, Empty, body
 from api.http.query import Form, Query
 from api.types.networks import Network, NetworkCreateRequest
 from api.versions import version_of
-from engine.containers.uses import networks_in_use
+from engine.containers.in_use import networks_in_use
 from engine.overlay.examine import examine
 from engine.routes.envs import Containers
 

@@ -20,8 +20,8 @@ from sqlalchemy import Connection, Engine, create_engine, event, text
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from api.errors import Internal
+from engine.adapters.disk_reserve import DiskReserve
 from engine.adapters.migrate import migrate
-from engine.adapters.reserve import DiskReserve
 from engine.adapters.syncfs import sync_filesystems
 from engine.ports.records import SYNCED_KINDS, Change, Kind
 

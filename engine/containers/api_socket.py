@@ -7,7 +7,7 @@ import structlog
 from api.errors import Internal
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.runtime.docker_paths import (
+from engine.core.runtime.docker_socket import (
     is_docker_socket,
     may_be_socket,
     other_engine_warning,

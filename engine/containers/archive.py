@@ -12,9 +12,9 @@ import structlog
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.process_spec import find_user
+from engine.containers.oci_spec import find_user
 from engine.containers.record import ContainerRecord
-from engine.containers.tree_view import LentChunks, lend, tree_view
+from engine.containers.rootfs_view import LentChunks, lend, tree_view
 from engine.core.containers.container_path import (
     NoFileInContainer,
     PathMissing,
@@ -24,7 +24,7 @@ from engine.core.containers.container_path import (
     base_name,
     stat_header,
 )
-from engine.ports.trees import PathFacts, PlaceOrder
+from engine.ports.archiver import PathFacts, PlaceOrder
 
 Result = TypeVar("Result")
 

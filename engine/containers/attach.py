@@ -20,7 +20,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.stdio import Choice, Ending, carry, output_of
 from engine.core.containers.container_state import Status
 from engine.core.containers.detach_keys import parse_detach_keys
-from engine.core.logs.logline import LogQuery
+from engine.core.logs.log_renderer import LogQuery
 from engine.ports.runtime import MonitorStream
 from process.tasks import wait_first
 

@@ -6,7 +6,7 @@ from api.types.containers import FilesystemChange
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import packed_ids
-from engine.ports.trees import LayerPaths
+from engine.ports.archiver import LayerPaths
 
 # Mount points that a start creates: not in the image, and not the container's changes.
 _PLACEHOLDERS = (

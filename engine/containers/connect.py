@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from api.errors import Conflict, InvalidArgument
 from api.types.networks import EndpointSettings, NetworkConnectRequest
-from engine.containers.attachments import record_networks, undo_connection
 from engine.containers.env import ContainersEnv
+from engine.containers.network_changes import record_networks, undo_connection
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
 from engine.core.containers.create_checks import joined_container

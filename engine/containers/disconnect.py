@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from api.errors import Internal, NoSuchNetwork
 from api.types.networks import EndpointSettings, NetworkDisconnectRequest
-from engine.containers.attachments import record_networks, record_sandbox
 from engine.containers.connect import check_changeable
 from engine.containers.env import ContainersEnv
+from engine.containers.network_changes import record_networks, record_sandbox
 from engine.networks.disconnect import disconnect as unplug
 from engine.networks.host_and_none import HostNetwork
 from process.tasks import run_to_completion

@@ -9,16 +9,16 @@ from engine.containers.store import ContainerStore
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.networks.env import NetworksEnv
+from engine.ports.archiver import Trees
 from engine.ports.bundles import Bundles
 from engine.ports.container_files import ContainerFiles
-from engine.ports.hostfacts import HostFacts
+from engine.ports.kernel import HostFacts
 from engine.ports.log_delivery import LogDelivery
 from engine.ports.logs import LogFiles, LogRotator
 from engine.ports.processes import Processes
 from engine.ports.rootfs import Rootfs
 from engine.ports.runtime import Monitor, Runtime
 from engine.ports.stats import StatsFiles
-from engine.ports.trees import Trees
 from engine.settings import LiveSettings
 from engine.volumes.env import VolumesEnv
 from process.clock import Clock

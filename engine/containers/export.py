@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.tree_view import LentChunks, lend
+from engine.containers.rootfs_view import LentChunks, lend
 
 
 async def export(env: ContainersEnv, ref: str) -> AsyncIterator[bytes]:

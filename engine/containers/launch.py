@@ -13,11 +13,11 @@ from msgspec.structs import replace
 from api.errors import SkepError
 from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
-from engine.containers.etc import write_etc_files
+from engine.containers.etc_files import write_etc_files
 from engine.containers.events import publish_event
 from engine.containers.live import Live
 from engine.containers.mounts import ready_mounts
-from engine.containers.process_spec import Rooted, bundle_spec, look_inside
+from engine.containers.oci_spec import Rooted, bundle_spec, look_inside
 from engine.containers.record import ContainerRecord
 from engine.containers.sandbox import open_network, static_endpoints
 from engine.containers.teardown import runtime_of, teardown

@@ -21,8 +21,8 @@ from api.errors import SkepError, Unavailable
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import source_of
 from engine.containers.record import ContainerRecord
+from engine.core.logs.line_reader import HeldOutput, LineReader, LogLine
 from engine.core.logs.log_drivers import SENDING, LineWriter
-from engine.core.logs.log_lines import HeldOutput, LineReader, LogLine
 from engine.core.logs.log_server import LogServer
 from engine.ports.log_delivery import LogDelivery, LogLink
 from engine.ports.logs import LogCursor, LogPlace

@@ -16,7 +16,7 @@ from engine.containers.log_source import tag_of
 from engine.containers.record import ContainerRecord
 from engine.core.logs.log_details import log_details
 from engine.core.logs.log_options import is_readable
-from engine.core.logs.logline import LogQuery, LogRenderer
+from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.ports.logs import LogCursor
 from process.notifier import Notifier
 

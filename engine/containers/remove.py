@@ -5,9 +5,9 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.errors import Conflict, SkepError
-from engine.containers.dispose import erase, vanish
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
+from engine.containers.removal import erase, vanish
 from engine.containers.stop import end
 from engine.core.containers.container_state import Event, moved, refusal
 from engine.core.containers.signals import KILL

@@ -13,11 +13,11 @@ from msgspec.structs import replace
 
 from api.errors import Internal, SkepError, Unavailable
 from engine.containers.api_socket import remount_api_sockets
-from engine.containers.attachments import remove_unrecorded
-from engine.containers.dispose import auto_remove, erase
 from engine.containers.env import ContainersEnv
 from engine.containers.log_delivery import deliver
+from engine.containers.network_changes import remove_unrecorded
 from engine.containers.record import ContainerRecord
+from engine.containers.removal import auto_remove, erase
 from engine.containers.start import start
 from engine.containers.stop import stop
 from engine.containers.supervise import (

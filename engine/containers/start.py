@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 
 from api.errors import SkepError
-from engine.containers.dispose import auto_remove
 from engine.containers.env import ContainersEnv
 from engine.containers.launch import launch
 from engine.containers.log_delivery import reach_server
+from engine.containers.removal import auto_remove
 from engine.containers.supervise import supervise
 from engine.core.containers.container_state import Event, next_status
 from process.tasks import run_to_completion

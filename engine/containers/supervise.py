@@ -10,7 +10,6 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import SkepError, Unavailable
-from engine.containers.dispose import auto_remove
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.health import watch_health
@@ -20,6 +19,7 @@ from engine.containers.log_delivery import deliver
 from engine.containers.log_rotation import rotating
 from engine.containers.recent_exits import RETENTION_S, RecentExit
 from engine.containers.record import ContainerRecord
+from engine.containers.removal import auto_remove
 from engine.containers.teardown import runtime_of, teardown
 from engine.core.containers.container_state import Event, Status, moved
 from engine.core.containers.health import stopped

@@ -9,7 +9,7 @@ from api.types.containers import HostConfig
 from api.types.update import ContainerUpdateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.process_spec import block_devices
+from engine.containers.oci_spec import block_devices
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
 from engine.core.containers import restart

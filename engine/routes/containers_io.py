@@ -20,7 +20,7 @@ from engine.containers.attach import AttachQuery, attach
 from engine.containers.logs import find_logged, logs
 from engine.containers.resize import resize
 from engine.containers.top import top
-from engine.core.logs.logline import LogQuery
+from engine.core.logs.log_renderer import LogQuery
 from engine.core.timestamps import parse_moment
 from engine.routes.envs import Containers
 

@@ -16,7 +16,7 @@ import agent.routes
 import engine.routes
 import manager.routes
 from api.http.app import Api
-from engine.routes import missing
+from engine.routes import unsupported
 from tests.api.served import serve
 
 ROWS = Path(__file__).parents[1] / "data" / "endpoints.csv"
@@ -108,7 +108,7 @@ async def test_what_is_not_built_says_what_to_do_instead(
 ) -> None:
     """501 with a sentence; 404 would read as a wrong address."""
     app = Api()
-    app.include_router(missing.router)
+    app.include_router(unsupported.router)
     path = row["path"].replace("{name}", "a/b:1")
 
     async with serve(app, tmp_path / "api.sock") as client:

@@ -7,7 +7,7 @@ import stat
 import sys
 from pathlib import Path
 
-from engine.adapters.hostinfo import HostInfo
+from engine.adapters.host import HostInfo
 from engine.settings import LiveSettings, RuntimeBinary, Settings
 
 

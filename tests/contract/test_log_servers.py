@@ -19,7 +19,7 @@ import pytest
 from api.errors import Unavailable
 from engine.adapters.logs.log_delivery import LogServers
 from engine.core.logs import journald
-from engine.core.logs.log_lines import LogLine
+from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.core.logs.log_source import LogSource
 from tests.certificates import make_certificates

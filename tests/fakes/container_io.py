@@ -15,7 +15,7 @@ from engine.containers.live import LiveContainers
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
 from engine.core.containers.container_state import State, Status
-from engine.core.runtime.host_facts import Facts
+from engine.core.runtime.kernel_features import Facts
 from engine.ports.logs import LogFiles
 from engine.ports.runtime import Monitored
 from engine.settings import LiveSettings, Settings

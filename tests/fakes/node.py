@@ -10,13 +10,13 @@ from typing import Any, NoReturn, cast
 from api.errors import Internal
 from api.types.containers import ContainerConfig
 from engine.containers.env import ContainersEnv
+from engine.containers.in_use import image_uses
 from engine.containers.live import LiveContainers
 from engine.containers.store import ContainerStore
-from engine.containers.uses import image_uses
 from engine.core.errors import RuntimeFailed
 from engine.core.images.manifest import Platform
 from engine.core.runtime.cdi import CdiSpec
-from engine.core.runtime.host_facts import Device, Facts
+from engine.core.runtime.kernel_features import Device, Facts
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, LayerRecord

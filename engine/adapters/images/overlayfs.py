@@ -30,13 +30,13 @@ from typing import TypeVar, TypeVarTuple
 import structlog
 
 from api.errors import Internal, InvalidArgument, NotFound, SkepError
+from engine.adapters.ext4_topdir import spread_children
 from engine.adapters.images import docker_layout
 from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.images.unlisted import is_settled, settle
 from engine.adapters.images.unpack_process import UnpackProcesses
 from engine.adapters.mounts import detach, mount, own_mounts, own_working_directory
 from engine.adapters.runtime.mount_namespace import in_own_thread
-from engine.adapters.spread import spread_children
 from engine.adapters.syncfs import fsync_paths
 from engine.adapters.trash import Trash
 from engine.core.errors import NoSpaceLeft

@@ -12,9 +12,9 @@ from typing import Any, TypeVar
 
 from api.errors import Internal, Unavailable
 from api.trust import trust_as_named
-from engine.adapters.logs.datagram_link import DatagramLink
+from engine.adapters.logs.datagram_connection import DatagramLink
 from engine.adapters.logs.log_growth import LogGrowth
-from engine.adapters.logs.stream_link import StreamLink
+from engine.adapters.logs.stream_connection import StreamLink
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.ports.log_delivery import LogLink
 from process.tasks import run_to_completion

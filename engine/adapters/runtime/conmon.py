@@ -28,7 +28,7 @@ from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import QuickMoves, has_oom_kill, memory_cgroup
 from engine.adapters.runtime.conmon_stream import ConmonStream, connect
 from engine.adapters.runtime.late_output import LateOutput, output_pipes
-from engine.adapters.runtime.monitor_group import enter_group
+from engine.adapters.runtime.monitor_cgroup import enter_group
 from engine.adapters.runtime.runtime_command import global_arguments, name_of, program, state_root
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.runtime_errors import (

@@ -20,7 +20,7 @@ from typing import TypeVar
 
 from engine.adapters.mounts import own_mounts
 from engine.adapters.openat2 import open_in_root
-from engine.ports.trees import Bind, LiveTree, StillTree, TreeView
+from engine.ports.archiver import Bind, LiveTree, StillTree, TreeView
 from process.tasks import run_to_completion
 
 Result = TypeVar("Result")

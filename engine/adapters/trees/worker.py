@@ -81,7 +81,7 @@ def _tree(ids: str, root: str) -> None:
 def _place(ids: str, root: str, path: str, keep: str, owner: str, zstd: str) -> None:
     import resource  # noqa: PLC0415 only here
 
-    from engine.adapters.trees.place import place  # noqa: PLC0415 the path was just set
+    from engine.adapters.trees.extract import place  # noqa: PLC0415 the path was just set
     from engine.adapters.unpacking import source  # noqa: PLC0415 the path was just set
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 the path was just set
 

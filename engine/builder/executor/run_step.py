@@ -19,7 +19,7 @@ from engine.builder.plan.steps import RunCommand
 from engine.builder.ports.step_runner import Output, StepOrder
 from engine.builder.ports.step_trees import Place
 from engine.builder.solver.job import Course, Tree
-from engine.containers.process_spec import Rooted, find_user
+from engine.containers.oci_spec import Rooted, find_user
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
 from engine.core.errors import RuntimeFailed

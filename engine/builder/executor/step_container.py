@@ -14,9 +14,9 @@ from api.types.networks import EndpointSettings
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import RunCommand
 from engine.containers.env import ContainersEnv
-from engine.containers.etc import resolv_conf_text
+from engine.containers.etc_files import resolv_conf_text
 from engine.containers.host_checks import check_host, default_cgroupns_mode
-from engine.containers.process_spec import Rooted, spec_input
+from engine.containers.oci_spec import Rooted, spec_input
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import State
 from engine.core.containers.etc_files import hosts_file

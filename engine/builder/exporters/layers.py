@@ -19,8 +19,8 @@ from engine.containers.user_namespace import packed_ids
 from engine.core.images.chain import chain_ids
 from engine.images.record import LayerRecord
 from engine.images.register import LayerBlob, unpack_layer
+from engine.ports.archiver import LayerPaths
 from engine.ports.storage import Layer
-from engine.ports.trees import LayerPaths
 from process.tasks import run_to_completion
 
 _PACKED_AT_ONCE = 8  # each has all layers below it open

@@ -14,7 +14,7 @@ from engine.builder.requests import Built, BuiltImage, Export
 from engine.builder.snapshots.views import viewing
 from engine.containers.user_namespace import packed_ids
 from engine.core.images.platform import write_platform
-from engine.ports.trees import StillTree
+from engine.ports.archiver import StillTree
 
 
 async def export_folder(env: BuildEnv, built: Built, asked: Export, client: BuildClient) -> None:

@@ -13,7 +13,7 @@ import resource
 import stat
 
 from engine.adapters.mounts import mount, own_mounts
-from engine.adapters.trees.place import place
+from engine.adapters.trees.extract import place
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.source import (
     Stream,

@@ -20,8 +20,8 @@ from engine.builder.fileops.xattrs import drop_attributes
 from engine.builder.plan.options import CONTEXT
 from engine.builder.ports.client import SMALL_FILE_BYTES, BuildClient, FilesWanted, Login
 from engine.core.images.auth import registry_domain
+from engine.ports.archiver import PlaceOrder, StillTree, Trees
 from engine.ports.registry import Registry
-from engine.ports.trees import PlaceOrder, StillTree, Trees
 from process.tasks import finish_in_thread
 
 _FOLDERS = frozenset({CONTEXT, "dockerfile"})

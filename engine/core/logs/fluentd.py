@@ -13,7 +13,7 @@ from msgspec import msgpack
 
 from api.errors import InvalidArgument
 from api.go_text import read_bool, read_size
-from engine.core.logs.log_lines import LogLine
+from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions, read_address
 from engine.core.logs.log_source import LogSource, line_id
 from engine.core.timestamps import parse_moment

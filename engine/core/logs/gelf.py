@@ -13,7 +13,7 @@ from hashlib import sha256
 import msgspec
 
 from api.errors import InvalidArgument
-from engine.core.logs.log_lines import LogLine
+from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, read_address
 from engine.core.logs.log_source import LogSource
 from engine.core.timestamps import parse_moment

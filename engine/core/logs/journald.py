@@ -11,10 +11,10 @@ import re
 import struct
 from collections.abc import Callable, Mapping
 
-from engine.core.logs.log_lines import LogLine
+from engine.core.logs.line_reader import LogLine
+from engine.core.logs.log_renderer import record_stamp
 from engine.core.logs.log_server import LogServer
 from engine.core.logs.log_source import LogSource, line_id
-from engine.core.logs.logline import record_stamp
 
 OPTIONS = frozenset({"tag", "labels", "labels-regex", "env", "env-regex"})
 SOCKET = "/run/systemd/journal/socket"

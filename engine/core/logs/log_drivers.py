@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from engine.core.logs import fluentd, gelf, journald, syslog
-from engine.core.logs.log_lines import LogLine
+from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer
 from engine.core.logs.log_source import LogSource
 

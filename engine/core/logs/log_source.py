@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from hashlib import sha256
 
-from engine.core.logs.log_lines import LogLine
+from engine.core.logs.line_reader import LogLine
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from engine.core.logs.logline import PREFIX_BYTES
+from engine.core.logs.log_renderer import PREFIX_BYTES
 
 BLOCK_BYTES = 1 << 18
 _FLAG = PREFIX_BYTES - 2

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from api.errors import InvalidArgument
 from api.go_text import read_bool
-from engine.core.logs.log_lines import LogLine
+from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions, read_address
 from engine.core.logs.log_source import LogSource
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from api.errors import InvalidArgument
 from api.types.containers import DeviceMapping
-from engine.core.runtime.host_facts import Device
+from engine.core.runtime.kernel_features import Device
 
 # null zero full random urandom tty, console, ptmx and the terminals; any node may be created.
 _DEFAULT_RULES = (

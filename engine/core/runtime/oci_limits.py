@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument
 from api.types.containers import HostConfig, ThrottleDevice, Ulimit
-from engine.core.runtime.host_facts import Device, Facts
+from engine.core.runtime.kernel_features import Device, Facts
 from engine.core.runtime.oci_devices import check_device_requests
 
 _MIN_MEMORY = 6 << 20

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from api.errors import InvalidArgument
 from api.types.containers import HostConfig
-from engine.core.runtime.host_facts import Facts
+from engine.core.runtime.kernel_features import Facts
 
 MASKED_PATHS = (
     "/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys",

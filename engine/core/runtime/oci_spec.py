@@ -14,8 +14,8 @@ from typing import Any
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig, DeviceMapping, HostConfig, Ulimit
 from engine.core.runtime import capabilities, seccomp
-from engine.core.runtime.host_facts import Device, Facts
 from engine.core.runtime.id_maps import IdMap, IdMaps, NotMapped
+from engine.core.runtime.kernel_features import Device, Facts
 from engine.core.runtime.oci_devices import device_nodes, device_rules, map_devices
 from engine.core.runtime.oci_limits import build_resources
 from engine.core.runtime.oci_mounts import (

@@ -21,7 +21,7 @@ import structlog
 
 from api.errors import Unsupported
 from engine.adapters.network.netns import enter_network
-from engine.adapters.runtime.monitor_group import enter_group
+from engine.adapters.runtime.monitor_cgroup import enter_group
 from engine.gateway.core.haproxy.config import GROUP_FILE, SCRIPT, Machine
 
 log = structlog.get_logger(__name__)

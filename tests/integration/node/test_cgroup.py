@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from engine.adapters.runtime.cgroup import QuickMoves
-from engine.adapters.runtime.monitor_group import enter_group
+from engine.adapters.runtime.monitor_cgroup import enter_group
 from tests.integration.node.node import PATIENCE
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="groups belong to root")

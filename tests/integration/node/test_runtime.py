@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from api.types.containers import ContainerConfig, HostConfig
-from engine.adapters.hostfacts import read_facts
+from engine.adapters.kernel import read_facts
 from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.conmon import Conmon
 from engine.adapters.runtime.conmon_stream import ConmonStream

@@ -13,7 +13,7 @@ from api.types.containers import ContainerConfig, HostConfig, LogConfig
 from engine.adapters.logs.log_files import DiskLogFiles
 from engine.containers.logs import LogsUnreadable, logs
 from engine.core.containers.container_state import Status
-from engine.core.logs.logline import LogQuery
+from engine.core.logs.log_renderer import LogQuery
 from tests.fakes.container_io import CONTAINER_ID, World
 
 TERMINAL = ContainerConfig(Tty=True)

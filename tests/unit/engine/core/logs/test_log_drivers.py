@@ -12,8 +12,8 @@ from msgspec import json, msgpack
 
 from api.errors import InvalidArgument
 from api.types.containers import LogConfig
+from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_drivers import SENDING
-from engine.core.logs.log_lines import LogLine
 from engine.core.logs.log_options import check_log
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.core.logs.log_source import LogSource

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from api.errors import InvalidArgument
 from api.types.containers import HostConfig, ThrottleDevice, Ulimit, WeightDevice
-from engine.core.runtime.host_facts import Facts
+from engine.core.runtime.kernel_features import Facts
 from engine.core.runtime.oci_limits import (
     build_resources,
     check_limits,

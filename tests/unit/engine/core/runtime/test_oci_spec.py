@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig, DeviceMapping, HostConfig
 from engine.core.runtime import capabilities
-from engine.core.runtime.host_facts import Device, Facts
+from engine.core.runtime.kernel_features import Device, Facts
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.oci_spec import (
     Namespaces,

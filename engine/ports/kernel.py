@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from engine.core.runtime.cdi import CdiSpec
-from engine.core.runtime.host_facts import Device, Facts
+from engine.core.runtime.kernel_features import Device, Facts
 
 
 class HostFacts(Protocol):

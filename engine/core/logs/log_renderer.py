@@ -18,7 +18,7 @@ from msgspec import Struct
 from api.errors import InvalidArgument
 from api.frames import HEADER, Stream
 from api.types.logs import LogPosition
-from engine.core.logs.log_pieces import PieceJoiner
+from engine.core.logs.partial_lines import PieceJoiner
 from engine.core.timestamps import format_utc, parse_moment
 
 STAMP_BYTES = 29

@@ -13,7 +13,7 @@ from engine.containers.mounts import ready_mounts, release_mounts, sources
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import own_ids, packed_ids
 from engine.core.containers.container_state import Status
-from engine.ports.trees import Bind, Chunks, LiveTree, StillTree, TreeView
+from engine.ports.archiver import Bind, Chunks, LiveTree, StillTree, TreeView
 from engine.volumes.unmount import unmount as unmount_volume
 from process.tasks import run_to_completion
 

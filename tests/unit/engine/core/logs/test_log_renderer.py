@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from api.frames import FrameDecoder, Stream
 from api.types.logs import LogPosition
-from engine.core.logs.log_pieces import LONGEST_LINE_BYTES
-from engine.core.logs.logline import LogQuery, LogRenderer
+from engine.core.logs.log_renderer import LogQuery, LogRenderer
+from engine.core.logs.partial_lines import LONGEST_LINE_BYTES
 from engine.core.timestamps import format_utc, parse_moment
 
 STAMP = b"2024-01-01T00:00:00.000000000"

@@ -17,7 +17,7 @@ from api.errors import InvalidArgument
 from engine.adapters.runtime.cdi_files import read_specs
 from engine.core.runtime.capabilities import ALL
 from engine.core.runtime.cdi import CdiSpec
-from engine.core.runtime.host_facts import Device, Facts
+from engine.core.runtime.kernel_features import Device, Facts
 from engine.core.runtime.oci_limits import parse_cpuset
 
 _CGROUP = Path("/sys/fs/cgroup")

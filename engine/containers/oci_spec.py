@@ -14,14 +14,14 @@ from api.errors import Conflict, InvalidArgument
 from api.types.containers import HostConfig
 from engine.containers.device_requests import add_requested_devices
 from engine.containers.env import ContainersEnv
-from engine.containers.etc import etc_paths
+from engine.containers.etc_files import etc_paths
 from engine.containers.host_checks import cgroup_of
 from engine.containers.links import with_links
 from engine.containers.mounts import sources
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import joined_user_namespace, own_ids
 from engine.core.containers.create_checks import joined_container
-from engine.core.runtime.host_facts import Device
+from engine.core.runtime.kernel_features import Device
 from engine.core.runtime.mount_points import MountRecord
 from engine.core.runtime.oci_limits import block_device_paths
 from engine.core.runtime.oci_mounts import SpecMount

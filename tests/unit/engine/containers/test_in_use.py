@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from api.types.containers import ContainerConfig, HostConfig
+from engine.containers.in_use import image_uses
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
-from engine.containers.uses import image_uses
 from engine.core.containers.container_state import State
 from engine.images.env import ImageUse
 from tests.fakes.records import FakeRecords

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
-from engine.containers.etc import note_addresses
+from engine.containers.etc_files import note_addresses
 from engine.containers.record import ContainerRecord
 from engine.networks.disconnect import disconnect as unplug
 from engine.networks.open_sandbox import sandbox_of

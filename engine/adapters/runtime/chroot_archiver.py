@@ -20,15 +20,15 @@ from engine.adapters.runtime.mount_namespace import OpenView, ViewGone, in_own_t
 from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.trees import start
 from engine.adapters.trees.changes import Survey, pack_changes
+from engine.adapters.trees.extract import place
 from engine.adapters.trees.pack import Packer
-from engine.adapters.trees.place import place
 from engine.adapters.trees.tarwriter import SmallOutput, TooMuch
 from engine.adapters.trees.worker import NAMESPACE, enter, failure
 from engine.adapters.unpacking.source import Stream, compression
 from engine.core.containers.container_path import NotADirectoryPath, PathMissing, TreeReadOnly
 from engine.core.errors import NoSpaceLeft
 from engine.core.runtime.id_maps import IdMaps
-from engine.ports.trees import (
+from engine.ports.archiver import (
     Chunks,
     LayerPaths,
     LiveTree,

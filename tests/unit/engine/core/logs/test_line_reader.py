@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import msgpack
 
-from engine.core.logs.log_lines import LONGEST_LINE_BYTES, HeldOutput, LineReader, LogLine
+from engine.core.logs.line_reader import LONGEST_LINE_BYTES, HeldOutput, LineReader, LogLine
 
 STAMP = b"2026-01-02T15:04:05.123456789+00:00"
 
