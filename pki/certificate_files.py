@@ -18,7 +18,7 @@ from pki.certificates import load_chain
 from pki.channels import Credentials
 from pki.errors import UnusableKey
 from pki.keys import is_sealed, key_from_pem, key_to_pem
-from process.atomic_files import TEMPORARY, replace_file, sync_directory, write_file
+from process.atomic_files import TEMPORARY_SUFFIX, fsync_paths, replace_file, write_file
 
 FOLDER = "certificates"
 _ROOTS, _CHAIN, _KEY = "root.crt", "node.crt", "node.key"
@@ -84,9 +84,9 @@ class CertificateFiles:
             prepared.mkdir(mode=0o700)
             for name, mode in _MODES.items():
                 write_file(prepared / name, contents[name], mode)
-            sync_directory(prepared)
+            fsync_paths(prepared)
             prepared.rename(self._folder / _NEXT)
-            sync_directory(self._folder)
+            fsync_paths(self._folder)
             self._move_next()
 
     def replace_roots(self, roots: bytes) -> None:
@@ -110,7 +110,7 @@ class CertificateFiles:
         for folder in (self._folder / _PREPARED, self._folder / _NEXT, self._folder):
             for name in _MODES:
                 (folder / name).unlink(missing_ok=True)
-                (folder / f"{name}{TEMPORARY}").unlink(missing_ok=True)
+                (folder / f"{name}{TEMPORARY_SUFFIX}").unlink(missing_ok=True)
             if folder == self._folder:
                 (folder / _LOCK).unlink(missing_ok=True)
             with suppress(OSError):
@@ -144,6 +144,6 @@ class CertificateFiles:
         for name in _MODES:
             if (following / name).exists():
                 (following / name).replace(self._folder / name)
-        sync_directory(self._folder)
+        fsync_paths(self._folder)
         following.rmdir()
-        sync_directory(self._folder)
+        fsync_paths(self._folder)

@@ -1,22 +1,35 @@
-"""Replace files atomically and durably, across kill -9 and power cuts."""
+"""Replace files atomically: write a temporary file, then rename it."""
 
 from __future__ import annotations
 
 import os
-from pathlib import Path
 
-TEMPORARY = ".new"
+TYPE_CHECKING = False  # worker processes import this module; typing and pathlib cost milliseconds
+if TYPE_CHECKING:
+    from pathlib import Path
+
+TEMPORARY_SUFFIX = ".new"
 
 
-def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
-    """Write a file durably; readers see either the old or the new content.
+def replace_file(
+    path: Path, content: bytes, mode: int = 0o600, *, temporary: Path | None = None
+) -> None:
+    """Replace a file durably; readers see the old or the new content, even after a power loss.
 
-    Only one writer at a time. A killed writer's temporary file is overwritten.
+    Only one writer at a time. The temporary file, by default the path plus `TEMPORARY_SUFFIX`, is
+    overwritten if a killed writer left it.
     """
-    temporary = path.with_name(path.name + TEMPORARY)
+    temporary = temporary or path.with_name(path.name + TEMPORARY_SUFFIX)
     write_file(temporary, content, mode)
-    temporary.replace(path)
-    sync_directory(path.parent)
+    os.replace(temporary, path)
+    fsync_paths(path.parent)
+
+
+def replace_file_unsynced(path: Path | str, content: bytes, *, temporary: Path | str) -> None:
+    """Replace a file without fsync, with the umask's mode; a power loss may leave it damaged."""
+    with open(temporary, "wb") as file:
+        file.write(content)
+    os.replace(temporary, path)
 
 
 def write_file(path: Path, content: bytes, mode: int) -> None:
@@ -30,10 +43,11 @@ def write_file(path: Path, content: bytes, mode: int) -> None:
         os.fsync(descriptor)
 
 
-def sync_directory(path: Path) -> None:
-    """Flush the directory's entries to disk."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+def fsync_paths(*paths: Path) -> None:
+    """Flush files, or the entries of directories, to disk. Errors: OSError."""
+    for path in paths:
+        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)

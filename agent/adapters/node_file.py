@@ -14,6 +14,7 @@ import structlog
 
 from agent.core.node_state import VERSION, NodeState
 from api.errors import Conflict, Internal
+from process.atomic_files import fsync_paths, replace_file
 from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
@@ -105,19 +106,14 @@ class DiskNodeFile:
 
     def _save(self, state: NodeState) -> None:
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        temporary = self._path.with_suffix(".new")
-        with open(temporary, "wb", opener=_private) as file:
-            file.write(msgspec.json.format(msgspec.json.encode(state)))
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.rename(self._path)
-        _sync(self.directory)
+        content = msgspec.json.format(msgspec.json.encode(state))
+        replace_file(self._path, content, temporary=self._path.with_suffix(".new"))
 
     def _clear(self) -> None:
         if not self.directory.exists():
             return
         self._path.unlink(missing_ok=True)
-        _sync(self.directory)
+        fsync_paths(self.directory)
         for folder, own in _OWN.items():
             _remove(self.directory / folder, own)
 
@@ -131,7 +127,7 @@ class DiskNodeFile:
             with suppress(FileNotFoundError):
                 (self.directory / name).unlink()
         if self.directory.exists():
-            _sync(self.directory)
+            fsync_paths(self.directory)
 
 
 def _remove(directory: Path, own: re.Pattern[str]) -> None:
@@ -143,15 +139,3 @@ def _remove(directory: Path, own: re.Pattern[str]) -> None:
             (directory / name).unlink(missing_ok=True)
     with suppress(OSError):
         directory.rmdir()
-
-
-def _private(path: str, flags: int) -> int:
-    return os.open(path, flags, 0o600)
-
-
-def _sync(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -21,7 +21,7 @@ from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.table import table
 from agent.own_program import command
 from api.errors import InvalidArgument, SkepError, Unavailable, Unsupported
-from process.atomic_files import sync_directory
+from process.atomic_files import fsync_paths
 
 KEY_HEADER = "Skep-Backup-Key"
 _CHUNK_BYTES = 1 << 20
@@ -133,7 +133,7 @@ def _backup(parsed: argparse.Namespace, socket: Path) -> None:
         if key_file is not None and not known:
             keep_key(key_file, key)
         temporary.replace(target)
-        sync_directory(target.parent)
+        fsync_paths(target.parent)
     except OSError as error:
         raise Unavailable(
             f"cannot write {error.filename or target}: {error.strerror or error}"

@@ -1,4 +1,4 @@
-"""Flush files to disk: a few by fsync(2), a whole tree by one syncfs(2)."""
+"""Flush a whole tree to disk by one syncfs(2)."""
 
 from __future__ import annotations
 
@@ -7,16 +7,6 @@ import os
 from pathlib import Path
 
 _libc = ctypes.CDLL(None, use_errno=True)
-
-
-def fsync_paths(*paths: Path) -> None:
-    """Write files, or the entries of directories, to disk. Errors: OSError."""
-    for path in paths:
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
 
 
 def sync_filesystems(*directories: Path) -> None:

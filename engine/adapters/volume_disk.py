@@ -15,7 +15,7 @@ import structlog
 
 from api.errors import Internal
 from engine.adapters.openat2 import open_in_root
-from engine.adapters.syncfs import fsync_paths, sync_filesystems
+from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.tree_copy import copy_tree
 from engine.adapters.tree_copy_process import copy_in_process, is_big
 from engine.adapters.tree_delete import delete_tree
@@ -27,6 +27,7 @@ from engine.core.volume import (
     with_server_address,
     without_secrets,
 )
+from process.atomic_files import fsync_paths
 from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)

@@ -6,7 +6,6 @@ entries breaks consensus for the whole cluster, while one missing manager does n
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -22,6 +21,7 @@ from manager.adapters.raft_tables import METADATA, STATE, NewerSchema, migrate, 
 from manager.core.raft.messages import Entry, EntryId
 from manager.ports.cipher import CannotOpen
 from manager.ports.log import LogDamaged, LogFailed, Stored, StoredSnapshot
+from process.atomic_files import fsync_paths
 
 
 def create_file(path: Path, records: Records, raft_id: int) -> None:
@@ -45,7 +45,7 @@ def create_file(path: Path, records: Records, raft_id: int) -> None:
                 connection.execute(STATE.insert().values(id=1, payload=payload, checksum=checksum))
         finally:
             engine.dispose()
-        _sync_directory(path.parent)
+        fsync_paths(path.parent)
     except (SQLAlchemyError, OSError) as error:
         raise LogFailed(f"the raft log {path} cannot be made: {reason(error)}") from error
 
@@ -224,11 +224,3 @@ def _mark_path(path: Path) -> Path:
 
 def _companions(path: Path) -> list[Path]:
     return [path.with_name(f"{path.name}{suffix}") for suffix in ("-wal", "-shm", "-mark")]
-
-
-def _sync_directory(path: Path) -> None:
-    directory = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)

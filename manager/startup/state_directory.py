@@ -21,7 +21,7 @@ from pki.certificate_files import CertificateFiles
 from pki.certificates import Identity, identity_of, load_certificate
 from pki.channels import Credentials
 from pki.keyring import KEY_FILE
-from process.atomic_files import replace_file, sync_directory
+from process.atomic_files import fsync_paths, replace_file
 from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
@@ -135,7 +135,7 @@ class State:
         self._is_fresh = False
         if self._unfinished.exists():
             self._unfinished.unlink()
-            sync_directory(self.directory)
+            fsync_paths(self.directory)
 
     def unmake(self) -> None:
         """Undo `make_cluster`, unless the state must be kept."""

@@ -37,13 +37,12 @@ from engine.adapters.images.unlisted import is_settled, settle
 from engine.adapters.images.unpack_process import UnpackProcesses
 from engine.adapters.mounts import detach, mount, own_mounts, own_working_directory
 from engine.adapters.runtime.mount_namespace import in_own_thread
-from engine.adapters.syncfs import fsync_paths
 from engine.adapters.trash import Trash
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.chain import chain_id
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.storage import Layer
-from process.atomic_files import replace_file
+from process.atomic_files import fsync_paths, replace_file
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)

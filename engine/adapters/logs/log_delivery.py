@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import ssl
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -17,6 +16,7 @@ from engine.adapters.logs.log_growth import LogGrowth
 from engine.adapters.logs.stream_connection import StreamLink
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.ports.log_delivery import LogLink
+from process.atomic_files import replace_file_unsynced
 from process.tasks import run_to_completion
 
 _CONNECT_S = 10.0
@@ -102,11 +102,9 @@ def _load(path: Path) -> bytes:
 
 
 def _save(path: Path, mark: bytes) -> None:
-    fresh = path.with_suffix(".new")
     try:
         if path.parent.parent.is_dir():  # gone with a removed container
             path.parent.mkdir(mode=0o700, exist_ok=True)
-            fresh.write_bytes(mark)
-            os.replace(fresh, path)
+            replace_file_unsynced(path, mark, temporary=path.with_suffix(".new"))
     except OSError as error:
         raise Internal(f"cannot write {path}: {error.strerror}") from error

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import gzip
 import hashlib
-import os
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from msgspec.structs import replace
 
 from api.errors import NotFound
 from engine.builder.progress.events import News
+from process.atomic_files import replace_file_unsynced
 from process.notifier import Notifier
 from process.tasks import finish_in_thread
 
@@ -164,7 +164,5 @@ def _read(path: Path) -> list[bytes]:
 
 def _write(path: Path, lines: Sequence[bytes]) -> None:
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    new = path.with_suffix(".new")
-    with gzip.open(new, "wb", compresslevel=1) as file:
-        file.write(b"\n".join(lines))
-    os.replace(new, path)
+    content = gzip.compress(b"\n".join(lines), compresslevel=1)
+    replace_file_unsynced(path, content, temporary=path.with_suffix(".new"))

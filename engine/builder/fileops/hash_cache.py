@@ -12,6 +12,8 @@ import os
 import time
 import zlib
 
+from process.atomic_files import replace_file_unsynced
+
 TYPE_CHECKING = False  # the modules typing and pathlib cost a process milliseconds
 if TYPE_CHECKING:
     from pathlib import Path
@@ -113,12 +115,9 @@ class KnownFiles:
                 self._directories[path] = (0, *found[1:])  # to be read again next time
         self._learnt = []
         content = marshal.dumps((VERSION, self._directories))
-        new = f"{self._file}.{os.getpid()}-{id(self)}"
-        with open(new, "wb") as file:
-            file.write(self._folder + b"\n")
-            file.write(zlib.crc32(content).to_bytes(4, "big"))
-            file.write(content)
-        os.replace(new, self._file)
+        header = self._folder + b"\n" + zlib.crc32(content).to_bytes(4, "big")
+        temporary = f"{self._file}.{os.getpid()}-{id(self)}"
+        replace_file_unsynced(self._file, header + content, temporary=temporary)
 
     def _forget(self, path: str) -> None:
         pending = [path]

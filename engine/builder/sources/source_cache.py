@@ -7,7 +7,6 @@
 
 from __future__ import annotations
 
-import os
 import secrets
 from collections import Counter
 from collections.abc import Sequence
@@ -21,6 +20,7 @@ from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.trash import Trash
 from engine.builder.ports.files import FileTree
 from engine.builder.ports.sources import KeptSource, LentFiles
+from process.atomic_files import replace_file
 from process.clock import Clock
 from process.tasks import finish_in_thread
 
@@ -136,7 +136,7 @@ class KeptSources:
 
 
 def _write(made: Path, about: About) -> None:
-    new = made / "about.new"
-    new.write_bytes(msgspec.json.encode(about))
     sync_filesystems(made)  # about.json marks the files as complete, also after a power cut
-    os.replace(new, made / "about.json")
+    replace_file(
+        made / "about.json", msgspec.json.encode(about), 0o644, temporary=made / "about.new"
+    )

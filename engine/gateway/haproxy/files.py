@@ -17,6 +17,7 @@ from engine.adapters.volume_mount import unmount_all
 from engine.gateway.core.haproxy.certificates import file_of
 from engine.gateway.core.haproxy.config import LOG, parse_slot_file, slot_file
 from engine.gateway.core.haproxy.slots import Slot
+from process.atomic_files import replace_file_unsynced
 
 log = structlog.get_logger(__name__)
 
@@ -50,8 +51,7 @@ def write(directory: Path, files: Mapping[str, str]) -> None:
     """Replace each file in one step."""
     temporary = directory / "new"
     for name, text in files.items():
-        temporary.write_text(text, encoding="utf-8")
-        os.replace(temporary, directory / name)
+        replace_file_unsynced(directory / name, text.encode(), temporary=temporary)
 
 
 def write_slots(directory: Path, slots: Iterable[Slot]) -> None:
