@@ -27,7 +27,7 @@ import uvloop
 from api.types.gateway import LATENCY_BOUNDS_MS, HostRule, HttpRoute, Split
 from bench.store import Report
 from engine.adapters.runtime import pidfd
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy.process import find_program, inspect_machine
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
@@ -80,10 +80,10 @@ class Contender:
     host: str
 
 
-def _route(name: str, share: int | None = None) -> Route:
+def _route(name: str, share: int | None = None) -> ProxyRoute:
     split = None if share is None else Split(period=f"p{share}", share=share, canaries=("new",))
     http = HttpRoute(port=_TASK_PORT, hosts=(HostRule(name=f"{name}.test"),), split=split)
-    return Route(service_id=name, http=http, tasks=_TASKS, addresses=("127.0.0.1",))
+    return ProxyRoute(service_id=name, http=http, tasks=_TASKS, addresses=("127.0.0.1",))
 
 
 def _plain_config(directory: Path) -> str:

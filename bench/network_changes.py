@@ -35,7 +35,7 @@ from api.types.overlay import OverlayUpdate
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from bench.store import Cluster, Report
-from engine.ports.overlay import Transaction
+from engine.ports.overlay import NftTransaction
 from manager.core.dispatcher.node_status import Arrival
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
@@ -107,7 +107,7 @@ class _Run:
         self._agent = NodeOverlays(
             EngineOverlay(node.overlay), SystemClock(), lambda: "n0", lambda: node.address
         )
-        _time_calls(node.overlay.balancers, self._nft_s)
+        _time_calls(node.overlay.nft, self._nft_s)
 
     async def measure(self) -> Figures:
         """Return the medians of some rounds."""
@@ -223,14 +223,14 @@ def _task(service: int, slot: int) -> Task:
     )
 
 
-def _time_calls(balancers: Any, taken_s: list[float]) -> None:
+def _time_calls(nft: Any, taken_s: list[float]) -> None:
     """Have it noted how long the transaction of a sandbox takes."""
-    run_all = balancers.run_all
+    run_all = nft.run_all
 
-    async def timed(orders: Sequence[Transaction]) -> Any:
+    async def timed(orders: Sequence[NftTransaction]) -> Any:
         began_s = time.perf_counter()
         failed = await run_all(orders)
         taken_s.append((time.perf_counter() - began_s) / len(orders))
         return failed
 
-    balancers.run_all = timed
+    nft.run_all = timed

@@ -25,7 +25,7 @@ from engine.adapters.network.nftables import Nftables
 from engine.adapters.network.no_firewall import NoFirewall
 from engine.adapters.overlay.esp import KernelEsp
 from engine.adapters.overlay.health_ports import HealthServers
-from engine.adapters.overlay.overlays import KernelOverlays
+from engine.adapters.overlay.overlays import KernelOverlayNamespaces
 from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.adapters.pinned_paths import BoundPaths
@@ -78,7 +78,7 @@ from engine.images.release import release_unused_layers
 from engine.images.release import restore as restore_images
 from engine.images.store import ImageStore
 from engine.images.transfers import Transfers, concurrent_uploads
-from engine.networks.built_in import add_built_in
+from engine.networks.built_in import add_builtin_drivers
 from engine.networks.env import NetworksEnv
 from engine.networks.shut_down import shut_down as shut_down_networks
 from engine.networks.store import NetworkStore
@@ -304,16 +304,22 @@ def _overlay(
 ) -> OverlayEnv:
     """Return the environment of overlay networks, and add the drivers of all kinds."""
     roots = settings.current
-    overlays = KernelOverlays(roots.exec_root / "overlay")
-    resources.callback(overlays.shut)
-    balancers = SandboxNft()
-    resources.callback(balancers.close_all)
+    overlays = KernelOverlayNamespaces(roots.exec_root / "overlay")
+    resources.callback(overlays.close_socket)
+    nft = SandboxNft()
+    resources.callback(nft.close_all)
     health = HealthServers()
     resources.push_async_callback(health.set_counts, {})
     env = OverlayEnv(
         networks=networks,
-        spaces=overlays,
-        balancers=balancers,
+        settings=networks.settings,
+        store=networks.store,
+        links=networks.links,
+        firewall=networks.firewall,
+        reservations=networks.reservations,
+        name_servers=networks.name_servers,
+        namespaces=overlays,
+        nft=nft,
         flows=KernelFlows(),
         encryption=KernelEsp(f"{roots.firewall_table}-esp"),
         state=OverlayState(),
@@ -321,7 +327,7 @@ def _overlay(
     )
     env.state.load_gateway = lambda: asyncio.to_thread(_gateway, env)
     resources.push_async_callback(detach_gateway, env)
-    add_built_in(networks, env.flows)
+    add_builtin_drivers(networks, env.flows)
     networks.drivers.add("overlay", OverlayDriver(env))
     return env
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from agent.overlay.sync import NodeOverlays
 from api.errors import NotFound, Unsupported
-from engine.ports.attachments import Granted
+from engine.ports.attachments import AddressGrant
 
 
 class WishNotObeyed(Unsupported):
@@ -26,7 +26,7 @@ class ManagerAttachments:
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
-    ) -> Granted | None:
+    ) -> AddressGrant | None:
         """Return a container's addresses on a network; None if the cluster has no such network."""
         try:
             place = await self._overlays.attach(container_id, network, names, addresses)
@@ -35,7 +35,7 @@ class ManagerAttachments:
         bare = tuple(each.partition("/")[0] for each in place.addresses)
         if not set(addresses) <= set(bare):
             raise WishNotObeyed
-        return Granted(place.network.ID, bare)
+        return AddressGrant(place.network.ID, bare)
 
     def detached(self) -> None:
         """Record that a container left a network."""

@@ -11,7 +11,7 @@ from api.types.gateway import GatewayReport
 from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 from engine.networks.record import SWARM
 from engine.networks.sandbox import INGRESS_SANDBOX
-from engine.overlay.connections import Counting, count_connections, stop_counting_host
+from engine.overlay.connections import CountingState, count_connections, stop_counting_host
 from engine.overlay.encryption import is_rekeying_due, set_keys
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import age_flows, delete_unanswered_flows
@@ -30,16 +30,16 @@ class EngineOverlay:
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
-        self._counting = Counting()
+        self._counting = CountingState()
         self._changing = asyncio.Lock()
 
     def known(self) -> set[str]:
         """Return the ids of the overlay networks that the engine knows."""
-        return {each.id for each in self._env.networks.store.all() if each.scope == SWARM}
+        return {each.id for each in self._env.store.all() if each.scope == SWARM}
 
     def attached(self) -> set[tuple[str, str]]:
         """Return containers other than tasks; after a daemon start this may include old tasks."""
-        store, placed = self._env.networks.store, self._env.state.placed
+        store, placed = self._env.store, self._env.state.placed
         known = self.known()
         return self._env.state.granted | {
             (box.container_id, endpoint.network_id)
@@ -56,7 +56,7 @@ class EngineOverlay:
 
     async def drop(self, network_id: str) -> bool:
         """Remove a network; return False while containers are on it."""
-        record = self._env.networks.store.find(network_id)
+        record = self._env.store.find(network_id)
         if record is not None and record.is_ingress:
             await self._leave_ingress(network_id)
         return await drop_overlay(self._env, network_id)
@@ -64,7 +64,7 @@ class EngineOverlay:
     async def _leave_ingress(self, network_id: str) -> None:
         """Stop publishing ports, unless a newer ingress network has taken over."""
         async with self._changing:
-            box = self._env.networks.store.sandbox(INGRESS_SANDBOX)
+            box = self._env.store.sandbox(INGRESS_SANDBOX)
             if box is None or any(each.network_id == network_id for each in box.endpoints):
                 await stop_counting_host(self._env)
                 await close_ingress(self._env)

@@ -22,7 +22,7 @@ from engine.adapters.network.links import KernelLinks
 from engine.adapters.network.nftables import Nftables
 from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.link_names import mac_from
-from engine.ports.network import BridgeOrder
+from engine.ports.network import BridgeSpec
 
 _SOCKET = Path("/run/skep.sock")
 _CONFIGURATION = Path("/etc/skep/daemon.json")
@@ -50,26 +50,26 @@ def main() -> int:
     return 0
 
 
-def _bridges() -> list[BridgeOrder]:
+def _bridges() -> list[BridgeSpec]:
     with ask(_SOCKET, "GET", "/networks") as answer:
         networks: list[dict[str, Any]] = json.loads(answer.read())
     return [_bridge(each) for each in networks if each["Driver"] == "bridge"]
 
 
-def _bridge(network: dict[str, Any]) -> BridgeOrder:
+def _bridge(network: dict[str, Any]) -> BridgeSpec:
     name = (network["Options"] or {}).get(_BRIDGE_NAME) or f"br-{network['Id'][:12]}"
     mac = mac_from(bytes.fromhex(network["Id"][:8]))
-    return BridgeOrder(name=name, mac=mac, addresses=(), mtu=0)
+    return BridgeSpec(name=name, mac=mac, addresses=(), mtu=0)
 
 
-async def _clear(bridges: list[BridgeOrder], exec_root: Path, table: str) -> None:
+async def _clear(bridges: list[BridgeSpec], exec_root: Path, table: str) -> None:
     """Remove bridges that Skep made, its table, and its rules in the tables of others."""
     links, firewall = KernelLinks(exec_root / "netns"), Nftables(table)
     try:
         for each in bridges:
             await firewall.remove_network(NetworkRules(bridge=each.name, subnets=()))
             await links.remove_bridge(each)
-        await firewall.open_router()
+        await firewall.allow_routing()
         await firewall.remove_table()
     finally:
         firewall.close()

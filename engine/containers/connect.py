@@ -12,8 +12,8 @@ from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
 from engine.core.containers.create_checks import joined_container
 from engine.networks.connect import connect as plug
-from engine.networks.connect import know_network
-from engine.networks.endpoint import check_wishes
+from engine.networks.connect import ensure_network_known
+from engine.networks.endpoint import check_endpoint_settings
 from engine.networks.host_and_none import NoneNetwork
 from process.tasks import run_to_completion
 
@@ -45,13 +45,13 @@ async def connect(env: ContainersEnv, ref: str, wanted: NetworkConnectRequest) -
              those of `engine.networks.connect`.
     """
     found = env.store.resolve(wanted.Container)
-    await know_network(env.networks, found.id, found.name, ref)
+    await ensure_network_known(env.networks, found.id, found.name, ref)
     network = env.networks.store.get(ref)
     asked = wanted.EndpointConfig or EndpointSettings()
     async with env.live.of(found.id).lock:
         record = env.store.get(found.id)
         check_changeable(record)
-        check_wishes(env.networks, network, asked)
+        check_endpoint_settings(env.networks, network, asked)
         if set(record.asked_endpoints) == {"none"}:
             raise NoneNetwork
         name = env.networks.store.reference(network)

@@ -11,7 +11,7 @@ from api.types.containers import ContainerConfig, HostConfig
 from api.types.networks import EndpointSettings, NetworkingConfig
 from engine.containers.env import ContainersEnv
 from engine.core.containers.create_checks import joined_container
-from engine.networks.endpoint import check_wishes
+from engine.networks.endpoint import check_endpoint_settings
 from engine.networks.record import LOCAL
 
 
@@ -78,6 +78,6 @@ def _check(env: ContainersEnv, name: str, settings: EndpointSettings) -> None:
     if network is None or network.scope != LOCAL or settings == EndpointSettings():
         return
     try:
-        check_wishes(env.networks, network, settings)
+        check_endpoint_settings(env.networks, network, settings)
     except SkepError as error:
         raise InvalidArgument(f"invalid config for network {name}: {error.message}") from error

@@ -8,7 +8,7 @@ from api.types.containers import HostConfig
 from engine.containers.env import ContainersEnv
 from engine.core.containers.create_checks import check_remapped
 from engine.core.containers.etc_files import check_etc_entries
-from engine.core.networks.bindings import wanted_ports
+from engine.core.networks.bindings import parse_port_requests
 from engine.core.runtime import capabilities
 from engine.core.runtime.oci_limits import check_limits
 from engine.core.runtime.oci_security import (
@@ -44,7 +44,7 @@ def check_host(env: ContainersEnv, host: HostConfig) -> tuple[HostConfig, list[s
     if not host.Privileged:
         capabilities.check_available(host.CapAdd or [], facts.capabilities)
     cgroup_of(env, host, "x")
-    wanted_ports(host.PortBindings or {}, frozenset(), publish_all=False)
+    parse_port_requests(host.PortBindings or {}, frozenset(), publish_all=False)
     check_etc_entries(host.ExtraHosts or [], host.Dns or [])
     if host.NetworkMode == "host" and host.PortBindings:
         warnings.append("Published ports are discarded when using host network mode")

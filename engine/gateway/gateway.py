@@ -16,7 +16,13 @@ from api.errors import SkepError
 from api.types.gateway import GatewayReport
 from api.types.overlay import NetworkUpdate, OverlayUpdate
 from engine.gateway import sandbox
-from engine.gateway.core.plan import Addresses, Attachment, Plan, addresses_after, plans_of
+from engine.gateway.core.plan import (
+    Addresses,
+    GatewayEndpoint,
+    RoutePlan,
+    addresses_after,
+    plans_of,
+)
 from engine.gateway.holds import Holds
 from engine.gateway.proxy import Proxy
 from engine.gateway.routes import ServedRoutes
@@ -45,7 +51,7 @@ class Gateway:
         self._lock = asyncio.Lock()
         # None until the first update: an adopted gateway serves on as it is.
         self._addresses: Addresses | None = None
-        self._attachments: Mapping[str, Attachment] = {}
+        self._attachments: Mapping[str, GatewayEndpoint] = {}
         self._is_running = False
         # Proxy and tables have all routes, so that differences are enough.
         self._is_synced = False
@@ -109,7 +115,7 @@ class Gateway:
 
     async def steer(self, container_id: str) -> None:
         """Steer a sandbox's HTTP connections on its present networks. Errors: Internal."""
-        record = self._env.networks.store.sandbox(container_id)
+        record = self._env.store.sandbox(container_id)
         if record is not None and container_id not in OWN_SANDBOXES:
             await self._holds.hold(record)
             await self._steering.steer(record)
@@ -162,7 +168,7 @@ class Gateway:
             await self._holds.release(lambda _: True)
             await self._remove()
 
-    async def _change(self, plans: Mapping[str, Plan | None]) -> None:
+    async def _change(self, plans: Mapping[str, RoutePlan | None]) -> None:
         """Apply a difference. After a failure, the gateway is no longer in sync."""
         try:
             await self._routes.change(plans)
@@ -193,7 +199,7 @@ class Gateway:
             await self._start()
         self._network_problems = await sandbox.join_networks(env, addresses)
         self._attachments = sandbox.attachments(env)
-        plans: dict[str, Plan | None] = {}
+        plans: dict[str, RoutePlan | None] = {}
         is_complete = True
         for network_id in self._attachments:
             known = env.state.find(network_id)
@@ -238,19 +244,19 @@ class Gateway:
         except SkepError as second:
             log.warning("gateway.not_stopped", error=second.message)
 
-    def _plans(self, network_id: str, service_ids: Iterable[str]) -> dict[str, Plan | None]:
+    def _plans(self, network_id: str, service_ids: Iterable[str]) -> dict[str, RoutePlan | None]:
         attachment, known = self._attachments.get(network_id), self._env.state.find(network_id)
-        plans: dict[str, Plan | None] = {}
+        plans: dict[str, RoutePlan | None] = {}
         if attachment is not None and known is not None:
             for id_ in service_ids:
                 plans |= plans_of(attachment, id_, known.services.get(id_), known.members)
         return plans
 
-    def _urgent_plans(self, update: NetworkUpdate) -> dict[str, Plan | None]:
+    def _urgent_plans(self, update: NetworkUpdate) -> dict[str, RoutePlan | None]:
         """Return the plans of the update's rollouts whose targets the node can already reach."""
         network_id = update.network_id
         attachment, known = self._attachments.get(network_id), self._env.state.find(network_id)
-        plans: dict[str, Plan | None] = {}
+        plans: dict[str, RoutePlan | None] = {}
         if attachment is None or known is None or update.network is not None or update.targets:
             return plans
         for service in update.services:

@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterable
 import structlog
 
 from api.types.overlay import NetworkUpdate
-from engine.core.networks.nft_batch import removal
+from engine.core.networks.nft_batch import delete_table_text
 from engine.gateway.core.tables import HOLD, HOLD_S, Elements, held_elements
 from engine.gateway.steering import clients
 from engine.networks.record import SandboxRecord
 from engine.overlay.env import OverlayEnv
-from engine.ports.overlay import Transaction
+from engine.ports.overlay import NftTransaction
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -70,9 +70,7 @@ class Holds:
             for network_id in over:
                 del self._waiting[network_id]
             if over:
-                await self._write(
-                    filter(None, map(self._env.networks.store.sandbox, self._containers))
-                )
+                await self._write(filter(None, map(self._env.store.sandbox, self._containers)))
 
     def forget(self, container_id: str) -> None:
         """Drop the state of a container's sandbox."""
@@ -92,11 +90,11 @@ class Holds:
                 text = HOLD.rebuild(elements)
             elif container_id in self._containers:
                 self._containers.discard(container_id)
-                text = removal(HOLD.name)
+                text = delete_table_text(HOLD.name)
             else:
                 continue
-            path = self._env.networks.links.namespace_path(container_id)
-            orders.append(Transaction(container_id, path, text))
-        failed = await self._env.balancers.run_all(orders) if orders else {}
+            path = self._env.links.namespace_path(container_id)
+            orders.append(NftTransaction(container_id, path, text))
+        failed = await self._env.nft.run_all(orders) if orders else {}
         for container_id, error in failed.items():
             log.info("gateway.hold_failed", container_id=container_id, error=error.message)

@@ -19,7 +19,7 @@ class HostNamePorts:
     def reserve(self) -> None:
         """Reserve each port that is free."""
         self.problems = []
-        if not self._env.networks.settings.current.iptables:
+        if not self._env.settings.current.iptables:
             self.problems.append("host names are not served: the daemon runs with iptables=false")
             return
         for port in (HTTP_PORT, HTTPS_PORT):
@@ -41,7 +41,7 @@ class HostNamePorts:
         self.reserved, self.problems = [], []
 
     def _owner(self, port: int) -> str:
-        for record in self._env.networks.store.all_sandboxes():
+        for record in self._env.store.all_sandboxes():
             if any((p.protocol, p.host_port) == ("tcp", port) for p in record.publications):
                 return f"the container {record.container_name}"
         return f"another program (see `ss -ltnp sport = :{port}`)"

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Protocol
 
 from api.types.gateway import GatewayReport
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 
 
 class Proxy(Protocol):
@@ -23,7 +23,7 @@ class Proxy(Protocol):
         """
 
     async def apply(
-        self, changes: Mapping[str, Route | None], *, is_complete: bool = False
+        self, changes: Mapping[str, ProxyRoute | None], *, is_complete: bool = False
     ) -> None:
         """Set routes by key, and remove those given as None; a complete change replaces all.
 

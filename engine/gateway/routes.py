@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from engine.gateway.core.plan import Plan
-from engine.gateway.core.route import Route
-from engine.gateway.core.tables import Rules, host_name_rules, rules_of
+from engine.gateway.core.plan import RoutePlan
+from engine.gateway.core.route import ProxyRoute
+from engine.gateway.core.tables import RouteRules, host_name_rules, rules_of
 from engine.gateway.host_ports import HostNamePorts
 from engine.gateway.proxy import Proxy
-from engine.gateway.sandbox import outside_addresses
+from engine.gateway.sandbox import gwbridge_addresses
 from engine.gateway.steering import Steering
 from engine.overlay.env import OverlayEnv
 
@@ -24,7 +24,7 @@ class ServedRoutes:
         self._proxy = proxy
         self._steering = steering
         self._ports = HostNamePorts(env)
-        self._plans: dict[str, Plan] = {}
+        self._plans: dict[str, RoutePlan] = {}
         self._with_hosts: set[str] = set()
 
     @property
@@ -36,7 +36,7 @@ class ServedRoutes:
         """Return the keys of a network's routes."""
         return [key for key, plan in self._plans.items() if plan.network_id == network_id]
 
-    async def change(self, changes: Mapping[str, Plan | None]) -> None:
+    async def change(self, changes: Mapping[str, RoutePlan | None]) -> None:
         """Set plans by key, and remove those given as None. Errors: Internal."""
         changed = {key: plan for key, plan in changes.items() if self._plans.get(key) != plan}
         if not changed:
@@ -54,7 +54,7 @@ class ServedRoutes:
         rules = {key: self._rules(key) for key in changed}
         await self._steering.change(rules | {_HOST_NAMES_KEY: self._host_name_rules()})
 
-    async def replace(self, plans: Mapping[str, Plan], *, is_complete: bool) -> None:
+    async def replace(self, plans: Mapping[str, RoutePlan], *, is_complete: bool) -> None:
         """Replace all plans and tables. Errors: Internal.
 
         Without `is_complete`, the proxy keeps the routes that it has from an earlier daemon.
@@ -78,7 +78,7 @@ class ServedRoutes:
         self._ports.release()
         await self._steering.rebuild({})
 
-    def _record(self, changes: Mapping[str, Plan | None]) -> None:
+    def _record(self, changes: Mapping[str, RoutePlan | None]) -> None:
         for key, plan in changes.items():
             self._with_hosts.discard(key)
             if plan is None:
@@ -88,18 +88,18 @@ class ServedRoutes:
             if plan.route.http.hosts:
                 self._with_hosts.add(key)
 
-    def _rules(self, key: str) -> Rules | None:
+    def _rules(self, key: str) -> RouteRules | None:
         port = self._proxy.port_of(key) if key in self._plans else 0
         return rules_of(self._plans[key], port) if port else None
 
-    def _host_name_rules(self) -> Rules | None:
+    def _host_name_rules(self) -> RouteRules | None:
         """Reserve or release ports 80 and 443, and return the rules for the reserved ones."""
         if not self._with_hosts:
             self._ports.release()
             return None
         self._ports.reserve()
-        return host_name_rules(outside_addresses(self._env), self._ports.reserved)
+        return host_name_rules(gwbridge_addresses(self._env), self._ports.reserved)
 
 
-def _route(plan: Plan | None) -> Route | None:
+def _route(plan: RoutePlan | None) -> ProxyRoute | None:
     return None if plan is None else plan.route

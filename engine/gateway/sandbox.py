@@ -8,7 +8,7 @@ from msgspec import UNSET
 from api.addresses import version_of
 from api.errors import SkepError
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from engine.gateway.core.plan import Addresses, Attachment
+from engine.gateway.core.plan import Addresses, GatewayEndpoint
 from engine.gateway.core.tables import ISOLATION, PORTS
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect
@@ -25,59 +25,59 @@ log = structlog.get_logger(__name__)
 
 def has_sandbox(env: OverlayEnv) -> bool:
     """Return whether the sandbox exists."""
-    return env.networks.store.sandbox(GATEWAY_SANDBOX) is not None
+    return env.store.sandbox(GATEWAY_SANDBOX) is not None
 
 
 def sandbox_path(env: OverlayEnv) -> str:
     """Return the path of the sandbox's namespace, whether it exists or not."""
-    return env.networks.links.namespace_path(GATEWAY_SANDBOX)
+    return env.links.namespace_path(GATEWAY_SANDBOX)
 
 
 async def ensure_sandbox(env: OverlayEnv) -> None:
     """Create the sandbox with all ports closed, or complete an existing one. Errors: SkepError."""
     tables = [ISOLATION.rebuild({})]
-    record = env.networks.store.sandbox(GATEWAY_SANDBOX)
+    record = env.store.sandbox(GATEWAY_SANDBOX)
     if record is None:
         request = SandboxRequest(
             container_id=GATEWAY_SANDBOX,
             container_name="gateway-endpoint",
             hostname=GATEWAY_SANDBOX,
             endpoints={},
-            needs_outside=True,
+            needs_gwbridge=True,
         )
         await open_sandbox(env.networks, request)
-        record = env.networks.store.sandbox(GATEWAY_SANDBOX)
+        record = env.store.sandbox(GATEWAY_SANDBOX)
         assert record is not None
         tables.append(PORTS.rebuild({}))
-    await env.balancers.run(GATEWAY_SANDBOX, sandbox_path(env), "\n".join(tables))
+    await env.nft.run(GATEWAY_SANDBOX, sandbox_path(env), "\n".join(tables))
     # An outside client may have an address in the subnet of an overlay network.
     routes = {version_of(route.gateway): route for route in default_routes(env.networks, record)}
-    by_source = {address: routes[version_of(address)] for address in outside_addresses(env)}
-    await env.networks.links.route_by_source(GATEWAY_SANDBOX, by_source)
+    by_source = {address: routes[version_of(address)] for address in gwbridge_addresses(env)}
+    await env.links.route_by_source(GATEWAY_SANDBOX, by_source)
 
 
 async def remove_sandbox(env: OverlayEnv) -> None:
     """Remove the sandbox, if it exists, and the host's flows to it. Errors: Internal."""
-    if addresses := outside_addresses(env):
+    if addresses := gwbridge_addresses(env):
         for error in (await env.flows.delete([HOST], addresses, FlowKind.STREAMS)).values():
             log.warning("network.flows_remain", place=HOST, error=error.message)
     await close_sandbox(env.networks, GATEWAY_SANDBOX)
 
 
-def outside_addresses(env: OverlayEnv) -> tuple[str, ...]:
+def gwbridge_addresses(env: OverlayEnv) -> tuple[str, ...]:
     """Return the addresses at which the host reaches the gateway."""
     endpoints = (endpoint for endpoint in _endpoints(env) if endpoint.is_hidden)
     return tuple(address for endpoint in endpoints for address in endpoint.addresses)
 
 
-def attachments(env: OverlayEnv) -> dict[str, Attachment]:
+def attachments(env: OverlayEnv) -> dict[str, GatewayEndpoint]:
     """Return the overlay networks that the sandbox is on, by id."""
-    outside = outside_addresses(env)
+    outside = gwbridge_addresses(env)
     return {
-        endpoint.network_id: Attachment(
+        endpoint.network_id: GatewayEndpoint(
             network_id=endpoint.network_id,
             node_id=env.state.node_id,
-            is_ingress=env.networks.store.get(endpoint.network_id).is_ingress,
+            is_ingress=env.store.get(endpoint.network_id).is_ingress,
             addresses=tuple(endpoint.addresses),
             outside=outside,
         )
@@ -114,12 +114,12 @@ async def join_networks(env: OverlayEnv, wanted: Addresses) -> list[str]:
                 env.networks, GATEWAY_SANDBOX, network_id, EndpointSettings(IPAMConfig=addresses)
             )
         except SkepError as error:
-            network = env.networks.store.find(network_id)
+            network = env.store.find(network_id)
             name = network_id if network is None else network.name
             problems.append(f"cannot join the network {name}: {error.message}")
     return problems
 
 
 def _endpoints(env: OverlayEnv) -> list[EndpointRecord]:
-    record = env.networks.store.sandbox(GATEWAY_SANDBOX)
+    record = env.store.sandbox(GATEWAY_SANDBOX)
     return [] if record is None else record.endpoints

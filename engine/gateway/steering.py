@@ -8,14 +8,14 @@ from collections.abc import Collection, Iterable, Mapping
 import structlog
 
 from api.errors import SkepError
-from engine.core.networks.nft_batch import removal
+from engine.core.networks.nft_batch import delete_table_text
 from engine.core.overlay.difference_lines import difference_lines
-from engine.gateway.core.tables import CLIENT, PORTS, Elements, Rules, Table, host_table
+from engine.gateway.core.tables import CLIENT, PORTS, Elements, GatewayTable, RouteRules, host_table
 from engine.gateway.sandbox import has_sandbox, sandbox_path
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST, OWN_SANDBOXES
 from engine.overlay.env import OverlayEnv
-from engine.ports.overlay import Transaction
+from engine.ports.overlay import NftTransaction
 
 log = structlog.get_logger(__name__)
 
@@ -27,13 +27,13 @@ class Steering:
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
-        self._host = host_table(env.networks.settings.current.firewall_table)
-        self._rules: dict[str, Rules] = {}
+        self._host = host_table(env.settings.current.firewall_table)
+        self._rules: dict[str, RouteRules] = {}
         # The containers whose tables follow `_rules`.
         self._clients: set[str] = set()
         self._lock = asyncio.Lock()
 
-    async def rebuild(self, rules: Mapping[str, Rules]) -> None:
+    async def rebuild(self, rules: Mapping[str, RouteRules]) -> None:
         """Replace all tables. Errors: Internal."""
         async with self._lock:
             self._rules = dict(rules)
@@ -43,7 +43,7 @@ class Steering:
             finally:
                 await self._rebuild_clients(clients(self._env))
 
-    async def change(self, changes: Mapping[str, Rules | None]) -> None:
+    async def change(self, changes: Mapping[str, RouteRules | None]) -> None:
         """Set rules by key, and remove those given as None. Errors: Internal."""
         async with self._lock:
             keys = [key for key, rules in changes.items() if self._rules.get(key) != rules]
@@ -60,7 +60,7 @@ class Steering:
         async with self._lock:
             if record.container_id in self._clients or self._client_elements(record):
                 order = self._client_rebuild(record)
-                await self._env.balancers.run(order.key, order.namespace_path, order.text)
+                await self._env.nft.run(order.key, order.namespace_path, order.text)
 
     def forget(self, container_id: str) -> None:
         """Drop the state of a container's sandbox."""
@@ -76,7 +76,7 @@ class Steering:
                 ("in its sandbox", sandbox_path(env), PORTS, _merged(r.gateway for r in rules)),
             ]
             for record in clients(env):
-                path = env.networks.links.namespace_path(record.container_id)
+                path = env.links.namespace_path(record.container_id)
                 place = f"in container {record.container_name}"
                 places.append((place, path, CLIENT, self._client_elements(record)))
             return [
@@ -85,27 +85,31 @@ class Steering:
                 for line in await self._differences(path, table, elements)
             ]
 
-    async def _differences(self, path: str, table: Table, elements: Elements) -> list[str]:
+    async def _differences(self, path: str, table: GatewayTable, elements: Elements) -> list[str]:
         wanted = {
             f"{place} {key} : {value}" if value else f"{place} {key}"
             for (place, key), value in elements.items()
         }
-        present = await self._env.balancers.elements(path, table.name, with_maps=True)
+        present = await self._env.nft.elements(path, table.name, with_maps=True)
         return difference_lines(wanted, present)
 
-    async def _change_gateway(self, before: Iterable[Rules], after: Iterable[Rules]) -> None:
+    async def _change_gateway(
+        self, before: Iterable[RouteRules], after: Iterable[RouteRules]
+    ) -> None:
         text = PORTS.change(_merged(r.gateway for r in before), _merged(r.gateway for r in after))
         if not await self._try(GATEWAY_SANDBOX, sandbox_path(self._env), text):
             await self._rebuild_gateway()
 
-    async def _change_host(self, before: Iterable[Rules], after: Iterable[Rules]) -> None:
-        if not self._env.networks.settings.current.iptables:
+    async def _change_host(self, before: Iterable[RouteRules], after: Iterable[RouteRules]) -> None:
+        if not self._env.settings.current.iptables:
             return
         text = self._host.change(_merged(r.host for r in before), _merged(r.host for r in after))
         if not await self._try(_HOST_KEY, HOST, text):
             await self._rebuild_host()
 
-    async def _change_clients(self, before: Collection[Rules], after: Collection[Rules]) -> None:
+    async def _change_clients(
+        self, before: Collection[RouteRules], after: Collection[RouteRules]
+    ) -> None:
         networks = {rules.network_id for rules in (*before, *after) if rules.client}
         if not networks:
             return
@@ -115,7 +119,7 @@ class Steering:
             if record.container_id in self._clients
             and (text := CLIENT.change(_of_client(record, before), _of_client(record, after)))
         ]
-        failed = await self._env.balancers.run_all(orders)
+        failed = await self._env.nft.run_all(orders)
         self._clients -= failed.keys()
         records = clients(self._env, networks)
         await self._rebuild_clients(r for r in records if r.container_id not in self._clients)
@@ -124,7 +128,7 @@ class Steering:
         """Run a change of a table; return False if the table must be rebuilt."""
         try:
             if text:
-                await self._env.balancers.run(key, path, text)
+                await self._env.nft.run(key, path, text)
         except SkepError as error:
             log.warning("gateway.table_rebuilt", key=key, error=error.message)
             return False
@@ -133,36 +137,40 @@ class Steering:
     async def _rebuild_gateway(self) -> None:
         if has_sandbox(self._env):
             text = PORTS.rebuild(_merged(rules.gateway for rules in self._rules.values()))
-            await self._env.balancers.run(GATEWAY_SANDBOX, sandbox_path(self._env), text)
+            await self._env.nft.run(GATEWAY_SANDBOX, sandbox_path(self._env), text)
 
     async def _rebuild_host(self) -> None:
-        is_wanted = self._rules and self._env.networks.settings.current.iptables
-        text = self._host.rebuild(self._host_elements()) if is_wanted else removal(self._host.name)
-        await self._env.balancers.run(_HOST_KEY, HOST, text)
+        is_wanted = self._rules and self._env.settings.current.iptables
+        text = (
+            self._host.rebuild(self._host_elements())
+            if is_wanted
+            else delete_table_text(self._host.name)
+        )
+        await self._env.nft.run(_HOST_KEY, HOST, text)
 
     async def _rebuild_clients(self, records: Iterable[SandboxRecord]) -> None:
         orders = [self._client_rebuild(record) for record in records]
-        failed = await self._env.balancers.run_all(orders) if orders else {}
+        failed = await self._env.nft.run_all(orders) if orders else {}
         for container_id, error in failed.items():
             self._clients.discard(container_id)
             log.warning("gateway.not_steered", container_id=container_id, error=error.message)
 
-    def _client_rebuild(self, record: SandboxRecord) -> Transaction:
+    def _client_rebuild(self, record: SandboxRecord) -> NftTransaction:
         if elements := self._client_elements(record):
             self._clients.add(record.container_id)
             return self._order(record, CLIENT.rebuild(elements))
         self._clients.discard(record.container_id)
-        return self._order(record, removal(CLIENT.name))
+        return self._order(record, delete_table_text(CLIENT.name))
 
-    def _order(self, record: SandboxRecord, text: str) -> Transaction:
-        path = self._env.networks.links.namespace_path(record.container_id)
-        return Transaction(record.container_id, path, text)
+    def _order(self, record: SandboxRecord, text: str) -> NftTransaction:
+        path = self._env.links.namespace_path(record.container_id)
+        return NftTransaction(record.container_id, path, text)
 
     def _client_elements(self, record: SandboxRecord) -> Elements:
         return _of_client(record, self._rules.values())
 
     def _host_elements(self) -> Elements:
-        if not self._env.networks.settings.current.iptables:
+        if not self._env.settings.current.iptables:
             return {}
         return _merged(rules.host for rules in self._rules.values())
 
@@ -172,7 +180,7 @@ def clients(env: OverlayEnv, networks: Collection[str] | None = None) -> list[Sa
     state = env.state
     return [
         record
-        for record in env.networks.store.all_sandboxes()
+        for record in env.store.all_sandboxes()
         if record.container_id not in OWN_SANDBOXES
         and (record.container_id in state.balances or record.container_id in state.restored)
         and any(
@@ -182,7 +190,7 @@ def clients(env: OverlayEnv, networks: Collection[str] | None = None) -> list[Sa
     ]
 
 
-def _of_client(record: SandboxRecord, all_rules: Iterable[Rules]) -> Elements:
+def _of_client(record: SandboxRecord, all_rules: Iterable[RouteRules]) -> Elements:
     networks = {endpoint.network_id for endpoint in record.endpoints}
     return _merged(rules.client for rules in all_rules if rules.network_id in networks)
 

@@ -18,15 +18,15 @@ from engine.core.networks.port_isolation import ISOLATED_GROUP
 from engine.networks.addresses import claim_addresses, with_mac
 from engine.networks.client_routes import has_other_link, masqueraded_clients
 from engine.networks.default_gateway import Gateways, gateways
-from engine.networks.dns_names import OUTSIDE
+from engine.networks.dns_names import GWBRIDGE
 from engine.networks.driver import FirewallPart, NetworkDriver
 from engine.networks.env import NetworksEnv
-from engine.networks.forwarding import let_forward
+from engine.networks.forwarding import enable_ip_forwarding
 from engine.networks.link import bridge_link
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import HOST
 from engine.ports.flows import FlowKind, TrackedFlows
-from engine.ports.network import BridgeOrder, LinkOrder
+from engine.ports.network import BridgeSpec, LinkSpec
 
 log = structlog.get_logger(__name__)
 
@@ -67,11 +67,11 @@ class BridgeDriver(NetworkDriver):
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
         """Create the bridge, and permit its traffic."""
         async with AsyncExitStack() as undo:
-            undo.push_async_callback(self._env.links.remove_bridge, bridge_order(network))
-            await self._env.links.ensure_bridge(bridge_order(network))
+            undo.push_async_callback(self._env.links.remove_bridge, bridge_spec(network))
+            await self._env.links.ensure_bridge(bridge_spec(network))
             undo.push_async_callback(self._env.firewall.remove_network, network_rules(network))
             await self._env.firewall.add_network(network_rules(network))
-            await let_forward(self._env, ipv6=network.ipv6)
+            await enable_ip_forwarding(self._env, ipv6=network.ipv6)
             undo.pop_all()
         return network
 
@@ -79,13 +79,13 @@ class BridgeDriver(NetworkDriver):
         """Remove the bridge and its rules."""
         async with AsyncExitStack() as steps:
             steps.push_async_callback(self._env.firewall.remove_network, network_rules(network))
-            await self._env.links.remove_bridge(bridge_order(network))
+            await self._env.links.remove_bridge(bridge_spec(network))
 
     def address(self, network: NetworkRecord, asked: EndpointSettings) -> EndpointSettings:
         """Return an endpoint with addresses of the network's subnets."""
         return with_mac(claim_addresses(self._env.store, network, asked))
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkOrder:
+    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
         """Return the link to the bridge."""
         order = bridge_link(network, endpoint, chosen)
         if network.icc or not self._env.firewall.isolates_ports:
@@ -97,19 +97,21 @@ class BridgeDriver(NetworkDriver):
         if not network.icc:
             await self._env.firewall.isolate_ports()
 
-    async def follow(self, sandbox: SandboxRecord) -> None:
+    async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
         """Let the sandbox's answers reach outside clients from the subnets of its networks."""
         # The route to a container must exist before the container sends anything.
-        if any(endpoint.network_name == OUTSIDE for endpoint in sandbox.endpoints):
-            await narrow_outside_routes(self._env)
+        if any(endpoint.network_name == GWBRIDGE for endpoint in sandbox.endpoints):
+            await narrow_gwbridge_routes(self._env)
         if len(sandbox.endpoints) > 1 and has_other_link(self._env, sandbox):
             await self._env.firewall.masquerade_clients(masqueraded_clients(self._env))
 
-    async def left(self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]) -> None:
-        """Undo `follow`, and delete flows to published UDP ports: the addresses may be reused."""
+    async def after_leave(
+        self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
+    ) -> None:
+        """Undo `sync_sandbox`, and delete flows to published UDP ports: addresses get reused."""
         if self._env.firewall.isolates_ports and not _has_isolated_ports(self._env):
             await self._env.firewall.end_isolation()
-        await self.follow(sandbox)
+        await self.sync_sandbox(sandbox)
         addresses = [address for each in endpoints for address in each.addresses]
         if not addresses or all(each.protocol != "udp" for each in sandbox.publications):
             return
@@ -120,12 +122,12 @@ class BridgeDriver(NetworkDriver):
     async def restore(self, kept: Sequence[SandboxRecord]) -> FirewallPart:
         """Create missing bridges, and remove links without a sandbox."""
         bridges = [network for network in self._env.store.all() if network.bridge]
-        await let_forward(self._env, ipv6=any(each.ipv6 for each in bridges))
+        await enable_ip_forwarding(self._env, ipv6=any(each.ipv6 for each in bridges))
         for network in bridges:
-            await self._env.links.ensure_bridge(bridge_order(network))
+            await self._env.links.ensure_bridge(bridge_spec(network))
         if _has_isolated_ports(self._env):
             await self._env.firewall.isolate_ports()
-        await narrow_outside_routes(self._env)
+        await narrow_gwbridge_routes(self._env)
         await self._env.firewall.masquerade_clients(masqueraded_clients(self._env))
         ours = {endpoint.link for record in kept for endpoint in record.endpoints}
         for network in bridges:
@@ -136,7 +138,7 @@ class BridgeDriver(NetworkDriver):
                     log.info("network.link_removed", link=name)
         return FirewallPart([network_rules(each) for each in bridges])
 
-    async def mend(
+    async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
         """Connect the host's end of a link again, or create a new link."""
@@ -164,9 +166,9 @@ def _has_isolated_ports(env: NetworksEnv) -> bool:
     )
 
 
-async def narrow_outside_routes(env: NetworksEnv) -> None:
+async def narrow_gwbridge_routes(env: NetworksEnv) -> None:
     """Route only the containers' addresses to `docker_gwbridge`. Errors: Internal."""
-    network = env.store.find(OUTSIDE)
+    network = env.store.find(GWBRIDGE)
     if network is None or not network.bridge:
         return
     addresses = [
@@ -175,20 +177,20 @@ async def narrow_outside_routes(env: NetworksEnv) -> None:
         for endpoint in sandbox.endpoints
         if endpoint.network_id == network.id and endpoint.settings.IPAddress
     ]
-    await env.links.narrow_routes(bridge_order(network), addresses)
+    await env.links.narrow_routes(bridge_spec(network), addresses)
 
 
-async def widen_outside_routes(env: NetworksEnv) -> None:
+async def widen_gwbridge_routes(env: NetworksEnv) -> None:
     """Route the whole subnet to `docker_gwbridge` again. Errors: Internal.
 
     The next daemon may be of an earlier release, which adds no routes for its containers.
     """
-    network = env.store.find(OUTSIDE)
+    network = env.store.find(GWBRIDGE)
     if network is not None and network.bridge:
-        await env.links.narrow_routes(bridge_order(network), ())
+        await env.links.narrow_routes(bridge_spec(network), ())
 
 
-def bridge_order(network: NetworkRecord) -> BridgeOrder:
+def bridge_spec(network: NetworkRecord) -> BridgeSpec:
     """Return the bridge, with the gateways as its addresses if these belong to the host."""
     others = {*network.isolated, *([4] if network.inhibit_ipv4 else [])}
     addresses = tuple(
@@ -197,7 +199,7 @@ def bridge_order(network: NetworkRecord) -> BridgeOrder:
         if each.gateway and ip_network(each.subnet).version not in others
     )
     mac = mac_from(bytes.fromhex(network.id[:8]))
-    return BridgeOrder(name=network.bridge, mac=mac, addresses=addresses, mtu=network.mtu)
+    return BridgeSpec(name=network.bridge, mac=mac, addresses=addresses, mtu=network.mtu)
 
 
 def network_rules(network: NetworkRecord) -> NetworkRules:

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from engine.networks.bridge import BridgeDriver
 from engine.networks.env import NetworksEnv
-from engine.networks.host_and_none import BareDriver, HostNetwork, NoneNetwork
-from engine.networks.macvlan import ChildDriver
+from engine.networks.host_and_none import HostNetwork, NoEndpointDriver, NoneNetwork
+from engine.networks.macvlan import SubinterfaceDriver
 from engine.ports.flows import TrackedFlows
 
 
-def add_built_in(env: NetworksEnv, flows: TrackedFlows) -> None:
+def add_builtin_drivers(env: NetworksEnv, flows: TrackedFlows) -> None:
     """Add the drivers of bridge, macvlan, ipvlan, host and none."""
     env.drivers.add("bridge", BridgeDriver(env, flows))
-    env.drivers.add("macvlan", ChildDriver(env, "macvlan"))
-    env.drivers.add("ipvlan", ChildDriver(env, "ipvlan"))
-    env.drivers.add("host", BareDriver(HostNetwork))
-    env.drivers.add("null", BareDriver(NoneNetwork))
+    env.drivers.add("macvlan", SubinterfaceDriver(env, "macvlan"))
+    env.drivers.add("ipvlan", SubinterfaceDriver(env, "ipvlan"))
+    env.drivers.add("host", NoEndpointDriver(HostNetwork))
+    env.drivers.add("null", NoEndpointDriver(NoneNetwork))

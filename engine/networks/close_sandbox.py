@@ -21,7 +21,7 @@ def leave_networks(env: NetworksEnv, container_id: str) -> None:
     record = env.store.sandbox(container_id)
     if record is None or record.is_left:
         return
-    env.store.hold(replace(record, is_left=True))
+    env.store.register(replace(record, is_left=True))
     for endpoint in record.endpoints:
         publish_event(env, "disconnect", endpoint, container_id)
 
@@ -41,7 +41,7 @@ async def close_sandbox(env: NetworksEnv, container_id: str) -> None:
     release_ports(env, record.publications)
     env.name_servers.close(container_id)
     env.drivers.leave(record)
-    env.store.let_go(container_id)
+    env.store.unregister(container_id)
     env.store.begin_close()
     try:
         await _dismantle(env, record)
@@ -56,7 +56,7 @@ async def _dismantle(env: NetworksEnv, record: SandboxRecord) -> None:
     links = [each.link for each in record.endpoints if each.link]
     async with env.store.lock(container_id), AsyncExitStack() as steps:
         # These steps run in reverse order, each even if others fail.
-        steps.push_async_callback(env.store.forget, container_id)
-        steps.push_async_callback(env.drivers.left, record, record.endpoints)
+        steps.push_async_callback(env.store.delete_record, container_id)
+        steps.push_async_callback(env.drivers.after_leave, record, record.endpoints)
         steps.push_async_callback(env.links.close_namespace, container_id, links)
-        steps.push_async_callback(env.firewall.withdraw, record.publications)
+        steps.push_async_callback(env.firewall.unpublish, record.publications)

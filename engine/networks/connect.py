@@ -7,13 +7,13 @@ from contextlib import AsyncExitStack
 from api.errors import AmbiguousPrefix, Conflict, Forbidden, NoSuchNetwork
 from api.types.networks import EndpointSettings
 from engine.core.networks.network_options import interface_names
-from engine.networks.endpoint import Guest, make_endpoint, release_endpoint
+from engine.networks.endpoint import EndpointOwner, create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
 from engine.networks.open_sandbox import sandbox_of, without_state
-from engine.networks.overlap import check_apart
+from engine.networks.overlap import check_no_overlap
 from engine.networks.publish import release_ports
-from engine.networks.reconfigure import enforce, reshaped
+from engine.networks.reconfigure import apply_routes_and_ports, with_endpoints
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.resolver import needs_resolver, open_resolver
 from engine.networks.sandbox import Sandbox
@@ -46,13 +46,13 @@ async def connect(
     """Connect a running container to a network; return its new sandbox.
 
     After a failure, nothing has changed. DNS works at once in both directions.
-    Errors:  NoSuchNetwork, NoSandbox, EndpointExists, AlreadyAttached, those of `make_endpoint`,
+    Errors:  NoSuchNetwork, NoSandbox, EndpointExists, AlreadyAttached, those of `create_endpoint`,
              PublishingFailed, Internal.
     """
-    present = sandbox_or_refuse(env, container_id)
+    present = require_sandbox(env, container_id)
     names = present.container_name, present.hostname
     # Check this before requesting an address, which would replace that of the existing endpoint.
-    _refuse_second(present, env.store.find(ref))
+    _check_not_connected(present, env.store.find(ref))
     async with (
         env.drivers.reserve(container_id, names, {ref: asked}) as placed,
         env.store.lock(container_id),
@@ -60,22 +60,22 @@ async def connect(
     ):
         ((ref, asked),) = placed.items()
         network = env.store.get(ref)
-        before = sandbox_or_refuse(env, container_id)
-        _refuse_second(before, network)
-        check_apart([*(env.store.get(each.network_id) for each in before.endpoints), network])
-        guest = Guest(container_id, before.container_name, before.hostname)
+        before = require_sandbox(env, container_id)
+        _check_not_connected(before, network)
+        check_no_overlap([*(env.store.get(each.network_id) for each in before.endpoints), network])
+        owner = EndpointOwner(container_id, before.container_name, before.hostname)
         taken = [each.name for each in before.endpoints]
         (name,) = interface_names([(network.prefix, asked.DriverOpts or {})], taken)
-        endpoint = await make_endpoint(env, network, guest, name, without_state(asked))
+        endpoint = await create_endpoint(env, network, owner, name, without_state(asked))
         undo.callback(release_endpoint, env, endpoint)
-        after = reshaped(env, before, [*before.endpoints, endpoint])
+        after = with_endpoints(env, before, [*before.endpoints, endpoint])
         fresh = [each for each in after.publications if not before.publications]
         undo.callback(release_ports, env, fresh)
         # Runs after the endpoint was removed from the store.
-        undo.push_async_callback(env.drivers.left, after, [endpoint])
+        undo.push_async_callback(env.drivers.after_leave, after, [endpoint])
         # Store this in memory first, so that the network counts as used before the first wait.
-        env.store.hold(after)
-        undo.callback(env.store.hold, before)
+        env.store.register(after)
+        undo.callback(env.store.register, before)
         undo.push_async_callback(env.store.save, before)
         await env.store.save(after)
         driver = env.drivers.of(network)
@@ -83,9 +83,9 @@ async def connect(
         order = driver.link(network, endpoint, {})
         undo.push_async_callback(env.links.unplug, container_id, order)
         await env.links.attach(container_id, order)
-        undo.push_async_callback(enforce, env, after, before)
-        await enforce(env, before, after)
-        await env.drivers.follow(after)
+        undo.push_async_callback(apply_routes_and_ports, env, after, before)
+        await apply_routes_and_ports(env, before, after)
+        await env.drivers.sync_sandbox(after)
         if not needs_resolver(before):
             await open_resolver(env, after)
         undo.pop_all()
@@ -93,7 +93,7 @@ async def connect(
     return sandbox_of(env, after)
 
 
-async def know_network(env: NetworksEnv, container_id: str, name: str, ref: str) -> None:
+async def ensure_network_known(env: NetworksEnv, container_id: str, name: str, ref: str) -> None:
     """Make sure that the engine knows a network that a container will join, if it exists.
 
     A stopped container gets its addresses with its next start.
@@ -106,14 +106,14 @@ async def know_network(env: NetworksEnv, container_id: str, name: str, ref: str)
             pass
 
 
-def _refuse_second(record: SandboxRecord, network: NetworkRecord | None) -> None:
+def _check_not_connected(record: SandboxRecord, network: NetworkRecord | None) -> None:
     if network is not None and any(each.network_id == network.id for each in record.endpoints):
         if network.overlay is not None:
             raise AlreadyAttached(record.container_name, network.name)
         raise EndpointExists(record.container_name, network.name)
 
 
-def sandbox_or_refuse(env: NetworksEnv, container_id: str) -> SandboxRecord:
+def require_sandbox(env: NetworksEnv, container_id: str) -> SandboxRecord:
     """Return the sandbox of a container. Errors: NoSandbox."""
     record = env.store.sandbox(container_id)
     if record is None:

@@ -38,7 +38,7 @@ async def create(env: NetworksEnv, wanted: NetworkCreateRequest) -> NetworkCreat
              PoolsExhausted, ConfigurationMissing, BadConfiguration, Internal; those of the driver.
     """
     _check(wanted)
-    async with env.store.change, AsyncExitStack() as undo:
+    async with env.store.change_lock, AsyncExitStack() as undo:
         if env.store.has_name(wanted.Name):
             raise NetworkExists(wanted.Name)
         if wanted.ConfigOnly:

@@ -6,13 +6,13 @@ from contextlib import AsyncExitStack
 
 from api.errors import Internal
 from engine.core.networks.firewall import Publication
-from engine.networks.connect import sandbox_or_refuse
+from engine.networks.connect import require_sandbox
 from engine.networks.endpoint import release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
 from engine.networks.open_sandbox import sandbox_of
 from engine.networks.publish import release_ports
-from engine.networks.reconfigure import enforce, reshaped
+from engine.networks.reconfigure import apply_routes_and_ports, with_endpoints
 from engine.networks.record import SandboxRecord
 from engine.networks.resolver import needs_resolver
 from engine.networks.sandbox import Sandbox
@@ -34,25 +34,25 @@ async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
     """
     async with env.store.lock(container_id):
         network = env.store.get(ref)
-        before = sandbox_or_refuse(env, container_id)
+        before = require_sandbox(env, container_id)
         leaving = [each for each in before.endpoints if each.network_id == network.id]
         if not leaving:
             raise NotConnected(container_id, network.name)
         endpoint = leaving[0]
         staying = [each for each in before.endpoints if each.network_id != network.id]
-        after = reshaped(env, before, staying)
-        env.store.hold(after)
+        after = with_endpoints(env, before, staying)
+        env.store.register(after)
         if not needs_resolver(after):
             env.name_servers.close(container_id)
         async with AsyncExitStack() as steps:
             # These steps run in reverse order, each even if others fail.
-            steps.push_async_callback(env.drivers.left, before, [endpoint])
+            steps.push_async_callback(env.drivers.after_leave, before, [endpoint])
             steps.callback(release_endpoint, env, endpoint)
             steps.callback(release_ports, env, _given_up(before, after))
             # Save this before another container can get the address.
             steps.push_async_callback(env.store.save, after)
-            steps.push_async_callback(enforce, env, before, after)
-            steps.push_async_callback(env.drivers.follow, after)
+            steps.push_async_callback(apply_routes_and_ports, env, before, after)
+            steps.push_async_callback(env.drivers.sync_sandbox, after)
             order = env.drivers.of(network).link(network, endpoint, {})
             steps.push_async_callback(env.links.unplug, container_id, order)
     publish_event(env, "disconnect", endpoint, container_id)

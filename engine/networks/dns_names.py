@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from api.ids import short_id
-from engine.core.networks.dns import Entry, View
+from engine.core.networks.dns import DnsEntry, DnsView
 from engine.networks.default_gateway import by_priority
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
 
 DEFAULT_BRIDGE = "bridge"
-OUTSIDE = "docker_gwbridge"
+GWBRIDGE = "docker_gwbridge"
 
 
 def dns_names(
@@ -22,12 +22,12 @@ def dns_names(
     return list(dict.fromkeys(each for each in names if each))
 
 
-def entries_of(record: SandboxRecord) -> dict[str, Entry]:
+def entries_of(record: SandboxRecord) -> dict[str, DnsEntry]:
     """Return a sandbox's names and addresses, by network id; the default bridge has none."""
     if record.container_id == GATEWAY_SANDBOX:
         return {}  # its names could hide those of a service
     return {
-        each.network_id: Entry(
+        each.network_id: DnsEntry(
             names=tuple(each.settings.DNSNames),
             ipv4=each.settings.IPAddress,
             ipv6=each.settings.GlobalIPv6Address,
@@ -37,7 +37,7 @@ def entries_of(record: SandboxRecord) -> dict[str, Entry]:
     }
 
 
-def view_of(record: SandboxRecord, networks: Mapping[str, NetworkRecord]) -> View:
+def view_of(record: SandboxRecord, networks: Mapping[str, NetworkRecord]) -> DnsView:
     """Return the names that the container of a sandbox may look up."""
     pairs = [
         (networks[each.network_id], each)
@@ -52,11 +52,11 @@ def view_of(record: SandboxRecord, networks: Mapping[str, NetworkRecord]) -> Vie
         for link in endpoint.settings.Links or []:
             target, _, alias = link.partition(":")
             links[(alias or target).lower()] = target.lower()
-    return View(
+    return DnsView(
         networks=tuple((network.id, network.name) for network, _ in by_priority(pairs)),
         subnets=tuple(subnet.subnet for network, _ in pairs for subnet in network.subnets),
         links=links,
-        may_ask_outside=any(
+        may_forward=any(
             each.network_id in networks and not networks[each.network_id].internal
             for each in record.endpoints
         ),

@@ -11,7 +11,7 @@ from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.network_options import NetworkOptions, NoSuchNetworkDriver
 from engine.networks.default_gateway import Gateways
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
-from engine.ports.network import LinkOrder
+from engine.ports.network import LinkSpec
 
 
 class FirewallPart(NamedTuple):
@@ -26,12 +26,12 @@ class NetworkDriver(Protocol):
 
     The engine manages records, containers' namespaces, DNS names and published ports; a driver
     manages the networks and their links. `has_host_end` means that a link has an end outside the
-    container, `is_closed` that its networks have no way out, so that a container needs another
+    container, `needs_gwbridge` that its networks have no way out, so that a container needs another
     endpoint for that.
     """
 
     has_host_end: bool = False
-    is_closed: bool = False
+    needs_gwbridge: bool = False
 
     def options(self, wanted: NetworkCreateRequest, network_id: str) -> NetworkOptions:
         """Return the options of a new network, including defaults.
@@ -77,18 +77,18 @@ class NetworkDriver(Protocol):
         """
         ...
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkOrder:
+    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
         """Return an endpoint's link for the kernel, with its routes."""
         ...
 
     async def join(self, network: NetworkRecord) -> None:
         """Prepare a network for the links of a sandbox that is already in the store.
 
-        `left` reverses it. Errors: Internal.
+        `after_leave` reverses it. Errors: Internal.
         """
         del network
 
-    async def follow(self, sandbox: SandboxRecord) -> None:
+    async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
         """Update an open sandbox to its present networks. Errors: Internal."""
         del sandbox
 
@@ -96,7 +96,9 @@ class NetworkDriver(Protocol):
         """Release what a closing sandbox no longer needs: other containers may wait for it."""
         del sandbox
 
-    async def left(self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]) -> None:
+    async def after_leave(
+        self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
+    ) -> None:
         """Clean up after endpoints that are gone from kernel and store.
 
         `sandbox` is its state with them. Errors: Internal.
@@ -111,7 +113,7 @@ class NetworkDriver(Protocol):
         del kept
         return FirewallPart()
 
-    async def mend(
+    async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
         """After a daemon start, repair a running container's link; return False if it is intact.

@@ -49,21 +49,23 @@ class Drivers:
                 asked = await stack.enter_async_context(driver.reserve(container_id, names, asked))
             yield asked
 
-    async def follow(self, sandbox: SandboxRecord) -> None:
+    async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
         """Update an open sandbox to its present networks. Errors: Internal."""
         for driver in self.all():
-            await driver.follow(sandbox)
+            await driver.sync_sandbox(sandbox)
 
     def leave(self, sandbox: SandboxRecord) -> None:
         """Release what a closing sandbox no longer needs: other containers may wait for it."""
         for driver in self.all():
             driver.leave(sandbox)
 
-    async def left(self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]) -> None:
+    async def after_leave(
+        self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
+    ) -> None:
         """Clean up after endpoints that are gone from kernel and store.
 
         All drivers are called, even if one fails. Errors: Internal.
         """
         async with AsyncExitStack() as steps:
             for driver in self.all():
-                steps.push_async_callback(driver.left, sandbox, endpoints)
+                steps.push_async_callback(driver.after_leave, sandbox, endpoints)

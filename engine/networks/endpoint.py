@@ -41,7 +41,7 @@ class AliasesNeedNames(InvalidArgument):
 
 
 @dataclass(frozen=True, slots=True)
-class Guest:
+class EndpointOwner:
     """The container of an endpoint."""
 
     container_id: str
@@ -49,8 +49,12 @@ class Guest:
     hostname: str
 
 
-async def make_endpoint(
-    env: NetworksEnv, network: NetworkRecord, guest: Guest, name: str, asked: EndpointSettings
+async def create_endpoint(
+    env: NetworksEnv,
+    network: NetworkRecord,
+    owner: EndpointOwner,
+    name: str,
+    asked: EndpointSettings,
 ) -> EndpointRecord:
     """Return an endpoint with its own addresses; `release_endpoint` releases them.
 
@@ -61,14 +65,16 @@ async def make_endpoint(
     """
     while True:
         try:
-            return _make(env, network, guest, name, asked)
+            return _create(env, network, owner, name, asked)
         except (AddressTaken, SubnetFull):
-            if not await env.store.next_freed():
+            if not await env.store.wait_for_release():
                 raise
 
 
-def check_wishes(env: NetworksEnv, network: NetworkRecord, asked: EndpointSettings) -> None:
-    """Refuse endpoint settings that no start could fulfil. Errors: those of `make_endpoint`."""
+def check_endpoint_settings(
+    env: NetworksEnv, network: NetworkRecord, asked: EndpointSettings
+) -> None:
+    """Refuse endpoint settings that no start could fulfil. Errors: those of `create_endpoint`."""
     if network.configuration is not None:
         raise ConfigurationOnly
     if network.name == DEFAULT_BRIDGE and asked.Aliases:
@@ -101,17 +107,21 @@ def claim_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:
             subnet.claim(address)
 
 
-def _make(
-    env: NetworksEnv, network: NetworkRecord, guest: Guest, name: str, asked: EndpointSettings
+def _create(
+    env: NetworksEnv,
+    network: NetworkRecord,
+    owner: EndpointOwner,
+    name: str,
+    asked: EndpointSettings,
 ) -> EndpointRecord:
-    check_wishes(env, network, asked)
+    check_endpoint_settings(env, network, asked)
     driver = env.drivers.of(network)
     settings = driver.address(network, replace(asked, NetworkID=network.id, EndpointID=new_id()))
-    names = dns_names(guest.container_id, guest.name, guest.hostname, asked.Aliases or [])
+    names = dns_names(owner.container_id, owner.name, owner.hostname, asked.Aliases or [])
     return EndpointRecord(
         network_id=network.id,
         network_name=env.store.reference(network),
-        link=host_link_name(guest.container_id, network.id) if driver.has_host_end else "",
+        link=host_link_name(owner.container_id, network.id) if driver.has_host_end else "",
         name=name,
         settings=replace(settings, DNSNames=None if network.name == DEFAULT_BRIDGE else names),
     )

@@ -9,7 +9,7 @@ from engine.networks.env import NetworksEnv
 log = structlog.get_logger(__name__)
 
 
-async def let_forward(env: NetworksEnv, *, ipv6: bool) -> None:
+async def enable_ip_forwarding(env: NetworksEnv, *, ipv6: bool) -> None:
     """Enable IP forwarding, unless the settings leave it to the host; guard the host's networks.
 
     Without rules in the host's firewall they are not guarded, as with Docker.
@@ -20,17 +20,17 @@ async def let_forward(env: NetworksEnv, *, ipv6: bool) -> None:
     if not settings.ip_forward:
         return
     if settings.ip_forward_no_drop:
-        await env.firewall.open_router()
+        await env.firewall.allow_routing()
     else:
         for version in settings.firewall_families & {4, 6 if ipv6 else 4}:
             if not await env.links.is_forwarding(version):
-                await _close(env, version)
+                await _block_routing(env, version)
     await env.links.enable_forwarding(ipv6=ipv6)
 
 
-async def _close(env: NetworksEnv, version: int) -> None:
+async def _block_routing(env: NetworksEnv, version: int) -> None:
     ours = {network.bridge for network in env.store.all()}
-    await env.firewall.close_router(version, await env.links.virtual_uplinks() - ours)
+    await env.firewall.block_routing(version, await env.links.virtual_uplinks() - ours)
     log.info(
         "network.router_closed",
         version=version,

@@ -7,7 +7,7 @@ from api.types.networks import EndpointSettings
 from engine.networks.default_gateway import Gateways
 from engine.networks.driver import NetworkDriver
 from engine.networks.record import EndpointRecord, NetworkRecord
-from engine.ports.network import LinkOrder
+from engine.ports.network import LinkSpec
 
 
 class HostNetwork(InvalidArgument):
@@ -29,7 +29,7 @@ class NoneNetwork(InvalidArgument):
         )
 
 
-class BareDriver(NetworkDriver):
+class NoEndpointDriver(NetworkDriver):
     """Serves networks without endpoints; `refusal` is the error for containers that request one."""
 
     def __init__(self, refusal: type[HostNetwork | NoneNetwork]) -> None:
@@ -43,6 +43,6 @@ class BareDriver(NetworkDriver):
         """Refuse every endpoint. Errors: HostNetwork, NoneNetwork."""
         raise self._refusal
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkOrder:
+    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
         """Refuse every endpoint. Errors: HostNetwork, NoneNetwork."""
         raise self._refusal

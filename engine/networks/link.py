@@ -5,10 +5,10 @@ from __future__ import annotations
 from engine.core.runtime.sysctls import endpoint_sysctls
 from engine.networks.default_gateway import Gateways
 from engine.networks.record import EndpointRecord, NetworkRecord
-from engine.ports.network import LinkOrder
+from engine.ports.network import LinkSpec
 
 
-def bridge_link(network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkOrder:
+def bridge_link(network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
     """Return the link to a network's bridge, with the default routes that `chosen` gives it."""
     settings = endpoint.settings
     addresses, gateways = [], []
@@ -18,7 +18,7 @@ def bridge_link(network: NetworkRecord, endpoint: EndpointRecord, chosen: Gatewa
     if settings.GlobalIPv6Address:
         addresses.append(f"{settings.GlobalIPv6Address}/{settings.GlobalIPv6PrefixLen}")
         gateways.append(settings.IPv6Gateway if _is_chosen(chosen, 6, endpoint) else "")
-    return LinkOrder(
+    return LinkSpec(
         host_name=endpoint.link,
         bridge=network.bridge,
         name=endpoint.name,

@@ -17,7 +17,7 @@ from engine.networks.driver import FirewallPart, NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.link import bridge_link
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
-from engine.ports.network import LinkOrder
+from engine.ports.network import LinkSpec
 
 log = structlog.get_logger(__name__)
 
@@ -29,7 +29,7 @@ class ParentTaken(Forbidden):
         super().__init__(f"network {network} is already using parent interface {parent}")
 
 
-class ChildDriver(NetworkDriver):
+class SubinterfaceDriver(NetworkDriver):
     """Serves the networks of one kind, "macvlan" or "ipvlan"."""
 
     def __init__(self, env: NetworksEnv, kind: str) -> None:
@@ -62,7 +62,7 @@ class ChildDriver(NetworkDriver):
         settings = with_mac(claim_addresses(self._env.store, network, asked))
         return replace(settings, MacAddress="") if self._kind == "ipvlan" else settings
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkOrder:
+    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
         """Return the order for a child of the parent interface."""
         order = bridge_link(network, endpoint, chosen)
         return dataclasses.replace(order, kind=self._kind, parent=network.parent, mode=network.mode)

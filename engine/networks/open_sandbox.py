@@ -12,20 +12,20 @@ from typing import Any
 import msgspec
 
 from api.errors import SkepError
-from engine.core.networks.bindings import Wanted, wanted_ports
+from engine.core.networks.bindings import PortRequest, parse_port_requests
 from engine.core.networks.firewall import Publication
 from engine.core.networks.network_options import interface_names
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.default_gateway import Gateways, gateways, publishing
-from engine.networks.endpoint import Guest, make_endpoint, release_endpoint
+from engine.networks.endpoint import EndpointOwner, create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
-from engine.networks.gateway_bridge import needs_outside, outside_endpoint, outside_network
-from engine.networks.overlap import check_apart
+from engine.networks.gateway_bridge import create_gwbridge_endpoint, ensure_gwbridge, needs_gwbridge
+from engine.networks.overlap import check_no_overlap
 from engine.networks.publish import (
     PublishingFailed,
     forward_ports,
-    ports_shown,
+    port_map,
     release_ports,
     reserve_ports,
 )
@@ -42,23 +42,25 @@ async def open_sandbox(env: NetworksEnv, request: SandboxRequest) -> Sandbox:
     A failure or cancellation leaves nothing.
     Errors:  NoSuchNetwork, InvalidArgument, PublishingFailed, Internal.
     """
-    wanted = wanted_ports(request.port_bindings, request.exposed, publish_all=request.publish_all)
+    wanted = parse_port_requests(
+        request.port_bindings, request.exposed, publish_all=request.publish_all
+    )
     names = request.container_name, request.hostname
     async with env.drivers.reserve(request.container_id, names, request.endpoints) as asked:
         return await _open(env, replace(request, endpoints=asked), wanted)
 
 
-async def _open(env: NetworksEnv, request: SandboxRequest, wanted: list[Wanted]) -> Sandbox:
+async def _open(env: NetworksEnv, request: SandboxRequest, wanted: list[PortRequest]) -> Sandbox:
     networks = [env.store.get(ref) for ref in request.endpoints]
     if env.store.sandbox(request.container_id) is not None:
         await close_sandbox(env, request.container_id)
     async with env.store.lock(request.container_id), AsyncExitStack() as undo:
-        if request.needs_outside or needs_outside(env, networks):
-            networks.append(await outside_network(env))
-        check_apart(networks)
+        if request.needs_gwbridge or needs_gwbridge(env, networks):
+            networks.append(await ensure_gwbridge(env))
+        check_no_overlap(networks)
         endpoints = await _endpoints(env, request, networks, undo)
         chosen = gateways(list(zip(networks, endpoints, strict=True)))
-        publications = publish_at(env, request.container_name, wanted, chosen)
+        publications = reserve_publications(env, request.container_name, wanted, chosen)
         undo.callback(release_ports, env, publications)
         record = SandboxRecord(
             container_id=request.container_id,
@@ -66,21 +68,21 @@ async def _open(env: NetworksEnv, request: SandboxRequest, wanted: list[Wanted])
             hostname=request.hostname,
             endpoints=endpoints,
             publications=publications,
-            ports=ports_shown(request.exposed, publications) if endpoints else {},
-            wanted=wanted,
+            ports=port_map(request.exposed, publications) if endpoints else {},
+            port_requests=wanted,
             exposed=sorted(request.exposed),
             nameservers=list(request.nameservers),
         )
         # Runs after the sandbox is released.
-        undo.push_async_callback(env.drivers.left, record, endpoints)
-        env.store.hold(record)
-        undo.callback(env.store.let_go, request.container_id)
+        undo.push_async_callback(env.drivers.after_leave, record, endpoints)
+        env.store.register(record)
+        undo.callback(env.store.unregister, request.container_id)
         for network in networks:
             await env.drivers.of(network).join(network)
         await _make(env, networks, record, request.owner, undo)
         forward_ports(env, publications)
         undo.callback(env.drivers.leave, record)
-        await env.drivers.follow(record)
+        await env.drivers.sync_sandbox(record)
         await open_resolver(env, record)
         undo.pop_all()
     for endpoint in record.endpoints:
@@ -100,8 +102,8 @@ def sandbox_of(env: NetworksEnv, record: SandboxRecord) -> Sandbox:
     )
 
 
-def publish_at(
-    env: NetworksEnv, container_name: str, wanted: list[Wanted], chosen: Gateways
+def reserve_publications(
+    env: NetworksEnv, container_name: str, wanted: list[PortRequest], chosen: Gateways
 ) -> list[Publication]:
     """Reserve host ports for a container; none where no network can publish.
 
@@ -125,7 +127,7 @@ async def _endpoints(
     undo: AsyncExitStack,
 ) -> list[EndpointRecord]:
     endpoints: list[EndpointRecord] = []
-    guest = Guest(request.container_id, request.container_name, request.hostname)
+    owner = EndpointOwner(request.container_id, request.container_name, request.hostname)
     # The last network may be the engine's own choice: the way to the outside.
     pairs = list(zip_longest(networks, request.endpoints.values()))
     names = interface_names(
@@ -133,9 +135,9 @@ async def _endpoints(
     )
     for (network, asked), name in zip(pairs, names, strict=True):
         if asked is not None:
-            endpoint = await make_endpoint(env, network, guest, name, without_state(asked))
+            endpoint = await create_endpoint(env, network, owner, name, without_state(asked))
         else:
-            endpoint = await outside_endpoint(env, network, guest, name)
+            endpoint = await create_gwbridge_endpoint(env, network, owner, name)
         undo.callback(release_endpoint, env, endpoint)
         endpoints.append(endpoint)
     return endpoints
@@ -165,9 +167,9 @@ async def _make(
     chosen = gateways(pairs)
     links = [env.drivers.of(network).link(network, each, chosen) for network, each in pairs]
     names = [each.link for each in record.endpoints if each.link]
-    undo.push_async_callback(env.store.forget, container_id)
+    undo.push_async_callback(env.store.delete_record, container_id)
     undo.push_async_callback(env.links.close_namespace, container_id, names)
-    undo.push_async_callback(env.firewall.withdraw, record.publications)
+    undo.push_async_callback(env.firewall.unpublish, record.publications)
     await _together(
         env.store.save(record),
         env.links.open_namespace(container_id, links, owner),

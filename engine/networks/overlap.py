@@ -14,7 +14,7 @@ from api.errors import Forbidden
 from engine.networks.record import LOCAL, NetworkRecord
 
 
-class SubnetsMeet(Forbidden):
+class SubnetsOverlap(Forbidden):
     """Two networks of a container have common addresses."""
 
     def __init__(self, network: str, subnet: str, other: str, other_subnet: str) -> None:
@@ -24,12 +24,12 @@ class SubnetsMeet(Forbidden):
         )
 
 
-def check_apart(networks: Iterable[NetworkRecord]) -> None:
-    """Refuse networks of one container whose subnets overlap. Errors: SubnetsMeet."""
+def check_no_overlap(networks: Iterable[NetworkRecord]) -> None:
+    """Refuse networks of one container whose subnets overlap. Errors: SubnetsOverlap."""
     for other, network in combinations(networks, 2):
         if other.scope == network.scope == LOCAL:
             continue
         for subnet in network.subnets:
             for present in other.subnets:
                 if overlaps(subnet.subnet, [present.subnet]):
-                    raise SubnetsMeet(network.name, subnet.subnet, other.name, present.subnet)
+                    raise SubnetsOverlap(network.name, subnet.subnet, other.name, present.subnet)

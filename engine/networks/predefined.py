@@ -9,7 +9,7 @@ import msgspec
 from api.addresses import first_address, free_subnet, overlaps
 from api.errors import InvalidArgument
 from api.node_networks import NODE_NETWORKS
-from engine.networks.bridge import bridge_order
+from engine.networks.bridge import bridge_spec
 from engine.networks.env import NetworksEnv
 from engine.networks.record import ROUTERS, NetworkRecord, SubnetRecord
 from engine.networks.subnets import free
@@ -45,7 +45,7 @@ async def ensure_predefined(env: NetworksEnv) -> None:
 
 async def _drop_default_bridge(env: NetworksEnv, known: NetworkRecord) -> None:
     await env.store.drop(known)
-    await env.links.remove_bridge(bridge_order(known))
+    await env.links.remove_bridge(bridge_spec(known))
 
 
 async def _default_bridge(env: NetworksEnv, known: NetworkRecord | None) -> NetworkRecord:

@@ -14,8 +14,8 @@ from engine.core.networks.bindings import (
     NoFreePort,
     PortAllocated,
     PortInUse,
-    Wanted,
-    candidates,
+    PortRequest,
+    candidate_ports,
     host_addresses,
 )
 from engine.core.networks.firewall import WILDCARDS, Publication, is_forwarded, target_address
@@ -34,7 +34,7 @@ class PublishingFailed(SkepError):
 
 
 def reserve_ports(
-    env: NetworksEnv, wanted: list[Wanted], place: Publishing, default_ip: str
+    env: NetworksEnv, wanted: list[PortRequest], place: Publishing, default_ip: str
 ) -> list[Publication]:
     """Reserve a host port for each request, and return the firewall's rules; all or none.
 
@@ -54,7 +54,7 @@ def reserve_ports(
         return held
 
 
-def _opened(wish: Wanted, place: Publishing) -> list[Publication]:
+def _opened(wish: PortRequest, place: Publishing) -> list[Publication]:
     addresses = {4: place.settings.IPAddress, 6: place.settings.GlobalIPv6Address}
     return [
         Publication(wish.protocol, "", 0, addresses[family], wish.port)
@@ -81,7 +81,7 @@ def may_publish(env: NetworksEnv, refs: Iterable[str]) -> bool:
     networks = [env.store.find(ref) for ref in refs]
     return any(
         each is None
-        or (not each.internal and (bool(each.bridge) or env.drivers.of(each).is_closed))
+        or (not each.internal and (bool(each.bridge) or env.drivers.of(each).needs_gwbridge))
         for each in networks
     )
 
@@ -89,11 +89,11 @@ def may_publish(env: NetworksEnv, refs: Iterable[str]) -> bool:
 def forward_ports(env: NetworksEnv, publications: Iterable[Publication]) -> None:
     """Forward ports by a process where the firewall does not translate them. Errors: PortInUse."""
     for each in publications:
-        if needs_process(env, each):
+        if needs_userland_proxy(env, each):
             env.reservations.forward(each)
 
 
-def needs_process(env: NetworksEnv, publication: Publication) -> bool:
+def needs_userland_proxy(env: NetworksEnv, publication: Publication) -> bool:
     """Tell whether a process forwards some clients of a port; the settings may forbid that."""
     settings = env.settings.current
     return settings.userland_proxy and is_forwarded(publication, settings.firewall_families)
@@ -105,7 +105,7 @@ def release_ports(env: NetworksEnv, publications: list[Publication]) -> None:
         env.reservations.release(each.protocol, each.host_ip, each.host_port)
 
 
-def ports_shown(
+def port_map(
     exposed: Mapping[str, object] | frozenset[str], publications: list[Publication]
 ) -> dict[str, list[PortBinding] | None]:
     """Return the ports in the form for inspect; null for ports that are only exposed."""
@@ -117,7 +117,7 @@ def ports_shown(
 
 
 def _host_addresses(
-    wish: Wanted, endpoint: EndpointSettings, default_ip: str, routed: Collection[int]
+    wish: PortRequest, endpoint: EndpointSettings, default_ip: str, routed: Collection[int]
 ) -> list[str]:
     own = {4: endpoint.IPAddress, 6: endpoint.GlobalIPv6Address}
     families = [family for family, address in own.items() if address]
@@ -126,7 +126,7 @@ def _host_addresses(
 
 def _reserve(
     env: NetworksEnv,
-    wish: Wanted,
+    wish: PortRequest,
     endpoint: EndpointSettings,
     addresses: list[str],
     held: list[Publication],
@@ -135,7 +135,7 @@ def _reserve(
         return []
     ephemeral = env.reservations.ephemeral_range()
     has_choice = wish.first == 0 or wish.last > wish.first
-    for port in candidates(wish, ephemeral, env.store.next_ephemeral(ephemeral)):
+    for port in candidate_ports(wish, ephemeral, env.store.next_ephemeral(ephemeral)):
         try:
             return _hold(env, wish, port, addresses, endpoint, held)
         except (PortAllocated, PortInUse):
@@ -146,7 +146,7 @@ def _reserve(
 
 def _hold(
     env: NetworksEnv,
-    wish: Wanted,
+    wish: PortRequest,
     port: int,
     addresses: list[str],
     endpoint: EndpointSettings,

@@ -10,13 +10,13 @@ from api.types.networks import EndpointSettings
 from engine.core.networks.firewall import Publication, retargeted
 from engine.networks.default_gateway import Pair, gateways, publishing
 from engine.networks.env import NetworksEnv
-from engine.networks.open_sandbox import publish_at
-from engine.networks.publish import forward_ports, ports_shown
+from engine.networks.open_sandbox import reserve_publications
+from engine.networks.publish import forward_ports, port_map
 from engine.networks.record import EndpointRecord, SandboxRecord
-from engine.ports.network import Route
+from engine.ports.network import DefaultRoute
 
 
-def reshaped(
+def with_endpoints(
     env: NetworksEnv, before: SandboxRecord, endpoints: list[EndpointRecord]
 ) -> SandboxRecord:
     """Return a sandbox with other endpoints: its host ports stay, and lead to the gateway's.
@@ -25,29 +25,31 @@ def reshaped(
     and holds them; the caller lets go of those that `before` has and the result has not.
     Errors:  PublishingFailed.
     """
-    chosen = gateways(pairs_of(env, endpoints))
+    chosen = gateways(with_networks(env, endpoints))
     if before.publications:
-        publications = _retargeted(before.publications, publishing(chosen).settings)
+        publications = _retarget_all(before.publications, publishing(chosen).settings)
     else:
-        publications = publish_at(env, before.container_name, before.wanted, chosen)
+        publications = reserve_publications(
+            env, before.container_name, before.port_requests, chosen
+        )
     return replace(
         before,
         endpoints=endpoints,
         publications=publications,
-        ports=ports_shown(frozenset(before.exposed), publications) if endpoints else {},
+        ports=port_map(frozenset(before.exposed), publications) if endpoints else {},
     )
 
 
-def pairs_of(env: NetworksEnv, endpoints: Sequence[EndpointRecord]) -> list[Pair]:
+def with_networks(env: NetworksEnv, endpoints: Sequence[EndpointRecord]) -> list[Pair]:
     """Return endpoints with their networks. Errors: NoSuchNetwork."""
     return [(env.store.get(each.network_id), each) for each in endpoints]
 
 
-def default_routes(env: NetworksEnv, record: SandboxRecord) -> list[Route]:
+def default_routes(env: NetworksEnv, record: SandboxRecord) -> list[DefaultRoute]:
     """Return the default routes of a sandbox, IPv4 first."""
-    chosen = gateways(pairs_of(env, record.endpoints))
+    chosen = gateways(with_networks(env, record.endpoints))
     return [
-        Route(
+        DefaultRoute(
             link=endpoint.name,
             gateway=endpoint.settings.Gateway if family == 4 else endpoint.settings.IPv6Gateway,
         )
@@ -55,18 +57,20 @@ def default_routes(env: NetworksEnv, record: SandboxRecord) -> list[Route]:
     ]
 
 
-async def enforce(env: NetworksEnv, before: SandboxRecord, after: SandboxRecord) -> None:
+async def apply_routes_and_ports(
+    env: NetworksEnv, before: SandboxRecord, after: SandboxRecord
+) -> None:
     """Change routes and published ports from their old to their new state."""
     routes = default_routes(env, after)
     if routes != default_routes(env, before):
         await env.links.set_default_routes(after.container_id, routes)
     if after.publications != before.publications:
-        await env.firewall.withdraw(before.publications)
+        await env.firewall.unpublish(before.publications)
         await env.firewall.publish(after.publications)
         forward_ports(env, after.publications)
 
 
-def _retargeted(
+def _retarget_all(
     publications: Sequence[Publication], settings: EndpointSettings
 ) -> list[Publication]:
     own = settings.IPAddress, settings.GlobalIPv6Address

@@ -5,9 +5,9 @@ from __future__ import annotations
 from msgspec import Struct, field
 
 from api.types.networks import IPAM, EndpointSettings, PortBinding
-from engine.core.networks.bindings import Wanted
+from engine.core.networks.bindings import PortRequest
 from engine.core.networks.firewall import Publication
-from engine.core.overlay.overlay import Tunnel
+from engine.core.overlay.overlay import VxlanTunnel
 
 LOCAL, SWARM = "local", "swarm"
 
@@ -33,7 +33,7 @@ class OverlayRecord(Struct, frozen=True, kw_only=True):
     peers come from the managers and are not on record.
     """
 
-    tunnels: list[Tunnel]
+    tunnels: list[VxlanTunnel]
     address: str
     port: int
     is_ingress: bool = False
@@ -125,7 +125,7 @@ class SandboxRecord(Struct, frozen=True, kw_only=True):
     endpoints: list[EndpointRecord] = field(default_factory=list)
     publications: list[Publication] = field(default_factory=list)
     ports: dict[str, list[PortBinding] | None] = field(default_factory=dict)
-    wanted: list[Wanted] = field(default_factory=list)
+    port_requests: list[PortRequest] = field(default_factory=list, name="wanted")
     exposed: list[str] = field(default_factory=list)
     hostname: str = ""
     nameservers: list[str] = field(default_factory=list)

@@ -33,7 +33,7 @@ async def remove(env: NetworksEnv, ref: str) -> None:
     Errors:  NoSuchNetwork, AmbiguousPrefix, PredefinedNetwork, ConfigurationInUse,
              NetworkInUse, Internal.
     """
-    async with env.store.change:
+    async with env.store.change_lock:
         record = env.store.get(ref)
         if record.name in NAMES:
             raise PredefinedNetwork(record.name)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import count
 
 from engine.core.networks.dns import Forward
-from engine.core.networks.dns_cache import AnswerMemory
+from engine.core.networks.dns_cache import AnswerCache
 from engine.networks.dns_names import DEFAULT_BRIDGE
 from engine.networks.env import NetworksEnv
 from engine.networks.record import SandboxRecord
@@ -27,11 +27,11 @@ async def open_resolver(env: NetworksEnv, record: SandboxRecord) -> None:
         return
     container_id = record.container_id
     turns = count()
-    memory = AnswerMemory()
+    memory = AnswerCache()
 
     def ask(packet: bytes, over_tcp: bool) -> bytes | Forward | None:
         view = env.store.view(container_id)
-        return memory.answer(packet, env.store.directory, view, next(turns), over_tcp=over_tcp)
+        return memory.answer(packet, env.store.dns, view, next(turns), over_tcp=over_tcp)
 
     path = env.links.namespace_path(container_id)
     await env.name_servers.open(container_id, path, ask, lambda: record.nameservers)

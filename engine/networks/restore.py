@@ -14,7 +14,7 @@ from engine.core.networks.firewall import Publication
 from engine.networks.endpoint import claim_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import ensure_predefined
-from engine.networks.publish import forward_ports, needs_process
+from engine.networks.publish import forward_ports, needs_userland_proxy
 from engine.networks.record import SandboxRecord
 from engine.networks.resolver import open_resolver
 from engine.networks.sandbox import OWN_SANDBOXES
@@ -39,11 +39,11 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
             alive.add(key)
     kept = [each for each in sandboxes if each.container_id in alive]
     for record in kept:
-        env.store.hold(record)
+        env.store.register(record)
     await ensure_predefined(env)
     kept = [_known_networks_only(env, record) for record in kept]
     for record in kept:
-        env.store.hold(record)
+        env.store.register(record)
     await _close_others(env, kept)
     parts = [await driver.restore(kept) for driver in env.drivers.all()]
     for record in kept:
@@ -60,7 +60,7 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
 
 async def _forget(env: NetworksEnv, container_id: str) -> None:
     try:
-        await env.store.forget(container_id)
+        await env.store.delete_record(container_id)
     except Internal as error:
         # With a full disk, the record stays until the next start.
         log.warning("network.record_kept", container_id=container_id, reason=error.message)
@@ -77,7 +77,7 @@ async def _readopt(env: NetworksEnv, record: SandboxRecord) -> None:
         network = env.store.get(endpoint.network_id)
         try:
             claim_endpoint(env, endpoint)
-            if await env.drivers.of(network).mend(record, network, endpoint):
+            if await env.drivers.of(network).repair_link(record, network, endpoint):
                 log.info(
                     "network.link_mended", container_id=record.container_id, network=network.name
                 )
@@ -116,7 +116,7 @@ async def _hold_again(env: NetworksEnv, publication: Publication) -> None:
             )
             break
         except PortInUse:
-            if attempt == _ATTEMPTS - 1 or not needs_process(env, publication):
+            if attempt == _ATTEMPTS - 1 or not needs_userland_proxy(env, publication):
                 raise
             await asyncio.sleep(_PAUSE_S)
     forward_ports(env, [publication])

@@ -23,7 +23,7 @@ class SandboxRequest:
 
     `endpoints` are by network name or id (none in mode `none`). `exposed` and the keys of
     `port_bindings` have the form "80/tcp". `nameservers` resolve outside names. `owner` is the user
-    namespace for the network namespace, None for the host's. With `needs_outside`, the sandbox is
+    namespace for the network namespace, None for the host's. With `needs_gwbridge`, the sandbox is
     on the bridge to the outside whatever its other networks.
     """
 
@@ -36,7 +36,7 @@ class SandboxRequest:
     publish_all: bool = False
     nameservers: tuple[str, ...] = ()
     owner: UserNamespace | None = None
-    needs_outside: bool = False
+    needs_gwbridge: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.networks.bridge import widen_outside_routes
+from engine.networks.bridge import widen_gwbridge_routes
 from engine.networks.env import NetworksEnv
 from engine.networks.sandbox import INGRESS_SANDBOX, OWN_SANDBOXES
 
@@ -15,7 +15,7 @@ async def shut_down(env: NetworksEnv) -> None:
     """
     closable = {INGRESS_SANDBOX} if env.settings.current.live_restore else OWN_SANDBOXES
     if any(each.container_id not in closable for each in env.store.all_sandboxes()):
-        await widen_outside_routes(env)
+        await widen_gwbridge_routes(env)
         return
     for driver in reversed(env.drivers.all()):
         await driver.shut_down()

@@ -9,12 +9,12 @@ import msgspec
 
 from api.addresses import Subnet
 from api.errors import AmbiguousPrefix, NoSuchNetwork
-from engine.core.networks.dns import Directory, View
+from engine.core.networks.dns import DnsDirectory, DnsView
 from engine.networks.dns_names import entries_of, view_of
 from engine.networks.record import LOCAL, NetworkRecord, SandboxRecord
 from engine.ports.records import Change, Records
 
-_NOTHING = View(networks=(), may_ask_outside=False)
+_NOTHING = DnsView(networks=(), may_forward=False)
 
 
 class NetworkStore:
@@ -33,9 +33,9 @@ class NetworkStore:
         self._freed = asyncio.Condition()
         self._closing = 0
         self._last_ephemeral = 0
-        self.change = asyncio.Lock()
-        self.directory = Directory()
-        self._views: dict[str, View] = {}
+        self.change_lock = asyncio.Lock()
+        self.dns = DnsDirectory()
+        self._views: dict[str, DnsView] = {}
 
     async def load(self) -> list[SandboxRecord]:
         """Read all networks; return the recorded sandboxes, which are not in memory yet."""
@@ -111,23 +111,23 @@ class NetworkStore:
         """Return every sandbox."""
         return list(self._sandboxes.values())
 
-    def hold(self, record: SandboxRecord) -> None:
+    def register(self, record: SandboxRecord) -> None:
         """Add a sandbox in memory."""
         container_id = record.container_id
         self._sandboxes[container_id] = record
-        self.directory.put(container_id, entries_of(record))
+        self.dns.put(container_id, entries_of(record))
         self._views[container_id] = view_of(record, self._networks)
 
     async def swap(self, before: SandboxRecord, after: SandboxRecord) -> None:
         """Replace a sandbox in memory and on disk; after a failure, the old one stays."""
-        self.hold(after)
+        self.register(after)
         try:
             await self.save(after)
         except BaseException:
-            self.hold(before)
+            self.register(before)
             raise
 
-    def view(self, container_id: str) -> View:
+    def view(self, container_id: str) -> DnsView:
         """Return the names that a container can resolve; none without a sandbox."""
         return self._views.get(container_id, _NOTHING)
 
@@ -136,13 +136,13 @@ class NetworkStore:
         document = msgspec.json.encode(record)
         await self._records.apply([Change("endpoint", record.container_id, document)])
 
-    def let_go(self, container_id: str) -> None:
+    def unregister(self, container_id: str) -> None:
         """Remove a sandbox from memory, if it is there."""
         self._sandboxes.pop(container_id, None)
-        self.directory.drop(container_id)
+        self.dns.drop(container_id)
         self._views.pop(container_id, None)
 
-    async def forget(self, container_id: str) -> None:
+    async def delete_record(self, container_id: str) -> None:
         """Delete a sandbox's record, if there is one."""
         await self._records.apply([Change("endpoint", container_id, None)])
 
@@ -167,7 +167,7 @@ class NetworkStore:
         async with self._freed:
             self._freed.notify_all()
 
-    async def next_freed(self) -> bool:
+    async def wait_for_release(self) -> bool:
         """Wait until a sandbox has closed. Returns False at once if none is closing, else True."""
         if not self._closing:
             return False

@@ -14,7 +14,7 @@ from api.ids import short_id
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.overlay.env import OverlayEnv
-from engine.ports.attachments import Granted
+from engine.ports.attachments import AddressGrant
 
 
 class AddressMissing(Unavailable):
@@ -78,7 +78,7 @@ def release_addresses(
     """Release a container's overlay addresses among these endpoints. Tasks keep theirs."""
     if container_id in env.state.placed:
         return
-    networks = [env.networks.store.find(each.network_id) for each in endpoints]
+    networks = [env.store.find(each.network_id) for each in endpoints]
     overlays = {each.id for each in networks if each is not None and each.overlay is not None}
     # `reserve_addresses` releases addresses that it has not handed over yet.
     if any((container_id, each) not in env.state.granted for each in overlays):
@@ -86,13 +86,13 @@ def release_addresses(
 
 
 def _places_of(env: OverlayEnv, container_id: str) -> set[tuple[str, str]]:
-    sandbox = env.networks.store.sandbox(container_id)
+    sandbox = env.store.sandbox(container_id)
     return {(container_id, each.network_id) for each in (sandbox.endpoints if sandbox else ())}
 
 
 async def _attach(
     env: OverlayEnv, container_id: str, names: Sequence[str], ref: str, settings: EndpointSettings
-) -> Granted | None:
+) -> AddressGrant | None:
     if not _may_be_overlay(env, ref):
         return None
     network = _find_network(env, ref)
@@ -131,12 +131,12 @@ def _may_be_overlay(env: OverlayEnv, ref: str) -> bool:
 
 def _find_network(env: OverlayEnv, ref: str) -> NetworkRecord | None:
     try:
-        return env.networks.store.get(ref)
+        return env.store.get(ref)
     except (NoSuchNetwork, AmbiguousPrefix):
         return None
 
 
-def _ipam_config(granted: Granted) -> EndpointIPAMConfig:
+def _ipam_config(granted: AddressGrant) -> EndpointIPAMConfig:
     return EndpointIPAMConfig(
         IPv4Address=next((each for each in granted.addresses if ":" not in each), UNSET),
         IPv6Address=next((each for each in granted.addresses if ":" in each), UNSET),

@@ -7,12 +7,12 @@ from collections.abc import Iterable, Mapping
 import structlog
 
 from api.errors import SkepError
-from engine.core.overlay.balance import Balance
+from engine.core.overlay.balance import BalancerTable
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.env import OverlayEnv
-from engine.overlay.namespace import known_overlay, overlays
-from engine.ports.overlay import Transaction
+from engine.overlay.namespace import network_state, overlay_networks
+from engine.ports.overlay import NftTransaction
 
 log = structlog.get_logger(__name__)
 
@@ -24,21 +24,21 @@ async def balance_sandbox(env: OverlayEnv, record: SandboxRecord) -> None:
     container_id = record.container_id
     if container_id == GATEWAY_SANDBOX:
         return  # it connects to tasks only
-    networks = overlays(env, record)
+    networks = overlay_networks(env, record)
     if not networks and container_id not in env.state.balances:
         return
     services: dict[str, Mapping[str, int]] = {}
     for network in networks:
-        services |= known_overlay(env, network).targets_by_address()
-    balance = env.state.balances.setdefault(container_id, Balance())
+        services |= network_state(env, network).targets_by_address()
+    balance = env.state.balances.setdefault(container_id, BalancerTable())
     text = balance.rebuild(services)
-    await env.balancers.run(container_id, env.networks.links.namespace_path(container_id), text)
+    await env.nft.run(container_id, env.links.namespace_path(container_id), text)
 
 
 def stop_balancing(env: OverlayEnv, container_id: str) -> None:
     """Drop the state of a sandbox that is being removed."""
     env.state.balances.pop(container_id, None)
-    env.balancers.close(container_id)
+    env.nft.close(container_id)
 
 
 async def change_services(
@@ -61,9 +61,9 @@ async def change_services(
         if balance is None:
             restored.append(record)
         elif text := balance.change(services, lost, weights):
-            path = env.networks.links.namespace_path(container_id)
-            orders.append(Transaction(container_id, path, text))
-    failed = await env.balancers.run_all(orders) if orders else {}
+            path = env.links.namespace_path(container_id)
+            orders.append(NftTransaction(container_id, path, text))
+    failed = await env.nft.run_all(orders) if orders else {}
     for container_id, error in failed.items():
         log.warning("network.balance_change_failed", container_id=container_id, error=error.message)
         await _rebuild(env, container_id)
@@ -76,15 +76,15 @@ async def _rebuild_restored(env: OverlayEnv, record: SandboxRecord) -> None:
 
     A sandbox that is just being opened is left to `balance_sandbox`.
     """
-    networks = overlays(env, record)
+    networks = overlay_networks(env, record)
     is_restored = record.container_id in env.state.restored
-    if is_restored and all(known_overlay(env, each).is_synced for each in networks):
+    if is_restored and all(network_state(env, each).is_synced for each in networks):
         await _rebuild(env, record.container_id)
         env.state.restored.discard(record.container_id)
 
 
 async def _rebuild(env: OverlayEnv, container_id: str) -> None:
-    record = env.networks.store.sandbox(container_id)
+    record = env.store.sandbox(container_id)
     if record is None:
         return
     try:

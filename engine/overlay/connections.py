@@ -14,9 +14,9 @@ from engine.core.overlay.connections import ConnectionTable, Key
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST
 from engine.overlay.env import OverlayEnv
-from engine.overlay.ingress import outside_addresses
-from engine.overlay.namespace import overlays
-from engine.overlay.state import KnownOverlay
+from engine.overlay.ingress import gwbridge_addresses
+from engine.overlay.namespace import overlay_networks
+from engine.overlay.state import NetworkState
 
 log = structlog.get_logger(__name__)
 
@@ -24,7 +24,7 @@ TABLE = "skep-connections"
 _HOST_KEY = "host"
 
 
-class Counting(Struct):
+class CountingState(Struct):
     """The counting tables of this node, by network id or "host". For the event loop only.
 
     `is_clean` is set once the tables of earlier daemon runs are removed.
@@ -36,7 +36,7 @@ class Counting(Struct):
 
 
 async def count_connections(
-    env: OverlayEnv, counting: Counting, services: Collection[str]
+    env: OverlayEnv, counting: CountingState, services: Collection[str]
 ) -> dict[Key, ConnectionCount] | None:
     """Return the connections that began on this node, by target and port, since counting began.
 
@@ -70,7 +70,7 @@ async def stop_counting_host(env: OverlayEnv) -> None:
 
 
 async def _count(
-    env: OverlayEnv, counting: Counting, key: str, targets: Mapping[str, str]
+    env: OverlayEnv, counting: CountingState, key: str, targets: Mapping[str, str]
 ) -> dict[Key, ConnectionCount]:
     """Update the table of a network or the host, and read it. Errors: Internal."""
     async with env.state.lock(key):
@@ -86,8 +86,8 @@ async def _count(
             text = table.change(targets)
         path = _path(env, key)
         if text:
-            await env.balancers.run(key, path, text)
-        counters = await env.balancers.counters(path, table.name, table.sets)
+            await env.nft.run(key, path, text)
+        counters = await env.nft.counters(path, table.name, table.sets)
         if len(counters) < len(table.sets):
             return {}
         counting.tables[key] = table
@@ -97,7 +97,7 @@ async def _count(
 def _targets(env: OverlayEnv, services: Collection[str]) -> dict[str, dict[str, str]]:
     """Return the targets' ids by address, for each network and for the host."""
     found: dict[str, dict[str, str]] = {}
-    for network in overlays(env):
+    for network in overlay_networks(env):
         known = env.state.find(network.id)
         if known is None or not known.is_open:
             continue
@@ -109,7 +109,7 @@ def _targets(env: OverlayEnv, services: Collection[str]) -> dict[str, dict[str, 
     return found
 
 
-def _on_network(known: KnownOverlay, services: Collection[str]) -> dict[str, str]:
+def _on_network(known: NetworkState, services: Collection[str]) -> dict[str, str]:
     return {
         address: member_id
         for service_id in services
@@ -122,7 +122,7 @@ def _on_network(known: KnownOverlay, services: Collection[str]) -> dict[str, str
 
 def _own(env: OverlayEnv, ingress: NetworkRecord, targets: Mapping[str, str]) -> dict[str, str]:
     """Return the targets on this node, by the addresses at which the host reaches them."""
-    outside = outside_addresses(env, ingress.id)
+    outside = gwbridge_addresses(env, ingress.id)
     return {outside[each]: member for each, member in targets.items() if each in outside}
 
 
@@ -132,7 +132,7 @@ def _is_open(env: OverlayEnv, network_id: str) -> bool:
 
 
 async def _clean(env: OverlayEnv) -> None:
-    keys = [each.id for each in overlays(env) if _is_open(env, each.id)]
+    keys = [each.id for each in overlay_networks(env) if _is_open(env, each.id)]
     for key in (_HOST_KEY, *keys):
         await _remove(env, key, _new_table(env, key))
 
@@ -142,7 +142,7 @@ async def _remove(env: OverlayEnv, key: str, table: ConnectionTable) -> None:
         if key != _HOST_KEY and not _is_open(env, key):
             return  # the table was removed with its network
         try:
-            await env.balancers.run(key, _path(env, key), table.removal())
+            await env.nft.run(key, _path(env, key), table.removal())
         except SkepError as error:
             log.info("network.connections_still_counted", place=key, error=error.message)
 
@@ -150,11 +150,11 @@ async def _remove(env: OverlayEnv, key: str, table: ConnectionTable) -> None:
 def _new_table(env: OverlayEnv, key: str) -> ConnectionTable:
     """Return a table. The host's has the firewall's prefix, since daemons may share a host."""
     is_host = key == _HOST_KEY
-    name = f"{env.networks.settings.current.firewall_table}-connections" if is_host else TABLE
+    name = f"{env.settings.current.firewall_table}-connections" if is_host else TABLE
     # The gateway reuses good connections and repeats failed ones, so its counts would mislead.
     gateway_link = host_link_name(GATEWAY_SANDBOX, key)
     return ConnectionTable(name, is_host=is_host, ignored_link=gateway_link)
 
 
 def _path(env: OverlayEnv, key: str) -> str:
-    return HOST if key == _HOST_KEY else env.spaces.path(key)
+    return HOST if key == _HOST_KEY else env.namespaces.path(key)

@@ -32,9 +32,14 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import delete_flows_to_endpoints
 from engine.overlay.gateway import close_gateway
 from engine.overlay.ingress import close_ingress
-from engine.overlay.namespace import adopt_space, close_unused_spaces, open_space, sweep_spaces
+from engine.overlay.namespace import (
+    adopt_namespace,
+    close_unused_namespaces,
+    open_namespace,
+    sweep_namespaces,
+)
 from engine.overlay.tunnel_guard import tunnel_ports
-from engine.ports.network import LinkOrder
+from engine.ports.network import LinkSpec
 
 log = structlog.get_logger(__name__)
 
@@ -43,7 +48,7 @@ class OverlayDriver(NetworkDriver):
     """Connects containers to overlay networks, which the managers create: see `networks.py`."""
 
     has_host_end = True
-    is_closed = True
+    needs_gwbridge = True
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
@@ -59,9 +64,9 @@ class OverlayDriver(NetworkDriver):
 
         Errors:  AddressMissing, MacFollowsAddress, AddressTaken.
         """
-        store = self._env.networks.store
+        store = self._env.store
         wishes = asked.IPAMConfig or EndpointIPAMConfig()
-        if network.is_ingress and not self._env.networks.links.has_ipv6():
+        if network.is_ingress and not self._env.links.has_ipv6():
             # Managers assign addresses of both families on the ingress network.
             wishes = replace(wishes, IPv6Address=UNSET)
         own = [each for each in (wishes.IPv4Address, wishes.IPv6Address) if each]
@@ -78,20 +83,20 @@ class OverlayDriver(NetworkDriver):
             settings, IPAMConfig=asked.IPAMConfig, MacAddress=mac, Gateway="", IPv6Gateway=""
         )
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkOrder:
+    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
         """Return the link from the container to the bridge in the network's namespace."""
         return dataclasses.replace(
             bridge_link(network, endpoint, chosen),
             bridge=OVERLAY_BRIDGE,
-            space=self._env.spaces.path(network.id),
-            near=_other_subnets(network, endpoint),
+            bridge_namespace=self._env.namespaces.path(network.id),
+            onlink_subnets=_other_subnets(network, endpoint),
         )
 
     async def join(self, network: NetworkRecord) -> None:
         """Open the network's namespace, and permit the new link's addresses as sources."""
-        await open_space(self._env, network)
+        await open_namespace(self._env, network)
 
-    async def follow(self, sandbox: SandboxRecord) -> None:
+    async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
         """Balance the services of all networks that the sandbox is on."""
         await balance_sandbox(self._env, sandbox)
         if self._env.state.gateway is not None:
@@ -104,45 +109,47 @@ class OverlayDriver(NetworkDriver):
         if self._env.state.gateway is not None:
             self._env.state.gateway.forget(sandbox.container_id)
 
-    async def left(self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]) -> None:
+    async def after_leave(
+        self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
+    ) -> None:
         """Close the namespaces of networks without containers on this node."""
-        if self._env.networks.store.sandbox(sandbox.container_id) is not None:
+        if self._env.store.sandbox(sandbox.container_id) is not None:
             # The sandbox was disconnected from a network, but still exists.
             release_addresses(self._env, sandbox.container_id, endpoints)
         async with AsyncExitStack() as steps:
-            steps.push_async_callback(close_unused_spaces, self._env, endpoints)
+            steps.push_async_callback(close_unused_namespaces, self._env, endpoints)
             await delete_flows_to_endpoints(self._env, endpoints)
 
     async def restore(self, kept: Sequence[SandboxRecord]) -> FirewallPart:
         """Adopt the networks' existing namespaces, create missing ones, remove unused ones."""
         self._env.state.restored |= {each.container_id for each in kept}
         used = {endpoint.network_id for record in kept for endpoint in record.endpoints}
-        for network in self._env.networks.store.all():
+        for network in self._env.store.all():
             if network.overlay is None or network.id not in used:
                 continue
             try:
-                if not await adopt_space(self._env, network):
-                    await open_space(self._env, network)
+                if not await adopt_namespace(self._env, network):
+                    await open_namespace(self._env, network)
             except SkepError as error:
                 log.warning("network.overlay_lost", network=network.name, error=error.message)
-        await sweep_spaces(self._env)
+        await sweep_namespaces(self._env)
         return FirewallPart(tunnel_ports=frozenset(tunnel_ports(self._env)))
 
-    async def mend(
+    async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
         """Recreate the link if the network's namespace lacks it; return whether it did."""
-        if endpoint.link in await self._env.spaces.ports(network.id):
+        if endpoint.link in await self._env.namespaces.ports(network.id):
             return False
         order = self.link(network, endpoint, {})
-        await self._env.networks.links.unplug(sandbox.container_id, order)
-        await self._env.networks.links.attach(sandbox.container_id, order)
+        await self._env.links.unplug(sandbox.container_id, order)
+        await self._env.links.attach(sandbox.container_id, order)
         return True
 
     async def shut_down(self) -> None:
         """Stop publishing services' ports on this node."""
         await close_gateway(self._env)
-        if self._env.networks.store.sandbox(INGRESS_SANDBOX) is not None:
+        if self._env.store.sandbox(INGRESS_SANDBOX) is not None:
             await stop_counting_host(self._env)
             await close_ingress(self._env)
 

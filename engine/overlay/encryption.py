@@ -9,10 +9,10 @@ import structlog
 
 from api.addresses import version_of
 from api.types.overlay import OverlayKey
-from engine.core.overlay.esp import REKEY_PACKETS, Change, associations, difference
+from engine.core.overlay.esp import REKEY_PACKETS, AssociationsChange, associations, difference
 from engine.core.overlay.overlay import ENCRYPTED, EncryptionUnavailable
 from engine.networks.record import NetworkRecord
-from engine.overlay.encryption_state import Secured
+from engine.overlay.encryption_state import EncryptionSpec
 from engine.overlay.env import OverlayEnv
 
 log = structlog.get_logger(__name__)
@@ -33,13 +33,13 @@ async def guard_network(env: OverlayEnv, network: NetworkRecord) -> None:
     if overlay is None or not is_encrypted(network):
         return
     if network.id not in encryption.guarded:
-        lack = await env.encryption.lacks(version_of(overlay.address))
+        lack = await env.encryption.missing_support(version_of(overlay.address))
         if lack:
             raise EncryptionUnavailable(network.name, lack)
     before = encryption.guarded.get(network.id)
     encryption.guarded[network.id] = overlay
     try:
-        await secure(env)
+        await sync_encryption(env)
     except BaseException:
         if before is None:
             del encryption.guarded[network.id]
@@ -52,20 +52,20 @@ async def unguard_network(env: OverlayEnv, network_id: str) -> None:
     Errors:  Internal.
     """
     if env.state.encryption.guarded.pop(network_id, None) is not None:
-        await secure(env)
+        await sync_encryption(env)
 
 
 async def set_keys(env: OverlayEnv, keys: Sequence[OverlayKey]) -> None:
     """Replace the keys by the managers' present ones. Errors: Internal."""
     env.state.encryption.keys = tuple(keys)
-    await secure(env)
+    await sync_encryption(env)
 
 
 async def is_rekeying_due(env: OverlayEnv) -> bool:
     """Tell whether this node's key has encrypted too many packets. Errors: Internal."""
     if not env.state.encryption.guarded:
         return False
-    return await env.encryption.most_sent() >= REKEY_PACKETS
+    return await env.encryption.max_packets_sent() >= REKEY_PACKETS
 
 
 async def sweep_encryption(env: OverlayEnv) -> None:
@@ -73,12 +73,12 @@ async def sweep_encryption(env: OverlayEnv) -> None:
 
     Without any encrypted network, the kernel is not asked. Errors: Internal.
     """
-    if any(map(is_encrypted, env.networks.store.all())) and not env.state.encryption.guarded:
-        env.state.encryption.secured = None
-        await secure(env)
+    if any(map(is_encrypted, env.store.all())) and not env.state.encryption.guarded:
+        env.state.encryption.applied = None
+        await sync_encryption(env)
 
 
-async def secure(env: OverlayEnv) -> None:
+async def sync_encryption(env: OverlayEnv) -> None:
     """Bring the guard, states and policies in the kernel up to date.
 
     After a daemon start, existing states stay until the managers send the keys.
@@ -86,10 +86,10 @@ async def secure(env: OverlayEnv) -> None:
     """
     encryption = env.state.encryption
     async with encryption.lock:
-        wanted, before = wanted_encryption(env), encryption.secured
+        wanted, before = desired_encryption(env), encryption.applied
         if wanted == before:
             return
-        encryption.secured = None
+        encryption.applied = None
         if before is None or wanted.tunnels != before.tunnels:
             await env.encryption.guard(wanted.vnis, wanted.ports)
         if wanted.keys is not None or not wanted.tunnels:
@@ -97,18 +97,18 @@ async def secure(env: OverlayEnv) -> None:
             await env.encryption.change(change)
             if change:
                 log.info("network.encryption_changed", peers=len(wanted.paths))
-        encryption.secured = wanted
+        encryption.applied = wanted
 
 
-async def encryption_change(env: OverlayEnv, wanted: Secured) -> Change:
+async def encryption_change(env: OverlayEnv, wanted: EncryptionSpec) -> AssociationsChange:
     """Return what the kernel lacks and what it should not have. Errors: Internal."""
-    present = await env.encryption.present()
+    present = await env.encryption.read_associations()
     # Deriving the keys for a thousand peers takes 0.1 s.
     target = await asyncio.to_thread(associations, wanted.paths, wanted.keys or ())
     return difference(present, target)
 
 
-def wanted_encryption(env: OverlayEnv) -> Secured:
+def desired_encryption(env: OverlayEnv) -> EncryptionSpec:
     """Return the tunnels, peers and keys of all guarded networks."""
     state = env.state
     tunnels: set[tuple[int, int]] = set()
@@ -119,4 +119,4 @@ def wanted_encryption(env: OverlayEnv) -> Secured:
         peers = known.peers.nodes if known is not None else ()
         paths.update((overlay.address, peer, overlay.port) for peer in peers)
     keys = state.encryption.keys if tunnels else None
-    return Secured(frozenset(tunnels), frozenset(paths), keys)
+    return EncryptionSpec(frozenset(tunnels), frozenset(paths), keys)

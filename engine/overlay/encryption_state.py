@@ -11,7 +11,7 @@ from engine.networks.record import OverlayRecord
 
 
 @dataclass(frozen=True, slots=True)
-class Secured:
+class EncryptionSpec:
     """The extent of encryption: tunnels (VNI, port), paths to peers, and keys (None: unknown)."""
 
     tunnels: frozenset[tuple[int, int]]
@@ -35,5 +35,7 @@ class EncryptionState:
 
     guarded: dict[str, OverlayRecord] = field(default_factory=dict)
     keys: tuple[OverlayKey, ...] | None = None
-    secured: Secured | None = field(default_factory=lambda: Secured(frozenset(), frozenset(), None))
+    applied: EncryptionSpec | None = field(
+        default_factory=lambda: EncryptionSpec(frozenset(), frozenset(), None)
+    )
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)

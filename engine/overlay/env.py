@@ -1,22 +1,36 @@
-"""The environment of the verbs on overlay networks."""
+"""The environment of overlay network operations."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 from engine.networks.env import NetworksEnv
+from engine.networks.store import NetworkStore
 from engine.overlay.state import OverlayState
 from engine.ports.flows import TrackedFlows
-from engine.ports.overlay import Balancers, Encryption, HealthPorts, Overlays
+from engine.ports.name_server import NameServers
+from engine.ports.network import Firewall, Links, PortReservations
+from engine.ports.overlay import Encryption, HealthPorts, NftRunner, OverlayNamespaces
+from engine.settings import LiveSettings
 
 
 @dataclass(frozen=True, slots=True)
 class OverlayEnv:
-    """The ports of overlay networks, their state, and the node's networks."""
+    """The dependencies of overlay operations.
+
+    `networks` is only passed on to the operations of `engine.networks`. The fields from
+    `settings` to `name_servers` hold the same objects as its own.
+    """
 
     networks: NetworksEnv
-    spaces: Overlays
-    balancers: Balancers
+    settings: LiveSettings
+    store: NetworkStore
+    links: Links
+    firewall: Firewall
+    reservations: PortReservations
+    name_servers: NameServers
+    namespaces: OverlayNamespaces
+    nft: NftRunner
     flows: TrackedFlows
     encryption: Encryption
     state: OverlayState

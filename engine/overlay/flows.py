@@ -70,13 +70,13 @@ async def retire_published(
     """
     flows = [_host_flow(each) for each in {*before} - {*after}]
     env.state.reinstate(_host_flow(each) for each in after)
-    present = {each for box in env.networks.store.all_sandboxes() for each in _addresses(box)}
+    present = {each for box in env.store.all_sandboxes() for each in _addresses(box)}
     # A container that still exists answers or ends its streams itself.
     if port[0] == "udp":
         _retire(env, (each for each in flows if each.address in present))
     elif has_left := [each.address for each in flows if each.address in _of_sandbox(env)]:
         # New streams to the sandbox would be refused, though this node may still have tasks.
-        await _delete(env, [HOST], has_left, FlowKind.BEGUN, port[1])
+        await _delete(env, [HOST], has_left, FlowKind.UNANSWERED, port[1])
     lost = [each.address for each in flows if each.address not in present]
     if lost:
         await _delete(env, [HOST], lost, _all_of({port[0]}))
@@ -116,7 +116,7 @@ async def age_flows(env: OverlayEnv) -> None:
 
 
 def _of_sandbox(env: OverlayEnv) -> list[str]:
-    box = env.networks.store.sandbox(INGRESS_SANDBOX)
+    box = env.store.sandbox(INGRESS_SANDBOX)
     return _addresses(box) if box is not None else []
 
 
@@ -157,11 +157,11 @@ async def _delete_on_network(
     by_sockets: bool = False,
 ) -> None:
     """Delete flows in the namespaces of a network's containers, and in the ingress sandbox."""
-    ids = [each.container_id for each in env.networks.store.sandboxes_on(network_id)]
-    own = [env.networks.links.namespace_path(each) for each in ids if each not in OWN_SANDBOXES]
+    ids = [each.container_id for each in env.store.sandboxes_on(network_id)]
+    own = [env.links.namespace_path(each) for each in ids if each not in OWN_SANDBOXES]
     await _delete(env, own, addresses, kinds, by_sockets=by_sockets)
     if INGRESS_SANDBOX in ids and env.state.published_ports:
-        passing = [env.networks.links.namespace_path(INGRESS_SANDBOX)]
+        passing = [env.links.namespace_path(INGRESS_SANDBOX)]
         await _delete(env, passing, addresses, kinds)
 
 

@@ -11,7 +11,7 @@ from engine.overlay.env import OverlayEnv
 async def adopt_gateway(env: OverlayEnv) -> None:
     """After a daemon start, supervise the gateway that still runs, if any."""
     state = env.state
-    if env.networks.store.sandbox(GATEWAY_SANDBOX) is not None and state.load_gateway is not None:
+    if env.store.sandbox(GATEWAY_SANDBOX) is not None and state.load_gateway is not None:
         state.gateway = await state.load_gateway()
         await state.gateway.adopt()
 

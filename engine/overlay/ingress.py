@@ -20,7 +20,7 @@ from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from api.types.overlay import Member, OverlayService
 from engine.core.networks.bindings import HostAddressMissing
 from engine.core.networks.firewall import FORWARDED, Publication
-from engine.core.overlay.mesh import Mesh, Port, Published
+from engine.core.overlay.mesh import MeshTable, Port, Published
 from engine.core.overlay.mesh_switch import interim_targets
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.open_sandbox import open_sandbox
@@ -29,7 +29,7 @@ from engine.networks.sandbox import HOST, INGRESS_SANDBOX, SandboxRequest
 from engine.overlay.addresses import AddressMissing
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import retire_published
-from engine.overlay.namespace import known_overlay
+from engine.overlay.namespace import network_state
 
 log = structlog.get_logger(__name__)
 
@@ -42,13 +42,13 @@ async def open_ingress(env: OverlayEnv, network_id: str, addresses: Iterable[str
 
     Errors:  NoSuchNetwork, AddressMissing, Internal.
     """
-    network = env.networks.store.get(network_id)
+    network = env.store.get(network_id)
     given: dict[int, str] = {version_of(each): each for each in addresses}
-    if not env.networks.links.has_ipv6():
+    if not env.links.has_ipv6():
         given.pop(6, None)
     if 4 not in given:
         raise AddressMissing(network.name)
-    box = env.networks.store.sandbox(INGRESS_SANDBOX)
+    box = env.store.sandbox(INGRESS_SANDBOX)
     if box is not None:
         if _addresses_on(box, network_id) == given:
             return
@@ -63,7 +63,7 @@ async def open_ingress(env: OverlayEnv, network_id: str, addresses: Iterable[str
             endpoints={network_id: EndpointSettings(IPAMConfig=wishes)},
         ),
     )
-    await env.networks.links.enable_forwarding(ipv6=True, key=INGRESS_SANDBOX)
+    await env.links.enable_forwarding(ipv6=True, key=INGRESS_SANDBOX)
     env.state.sandbox_mesh = None
 
 
@@ -80,7 +80,7 @@ async def close_ingress(env: OverlayEnv) -> None:
     state.host_mesh = state.sandbox_mesh = None
     state.published.clear()
     await env.health.set_counts({})
-    await env.balancers.run("host", HOST, host.removal())
+    await env.nft.run("host", HOST, host.removal())
     await close_sandbox(env.networks, INGRESS_SANDBOX)
 
 
@@ -96,7 +96,7 @@ async def set_published(
     Their targets must be known members. A complete change replaces all services.
     Errors:  NoSuchNetwork, Internal.
     """
-    network = env.networks.store.get(network_id)
+    network = env.store.get(network_id)
     state = env.state
     before = {port for id_ in changes for port in _ports(state.published.get(id_))}
     if is_complete:
@@ -116,7 +116,7 @@ async def set_published(
 
 def _own_targets(env: OverlayEnv, network: NetworkRecord) -> dict[int, tuple[str, int]]:
     """Return each service's name and number of targets on this node, by health port."""
-    members = known_overlay(env, network).members
+    members = network_state(env, network).members
     found = {}
     for service in env.state.published.values():
         if service.health_port:
@@ -140,25 +140,25 @@ async def _enforce(
         # The cost grows with all services, so compute it only for a rebuild.
         return published_targets(env, network, state.published.values())
 
-    host, box = state.host_mesh, env.networks.store.sandbox(INGRESS_SANDBOX)
+    host, box = state.host_mesh, env.store.sandbox(INGRESS_SANDBOX)
     before = {port: host.targets(port) for port in (*here, *gone)} if host else {}
     if host and state.sandbox_mesh and box:
         interim = interim_targets(host, state.sandbox_mesh, here, there, _outside(box).values())
         await _run(env, "host", HOST, host.change(interim), host, lambda: all_published()[0])
-    path = env.networks.links.namespace_path(INGRESS_SANDBOX)
+    path = env.links.namespace_path(INGRESS_SANDBOX)
     if state.sandbox_mesh is None:
         if box is not None:
-            state.sandbox_mesh = Mesh(SANDBOX_TABLE, is_host=False)
+            state.sandbox_mesh = MeshTable(SANDBOX_TABLE, is_host=False)
             text = state.sandbox_mesh.rebuild(all_published()[1])
-            await env.balancers.run(INGRESS_SANDBOX, path, text)
+            await env.nft.run(INGRESS_SANDBOX, path, text)
     else:
         text = state.sandbox_mesh.change(there, gone)
         await _run(env, INGRESS_SANDBOX, path, text, state.sandbox_mesh, lambda: all_published()[1])
-    if not env.networks.settings.current.iptables:
+    if not env.settings.current.iptables:
         return  # Without rules on the host, this node publishes no services.
     if state.host_mesh is None:
         state.host_mesh = host_mesh(env)
-        await env.balancers.run("host", HOST, state.host_mesh.rebuild(all_published()[0]))
+        await env.nft.run("host", HOST, state.host_mesh.rebuild(all_published()[0]))
     else:
         text = state.host_mesh.change(here, gone)
         await _run(env, "host", HOST, text, state.host_mesh, lambda: all_published()[0])
@@ -171,25 +171,25 @@ async def _run(
     key: str,
     path: str,
     text: str,
-    mesh: Mesh,
+    mesh: MeshTable,
     published: Callable[[], Published],
 ) -> None:
     if not text:
         return
     try:
-        await env.balancers.run(key, path, text)
+        await env.nft.run(key, path, text)
     except SkepError as error:
         log.warning("network.mesh_rebuilt", key=key, error=error.message)
-        await env.balancers.run(key, path, mesh.rebuild(published()))
+        await env.nft.run(key, path, mesh.rebuild(published()))
 
 
 def published_targets(
     env: OverlayEnv, network: NetworkRecord, services: Iterable[OverlayService]
 ) -> tuple[dict[Port, dict[str, int]], dict[Port, dict[str, int]]]:
     """Return the targets for the host's table and for the sandbox's, by published port."""
-    members = known_overlay(env, network).members
-    outside = outside_addresses(env, network.id)
-    box = env.networks.store.sandbox(INGRESS_SANDBOX)
+    members = network_state(env, network).members
+    outside = gwbridge_addresses(env, network.id)
+    box = env.store.sandbox(INGRESS_SANDBOX)
     sandbox = _outside(box) if box is not None else {}
     here: dict[Port, dict[str, int]] = {}
     there: dict[Port, dict[str, int]] = {}
@@ -222,14 +222,14 @@ def _members_of(
         yield from ((address, weight) for address in member.addresses)
 
 
-def outside_addresses(env: OverlayEnv, network_id: str) -> dict[str, str]:
+def gwbridge_addresses(env: OverlayEnv, network_id: str) -> dict[str, str]:
     """Return addresses on the bridge to the outside, by address on the network.
 
     Covers this node's containers; both addresses belong to the same IP family.
     """
     return {
         address: outside[version]
-        for box in env.networks.store.sandboxes_on(network_id)
+        for box in env.store.sandboxes_on(network_id)
         if box.container_id != INGRESS_SANDBOX
         for outside in [_outside(box)]
         for version, address in _addresses_on(box, network_id).items()
@@ -261,9 +261,9 @@ def _port(config: PortConfig) -> Port:
     return config.Protocol or "tcp", config.PublishedPort
 
 
-def host_mesh(env: OverlayEnv) -> Mesh:
+def host_mesh(env: OverlayEnv) -> MeshTable:
     """Return an empty table for the host."""
-    return Mesh(f"{env.networks.settings.current.firewall_table}-ingress", is_host=True)
+    return MeshTable(f"{env.settings.current.firewall_table}-ingress", is_host=True)
 
 
 def _hold_ports(env: OverlayEnv) -> None:
@@ -287,18 +287,18 @@ def reserve_port(env: OverlayEnv, port: Port) -> None:
     with ExitStack() as undo:
         for address in _ANY:
             with suppress(HostAddressMissing):
-                env.networks.reservations.reserve(port[0], address, port[1])
-                undo.callback(env.networks.reservations.release, port[0], address, port[1])
+                env.reservations.reserve(port[0], address, port[1])
+                undo.callback(env.reservations.release, port[0], address, port[1])
         if port[0] in FORWARDED:
             # No rule can translate connections from ::1, so a process forwards them. It listens on
             # loopback only: for all others, such as load balancers, the port must be closed while
             # no task answers.
             near = Publication(port[0], "::", port[1], "127.0.0.1", port[1])
-            env.networks.reservations.forward(near, link="lo")
+            env.reservations.forward(near, link="lo")
         undo.pop_all()
 
 
 def release_port(env: OverlayEnv, port: Port) -> None:
     """Release a reserved port."""
     for address in _ANY:
-        env.networks.reservations.release(port[0], address, port[1])
+        env.reservations.release(port[0], address, port[1])

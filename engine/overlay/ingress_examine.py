@@ -10,7 +10,7 @@ from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import HOST, INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import SANDBOX_TABLE, host_mesh, published_targets
-from engine.overlay.namespace import known_overlay
+from engine.overlay.namespace import network_state
 
 Slots = Mapping[str, Mapping[str, int]]
 """Targets and their weights, by virtual address or published port."""
@@ -18,14 +18,14 @@ Slots = Mapping[str, Mapping[str, int]]
 
 async def examine_ingress(env: OverlayEnv, network: NetworkRecord) -> list[str]:
     """Return a line for each difference on the ingress network. Errors: Internal."""
-    if not known_overlay(env, network).is_synced:
+    if not network_state(env, network).is_synced:
         return []
-    if env.networks.store.sandbox(INGRESS_SANDBOX) is None:
+    if env.store.sandbox(INGRESS_SANDBOX) is None:
         return [f"network {network.name}: the node's sandbox on it is missing"]
     here, there = published_targets(env, network, env.state.published.values())
-    slots = env.balancers.slots
+    slots = env.nft.slots
     present_here = await slots(HOST, host_mesh(env).table)
-    path = env.networks.links.namespace_path(INGRESS_SANDBOX)
+    path = env.links.namespace_path(INGRESS_SANDBOX)
     present_there = await slots(path, SANDBOX_TABLE)
     return [
         *slot_lines("published on the host", _spelled(here), present_here),
@@ -42,7 +42,7 @@ async def _refusals(
 
     The set makes the kernel refuse connections that no target takes.
     """
-    elements = await env.balancers.elements(path, table)
+    elements = await env.nft.elements(path, table)
     present = {each for each in elements if each.startswith("known ")}
     wanted = {f"known {protocol} . {port}" for protocol, port in ports}
     lines = difference_lines(wanted, present)

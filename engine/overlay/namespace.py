@@ -15,14 +15,14 @@ from engine.overlay.encryption import (
 )
 from engine.overlay.env import OverlayEnv
 from engine.overlay.source_guard import guard_sources
-from engine.overlay.state import KnownOverlay
+from engine.overlay.state import NetworkState
 from engine.overlay.tunnel_guard import guard_tunnels, sweep_guard, unguard_tunnels
-from engine.ports.overlay import SpaceOrder
+from engine.ports.overlay import OverlayNamespaceSpec
 
 log = structlog.get_logger(__name__)
 
 
-async def open_space(env: OverlayEnv, network: NetworkRecord) -> None:
+async def open_namespace(env: OverlayEnv, network: NetworkRecord) -> None:
     """Create the network's namespace with all known peers, unless it exists.
 
     Record the container's sandbox first: this keeps the namespace from being closed meanwhile, and
@@ -30,22 +30,22 @@ async def open_space(env: OverlayEnv, network: NetworkRecord) -> None:
     Errors:  EncryptionUnavailable, Internal.
     """
     async with env.state.lock(network.id):
-        known = known_overlay(env, network)
+        known = network_state(env, network)
         if not known.is_open:
             await _open(env, network, known)
         await guard_sources(env, network, known)
 
 
-async def close_unused_spaces(env: OverlayEnv, endpoints: Iterable[EndpointRecord]) -> None:
+async def close_unused_namespaces(env: OverlayEnv, endpoints: Iterable[EndpointRecord]) -> None:
     """Close the namespaces of these endpoints' networks that have no local container left.
 
     Errors:  Internal.
     """
     for network_id in {each.network_id for each in endpoints}:
-        await close_unused_space(env, network_id)
+        await close_unused_namespace(env, network_id)
 
 
-async def close_unused_space(env: OverlayEnv, network_id: str) -> None:
+async def close_unused_namespace(env: OverlayEnv, network_id: str) -> None:
     """Close a network's namespace unless a local container is on it; the network may be removed.
 
     Errors:  Internal.
@@ -54,96 +54,96 @@ async def close_unused_space(env: OverlayEnv, network_id: str) -> None:
         known = env.state.find(network_id)
         if known is None or not known.is_open:
             return
-        if env.networks.store.sandboxes_on(network_id):
-            if (network := env.networks.store.find(network_id)) is not None:
+        if env.store.sandboxes_on(network_id):
+            if (network := env.store.find(network_id)) is not None:
                 await guard_sources(env, network, known)
             return
-        env.balancers.close(network_id)
+        env.nft.close(network_id)
         known.sources = None
-        await env.spaces.close(network_id)
+        await env.namespaces.close(network_id)
         await unguard_network(env, network_id)
         await unguard_tunnels(env, network_id)
         known.is_open = False
 
 
-async def sweep_spaces(env: OverlayEnv) -> None:
+async def sweep_namespaces(env: OverlayEnv) -> None:
     """After a daemon start, remove namespaces that no sandbox needs. Errors: Internal."""
-    for key in await env.spaces.keys():
-        if not env.networks.store.sandboxes_on(key):
-            await env.spaces.close(key)
+    for key in await env.namespaces.keys():
+        if not env.store.sandboxes_on(key):
+            await env.namespaces.close(key)
             log.info("network.overlay_removed", network_id=key)
     await sweep_guard(env)
     await sweep_encryption(env)
 
 
-async def adopt_space(env: OverlayEnv, network: NetworkRecord) -> bool:
+async def adopt_namespace(env: OverlayEnv, network: NetworkRecord) -> bool:
     """After a daemon start, adopt a network's namespace; return False if there is none.
 
     Its tables stay as they are until the managers' first update.
     """
-    if not await env.spaces.exists(network.id):
+    if not await env.namespaces.exists(network.id):
         return False
     async with env.state.lock(network.id):
-        known = known_overlay(env, network)
+        known = network_state(env, network)
         if not known.is_open:
             await guard_network(env, network)
-            await env.spaces.open(_order(network))
-            present = await env.spaces.tables(network.id)
+            await env.namespaces.open(_namespace_spec(network))
+            present = await env.namespaces.tables(network.id)
             await guard_tunnels(env, network, set(present.forwarding.values()))
             known.is_open = True
             await guard_sources(env, network, known)
     return True
 
 
-def known_overlay(env: OverlayEnv, network: NetworkRecord) -> KnownOverlay:
+def network_state(env: OverlayEnv, network: NetworkRecord) -> NetworkState:
     """Return the state of an overlay network."""
     assert network.overlay is not None
     return env.state.of(network.id, tuple(network.overlay.tunnels))
 
 
-def overlays(env: OverlayEnv, box: SandboxRecord | None = None) -> list[NetworkRecord]:
+def overlay_networks(env: OverlayEnv, box: SandboxRecord | None = None) -> list[NetworkRecord]:
     """Return the node's overlay networks, or only those that a sandbox is on."""
     ids = None if box is None else {each.network_id for each in box.endpoints}
     return [
         each
-        for each in env.networks.store.all()
+        for each in env.store.all()
         if each.overlay is not None and (ids is None or each.id in ids)
     ]
 
 
-async def reconcile_space(env: OverlayEnv, network: NetworkRecord, known: KnownOverlay) -> None:
+async def reconcile_tables(env: OverlayEnv, network: NetworkRecord, known: NetworkState) -> None:
     """Bring the kernel's tables in line with the known peers. Errors: Internal."""
-    present = await env.spaces.tables(network.id)
-    await env.spaces.change(network.id, difference(present, known.peers.tables()))
+    present = await env.namespaces.tables(network.id)
+    await env.namespaces.change(network.id, difference(present, known.peers.tables()))
 
 
-async def reopen_space(env: OverlayEnv, network: NetworkRecord, known: KnownOverlay) -> None:
+async def update_namespace(env: OverlayEnv, network: NetworkRecord, known: NetworkState) -> None:
     """Update an existing namespace to the network's record. Errors: Internal."""
     await guard_tunnels(env, network, known.peers.nodes)
     await guard_network(env, network)
-    await env.spaces.open(_order(network))
-    await reconcile_space(env, network, known)
+    await env.namespaces.open(_namespace_spec(network))
+    await reconcile_tables(env, network, known)
 
 
-async def _open(env: OverlayEnv, network: NetworkRecord, known: KnownOverlay) -> None:
+async def _open(env: OverlayEnv, network: NetworkRecord, known: NetworkState) -> None:
     try:
         await guard_network(env, network)
         await guard_tunnels(env, network, known.peers.nodes)
-        await env.spaces.open(_order(network))
-        await reconcile_space(env, network, known)
+        await env.namespaces.open(_namespace_spec(network))
+        await reconcile_tables(env, network, known)
     except BaseException:
-        env.balancers.close(network.id)
-        await env.spaces.close(network.id)
+        env.nft.close(network.id)
+        await env.namespaces.close(network.id)
         await unguard_network(env, network.id)
         await unguard_tunnels(env, network.id)
         raise
     known.is_open = True
 
 
-def _order(network: NetworkRecord) -> SpaceOrder:
+def _namespace_spec(network: NetworkRecord) -> OverlayNamespaceSpec:
     overlay = network.overlay
     assert overlay is not None
-    return SpaceOrder(
+    return OverlayNamespaceSpec(
         key=network.id,
         tunnels=tuple(overlay.tunnels),
         mtu=network.mtu,

@@ -21,55 +21,55 @@ from engine.core.overlay.discovery import (
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.balance import change_services
-from engine.overlay.encryption import is_encrypted, secure
+from engine.overlay.encryption import is_encrypted, sync_encryption
 from engine.overlay.env import OverlayEnv
 from engine.overlay.flows import delete_flows, retire_targets
 from engine.overlay.namespace import (
-    close_unused_space,
-    known_overlay,
-    reconcile_space,
-    reopen_space,
+    close_unused_namespace,
+    network_state,
+    reconcile_tables,
+    update_namespace,
 )
-from engine.overlay.state import KnownOverlay
+from engine.overlay.state import NetworkState
 from engine.overlay.tunnel_guard import guard_tunnels, tunnel_ports
 
 
 async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:
     """Create or update an overlay network. Errors: Internal."""
     assert record.overlay is not None
-    async with env.networks.store.change:
-        if env.networks.store.find(record.id) == record:
+    async with env.store.change_lock:
+        if env.store.find(record.id) == record:
             return
         if record.overlay.port not in (ports := tunnel_ports(env)):
-            await env.networks.firewall.guard_tunnels(ports | {record.overlay.port})
-        await env.networks.store.put(record)
+            await env.firewall.guard_tunnels(ports | {record.overlay.port})
+        await env.store.put(record)
     async with env.state.lock(record.id):
-        known = known_overlay(env, record)
+        known = network_state(env, record)
         if known.is_open:
-            await reopen_space(env, record, known)
+            await update_namespace(env, record, known)
 
 
 async def drop_overlay(env: OverlayEnv, network_id: str) -> bool:
     """Remove a network; return False while containers of this node are on it. Errors: Internal."""
-    async with env.networks.store.change:
-        network = env.networks.store.find(network_id)
+    async with env.store.change_lock:
+        network = env.store.find(network_id)
         if network is None or network.overlay is None:
-            await close_unused_space(env, network_id)
+            await close_unused_namespace(env, network_id)
             return True
-        if env.networks.store.sandboxes_on(network_id):
+        if env.store.sandboxes_on(network_id):
             return False
-        if env.networks.store.lock(GATEWAY_SANDBOX).locked():
+        if env.store.lock(GATEWAY_SANDBOX).locked():
             return False  # the gateway may still be leaving it
-        known = known_overlay(env, network)
+        known = network_state(env, network)
         for service_id in list(known.services):
             _name_service(env, network_id, known, service_id, None)
         for member_id in known.members:
-            env.networks.store.directory.drop(_owner(network_id, member_id))
-        await env.networks.store.drop(network)
+            env.store.dns.drop(_owner(network_id, member_id))
+        await env.store.drop(network)
         if network.overlay.port not in (ports := tunnel_ports(env)):
-            await env.networks.firewall.guard_tunnels(ports)
+            await env.firewall.guard_tunnels(ports)
         # The last container may still be leaving the network.
-        await close_unused_space(env, network_id)
+        await close_unused_namespace(env, network_id)
         env.state.forget(network_id)
         return True
 
@@ -86,9 +86,9 @@ async def set_members(
     A complete change replaces all members, and compares the kernel's tables with them.
     Errors:  NoSuchNetwork, Internal.
     """
-    network = env.networks.store.get(network_id)
+    network = env.store.get(network_id)
     async with env.state.lock(network.id):
-        known = known_overlay(env, network)
+        known = network_state(env, network)
         if is_complete:
             changes = {**dict.fromkeys(known.members), **changes}
         gone = [
@@ -110,11 +110,11 @@ async def set_members(
         if is_complete or nodes != known.peers.nodes:
             await guard_tunnels(env, network, known.peers.nodes)
             if is_encrypted(network):
-                await secure(env)
+                await sync_encryption(env)
         if is_complete:
-            await reconcile_space(env, network, known)
+            await reconcile_tables(env, network, known)
         else:
-            await env.spaces.change(network.id, change)
+            await env.namespaces.change(network.id, change)
         if gone:
             held = {each for member in known.members.values() for each in member.addresses}
             await delete_flows(env, network.id, [each for each in gone if each not in held])
@@ -132,9 +132,9 @@ async def set_services(
     Their targets must be known members. A complete change replaces all services.
     Errors:  NoSuchNetwork.
     """
-    network = env.networks.store.get(network_id)
+    network = env.store.get(network_id)
     async with env.state.lock(network.id):
-        known = known_overlay(env, network)
+        known = network_state(env, network)
         if is_complete:
             changes = {**dict.fromkeys(known.services), **changes}
         before: dict[str, Mapping[str, int]] = {}
@@ -147,7 +147,7 @@ async def set_services(
                 after |= targets_by_address(service, known.members)
         retire_targets(env, network_id, before, after)
         known.is_synced = known.is_synced or is_complete
-        sandboxes = env.networks.store.sandboxes_on(network_id)
+        sandboxes = env.store.sandboxes_on(network_id)
         await change_services(env, sandboxes, after, before.keys() - after.keys())
 
 
@@ -158,9 +158,9 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
     removed ones usually still are.
     Errors:  NoSuchNetwork.
     """
-    network = env.networks.store.get(network_id)
+    network = env.store.get(network_id)
     async with env.state.lock(network.id):
-        known = known_overlay(env, network)
+        known = network_state(env, network)
         gone: dict[str, Mapping[str, int]] = {}
         fresh: dict[str, Mapping[str, int]] = {}
         # If a removed target is no longer a member, its slots are unknown: set all targets of the
@@ -181,13 +181,11 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
             _name_targets(env, network_id, known, change)
         retire_targets(env, network_id, gone, fresh)
         weights = {each: {**gone.get(each, {}), **fresh.get(each, {})} for each in gone | fresh}
-        await change_services(
-            env, env.networks.store.sandboxes_on(network_id), whole, weights=weights
-        )
+        await change_services(env, env.store.sandboxes_on(network_id), whole, weights=weights)
 
 
 def _name_targets(
-    env: OverlayEnv, network_id: str, known: KnownOverlay, change: TargetsChange
+    env: OverlayEnv, network_id: str, known: NetworkState, change: TargetsChange
 ) -> None:
     """Update the DNS entries of a service's changed targets."""
     service_id = change.service_id
@@ -195,33 +193,31 @@ def _name_targets(
     for member_id in change.removed:
         owner = service_owner(service_id, member_id)
         if named.pop(owner, None) is not None:
-            env.networks.store.directory.drop(_owner(network_id, owner))
+            env.store.dns.drop(_owner(network_id, owner))
     touched = replace(known.services[service_id], targets=change.targets)
     for owner, entry in service_entries(service_id, touched, known.members).items():
         if named.get(owner) != entry:
             named[owner] = entry
-            env.networks.store.directory.put(_owner(network_id, owner), {network_id: entry})
+            env.store.dns.put(_owner(network_id, owner), {network_id: entry})
 
 
 def _name_member(
-    env: OverlayEnv, network_id: str, known: KnownOverlay, member_id: str, member: Member | None
+    env: OverlayEnv, network_id: str, known: NetworkState, member_id: str, member: Member | None
 ) -> None:
     owner = _owner(network_id, member_id)
     if member is None:
         known.members.pop(member_id, None)
-        env.networks.store.directory.drop(owner)
+        env.store.dns.drop(owner)
         return
     known.members[member_id] = member
     if member.names:
-        env.networks.store.directory.put(
-            owner, {network_id: entry_of(member.names, member.addresses)}
-        )
+        env.store.dns.put(owner, {network_id: entry_of(member.names, member.addresses)})
 
 
 def _name_service(
     env: OverlayEnv,
     network_id: str,
-    known: KnownOverlay,
+    known: NetworkState,
     service_id: str,
     service: OverlayService | None,
 ) -> None:
@@ -230,10 +226,10 @@ def _name_service(
     had = known.named.get(service_id, {})
     has = service_entries(service_id, service, known.members)
     for owner in had.keys() - has.keys():
-        env.networks.store.directory.drop(prefix + owner)
+        env.store.dns.drop(prefix + owner)
     for owner, entry in has.items():
         if had.get(owner) != entry:
-            env.networks.store.directory.put(prefix + owner, {network_id: entry})
+            env.store.dns.put(prefix + owner, {network_id: entry})
     if service is None:
         known.named.pop(service_id, None)
         known.services.pop(service_id, None)

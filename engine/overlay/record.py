@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from api.errors import InvalidArgument
 from api.types.cluster_networks import ClusterNetwork
-from engine.core.overlay.overlay import ENCRYPTED, Tunnel, default_mtu
+from engine.core.overlay.overlay import ENCRYPTED, VxlanTunnel, default_mtu
 from engine.networks.record import NetworkRecord, OverlayRecord, SubnetRecord
 
 _VNIS = "com.docker.network.driver.overlay.vxlanid_list"
@@ -49,7 +49,9 @@ def overlay_record(network: ClusterNetwork, node_address: str) -> NetworkRecord:
         options={**options, ENCRYPTED: ""} if is_encrypted else dict(options),
         labels=dict(spec.Labels),
         overlay=OverlayRecord(
-            tunnels=[Tunnel(each.Subnet, vni) for each, vni in zip(configs, vnis, strict=True)],
+            tunnels=[
+                VxlanTunnel(each.Subnet, vni) for each, vni in zip(configs, vnis, strict=True)
+            ],
             address=node_address,
             port=_number(options, _PORT, _DEFAULT_PORT),
             is_ingress=spec.Ingress,

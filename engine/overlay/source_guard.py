@@ -6,15 +6,15 @@ import structlog
 
 from api.errors import SkepError
 from engine.core.networks.nft_batch import BRIDGE
-from engine.core.overlay.source_guard import TABLE, Source, SourceGuard
+from engine.core.overlay.source_guard import TABLE, PermittedSource, SourceGuard
 from engine.networks.record import NetworkRecord
 from engine.overlay.env import OverlayEnv
-from engine.overlay.state import KnownOverlay
+from engine.overlay.state import NetworkState
 
 log = structlog.get_logger(__name__)
 
 
-async def guard_sources(env: OverlayEnv, network: NetworkRecord, known: KnownOverlay) -> None:
+async def guard_sources(env: OverlayEnv, network: NetworkRecord, known: NetworkState) -> None:
     """Let this node's containers on a network send only from their own addresses.
 
     The network's namespace must exist, and the sandbox must be recorded before its link is plugged
@@ -41,7 +41,7 @@ async def guard_sources(env: OverlayEnv, network: NetworkRecord, known: KnownOve
 
 
 async def examine_sources(
-    env: OverlayEnv, network: NetworkRecord, known: KnownOverlay
+    env: OverlayEnv, network: NetworkRecord, known: NetworkState
 ) -> list[str]:
     """Return a line for each difference between the kernel's table and the wanted one.
 
@@ -50,22 +50,24 @@ async def examine_sources(
     guard = known.sources
     if guard is None:
         return ["containers can forge their source addresses"]
-    path = env.spaces.path(network.id)
-    present = await env.balancers.elements(path, TABLE, BRIDGE)
+    path = env.namespaces.path(network.id)
+    present = await env.nft.elements(path, TABLE, BRIDGE)
     return [f"permitted sources: {each}" for each in guard.differences(present)]
 
 
-def _sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, Source]:
+def _sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, PermittedSource]:
     found = {}
-    for box in env.networks.store.sandboxes_on(network.id):
+    for box in env.store.sandboxes_on(network.id):
         for endpoint in box.endpoints:
             if endpoint.network_id == network.id:
                 settings = endpoint.settings
                 own = settings.IPAddress, settings.GlobalIPv6Address
-                found[endpoint.link] = Source(settings.MacAddress, tuple(filter(None, own)))
+                found[endpoint.link] = PermittedSource(
+                    settings.MacAddress, tuple(filter(None, own))
+                )
     return found
 
 
 async def _run(env: OverlayEnv, network: NetworkRecord, text: str) -> None:
     if text:
-        await env.balancers.run(network.id, env.spaces.path(network.id), text)
+        await env.nft.run(network.id, env.namespaces.path(network.id), text)

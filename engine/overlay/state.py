@@ -8,11 +8,11 @@ from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from api.types.overlay import Member, OverlayService
-from engine.core.networks.dns import Entry
-from engine.core.overlay.balance import Balance
+from engine.core.networks.dns import DnsEntry
+from engine.core.overlay.balance import BalancerTable
 from engine.core.overlay.discovery import targets_by_address
-from engine.core.overlay.mesh import Mesh, Port
-from engine.core.overlay.overlay import PeerTable, Tunnel
+from engine.core.overlay.mesh import MeshTable, Port
+from engine.core.overlay.overlay import PeerTable, VxlanTunnel
 from engine.core.overlay.source_guard import SourceGuard
 from engine.core.overlay.tunnel_guard import TunnelGuard
 from engine.networks.sandbox import OWN_SANDBOXES
@@ -29,18 +29,18 @@ class Flow(NamedTuple):
     port: int = 0
 
 
-class KnownOverlay:
+class NetworkState:
     """Members and services of one network, from the managers' updates.
 
     `is_open` means that its namespace exists, `is_synced` that the list of services is complete.
     """
 
-    def __init__(self, tunnels: tuple[Tunnel, ...]) -> None:
+    def __init__(self, tunnels: tuple[VxlanTunnel, ...]) -> None:
         self.tunnels = tunnels
         self.peers = PeerTable(tunnels)
         self.members: dict[str, Member] = {}
         self.services: dict[str, OverlayService] = {}
-        self.named: dict[str, dict[str, Entry]] = {}
+        self.named: dict[str, dict[str, DnsEntry]] = {}
         self.sources: SourceGuard | None = None
         self.is_open = False
         self.is_synced = False
@@ -60,10 +60,10 @@ class OverlayState:
     def __init__(self) -> None:
         # Tells this node's members from other nodes'.
         self.node_id = ""
-        self._known: dict[str, KnownOverlay] = {}
+        self._known: dict[str, NetworkState] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self.encryption = EncryptionState()
-        self.balances: dict[str, Balance] = {}
+        self.balances: dict[str, BalancerTable] = {}
         self.restored: set[str] = set()
         # Containers with addresses from the managers' updates: tasks and the node's own sandboxes.
         self.placed: set[str] = set(OWN_SANDBOXES)
@@ -72,8 +72,8 @@ class OverlayState:
         self.granted: set[tuple[str, str]] = set()
         self.published: dict[str, OverlayService] = {}
         self.published_ports: set[Port] = set()
-        self.host_mesh: Mesh | None = None
-        self.sandbox_mesh: Mesh | None = None
+        self.host_mesh: MeshTable | None = None
+        self.sandbox_mesh: MeshTable | None = None
         # The HTTP gateway is loaded with the node's first route.
         self.gateway: NodeGateway | None = None
         self.load_gateway: Callable[[], Awaitable[NodeGateway]] | None = None
@@ -85,14 +85,14 @@ class OverlayState:
         # Targets with weight 0, each with the number of `reset_unweighted` calls since then.
         self.unweighted: dict[Flow, int] = {}
 
-    def of(self, network_id: str, tunnels: tuple[Tunnel, ...]) -> KnownOverlay:
+    def of(self, network_id: str, tunnels: tuple[VxlanTunnel, ...]) -> NetworkState:
         """Return the state of a network; create it if it is unknown or its tunnels changed."""
         known = self._known.get(network_id)
         if known is None or known.tunnels != tunnels:
-            known = self._known[network_id] = KnownOverlay(tunnels)
+            known = self._known[network_id] = NetworkState(tunnels)
         return known
 
-    def find(self, network_id: str) -> KnownOverlay | None:
+    def find(self, network_id: str) -> NetworkState | None:
         """Return the state of a network, None if it is unknown."""
         return self._known.get(network_id)
 

@@ -45,7 +45,7 @@ async def unguard_tunnels(env: OverlayEnv, network_id: str) -> None:
 async def sweep_guard(env: OverlayEnv) -> None:
     """After a daemon start without overlay networks, remove the guard. Errors: Internal."""
     if env.state.guard is None:
-        await env.balancers.run("host", HOST, _new_guard(env).removal())
+        await env.nft.run("host", HOST, _new_guard(env).removal())
 
 
 async def examine_guard(env: OverlayEnv) -> list[str]:
@@ -54,10 +54,10 @@ async def examine_guard(env: OverlayEnv) -> list[str]:
     Errors:  Internal.
     """
     guard = env.state.guard or _new_guard(env)
-    present = await env.balancers.elements(HOST, guard.table)
+    present = await env.nft.elements(HOST, guard.table)
     lines = difference_lines(guard.elements, present)
     found = [f"permitted tunnel senders: {line}" for line in lines]
-    held = await env.balancers.elements(HOST, env.networks.settings.current.firewall_table)
+    held = await env.nft.elements(HOST, env.settings.current.firewall_table)
     closed = {f"tunnel_ports {each}" for each in tunnel_ports(env)}
     missing = sorted(closed - held)
     return [*found, *(f"containers can reach tunnels: {each} is missing" for each in missing)]
@@ -65,19 +65,19 @@ async def examine_guard(env: OverlayEnv) -> list[str]:
 
 def tunnel_ports(env: OverlayEnv) -> set[int]:
     """Return the UDP ports of all known networks' tunnels."""
-    return {each.overlay.port for each in env.networks.store.all() if each.overlay is not None}
+    return {each.overlay.port for each in env.store.all() if each.overlay is not None}
 
 
 async def _run(env: OverlayEnv, guard: TunnelGuard, text: str) -> None:
     if not text:
         return
     try:
-        await env.balancers.run("host", HOST, text)
+        await env.nft.run("host", HOST, text)
     except SkepError as error:
         log.warning("network.tunnel_guard_rebuilt", error=error.message)
         text = guard.removal() if guard.is_empty else guard.rebuild()
-        await env.balancers.run("host", HOST, text)
+        await env.nft.run("host", HOST, text)
 
 
 def _new_guard(env: OverlayEnv) -> TunnelGuard:
-    return TunnelGuard(f"{env.networks.settings.current.firewall_table}-tunnels")
+    return TunnelGuard(f"{env.settings.current.firewall_table}-tunnels")

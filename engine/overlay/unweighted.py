@@ -49,8 +49,8 @@ async def reset_unweighted(env: OverlayEnv) -> None:
 
 
 async def _reset_on_network(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
-    boxes = env.networks.store.sandboxes_on(network_id)
-    paths = [env.networks.links.namespace_path(box.container_id) for box in boxes]
+    boxes = env.store.sandboxes_on(network_id)
+    paths = [env.links.namespace_path(box.container_id) for box in boxes]
     # The host sends clients of published ports to its own tasks over the bridge to the outside.
     outside = [
         address

@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.types.overlay import Member, NetworkUpdate, OverlayService
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import open_ingress, set_published
-from engine.overlay.namespace import known_overlay
+from engine.overlay.namespace import network_state
 from engine.overlay.networks import set_members, set_services, set_targets
 
 
@@ -16,7 +16,7 @@ async def apply_update(env: OverlayEnv, update: NetworkUpdate, node_id: str) -> 
     Errors:  NoSuchNetwork, AddressMissing, Internal.
     """
     env.state.node_id = node_id
-    network = env.networks.store.get(update.network_id)
+    network = env.store.get(update.network_id)
     is_complete = update.network is not None
     members: dict[str, Member | None] = {each.id: each for each in update.members}
     services: dict[str, OverlayService | None] = dict.fromkeys(update.removed_services)
@@ -40,7 +40,7 @@ async def _publish(env: OverlayEnv, update: NetworkUpdate, *, is_complete: bool)
     own = next((each.addresses for each in update.members if each.id == env.state.node_id), ())
     if own:
         await open_ingress(env, update.network_id, own)
-    services = known_overlay(env, env.networks.store.get(update.network_id)).services
+    services = network_state(env, env.store.get(update.network_id)).services
     changed = [
         *update.removed_services,
         *(each.id for each in update.services),

@@ -8,7 +8,7 @@ from typing import Protocol
 
 
 @dataclass(frozen=True, slots=True)
-class Granted:
+class AddressGrant:
     """A network that the engine knows, and the container's bare addresses on it."""
 
     network_id: str
@@ -20,7 +20,7 @@ class Attachments(Protocol):
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
-    ) -> Granted | None:
+    ) -> AddressGrant | None:
         """Reserve addresses on a network, by its id or name; return None if the cluster has none.
 
         The caller may request bare addresses, one per family.
@@ -38,7 +38,7 @@ class NoAttachments:
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
-    ) -> Granted | None:
+    ) -> AddressGrant | None:
         """Return None."""
         del container_id, network, names, addresses
         return None

@@ -17,7 +17,7 @@ class FlowKind(Flag):
     """
 
     DATAGRAMS = auto()
-    BEGUN = auto()
+    UNANSWERED = auto()
     STUCK = auto()
     STREAMS = auto()
     ALL = DATAGRAMS | STREAMS

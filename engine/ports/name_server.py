@@ -8,14 +8,14 @@ from typing import Protocol
 from engine.core.networks.dns import Forward
 
 # Arguments: a packet, and whether it arrived over TCP.
-Ask = Callable[[bytes, bool], bytes | Forward | None]
+QueryHandler = Callable[[bytes, bool], bytes | Forward | None]
 
 
 class NameServers(Protocol):
     """One resolver for each network namespace that needs one."""
 
     async def open(
-        self, key: str, namespace_path: str, ask: Ask, outside: Callable[[], Sequence[str]]
+        self, key: str, namespace_path: str, ask: QueryHandler, outside: Callable[[], Sequence[str]]
     ) -> None:
         """Serve names in a namespace, in place of an earlier server; `outside`: upstream servers.
 
@@ -25,7 +25,7 @@ class NameServers(Protocol):
     def close(self, key: str) -> None:
         """Stop serving names there. Idempotent."""
 
-    async def unanswered(self, namespace_path: str) -> list[str]:
+    async def probe(self, namespace_path: str) -> list[str]:
         """Return the protocols, of UDP and TCP, without an answer in a namespace.
 
         The query takes the container's way, but does not leave the host. Errors: Internal.

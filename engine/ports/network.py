@@ -14,15 +14,15 @@ from engine.core.runtime.id_maps import IdMaps
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LinkOrder:
+class LinkSpec:
     """An interface `name` inside a namespace, and its bridge or parent.
 
-    `kind` "veth": a pair whose `host_name` is a port of `bridge`; "macvlan" and "ipvlan": a child
-    of the host's `parent` in a `mode`, with no end of its own on the host. `addresses` are in CIDR
-    form, `gateways` bare; no IPv6 address means IPv6 is off on the link. `mtu` 0 is the parent's.
-    `space` is the path of the bridge's namespace, "" for the host's: that of an overlay network,
-    where the bridge forwards by MAC only. `near` are further directly connected subnets, in CIDR
-    form, besides those of the addresses.
+    With `kind` "veth", it is a pair whose `host_name` is a port of `bridge`. With "macvlan" or
+    "ipvlan", it is a subinterface of the host's `parent` in a `mode`, with no end on the host.
+    `addresses` are in CIDR form, `gateways` bare; without an IPv6 address, IPv6 is off on the link.
+    `mtu` 0 is the parent's. `bridge_namespace` is the path of an overlay network's namespace, whose
+    bridge forwards by MAC only, or "" for the host's. `onlink_subnets` are directly connected
+    subnets, in CIDR form, in addition to the subnets of the addresses.
     `is_isolated` forbids traffic to other isolated ports of the bridge. `group` is the interface
     group of the host's end, 0 for none. `sysctls` are (path under /proc/sys, value).
     """
@@ -39,13 +39,13 @@ class LinkOrder:
     kind: str = "veth"
     parent: str = ""
     mode: str = ""
-    space: str = ""
-    near: tuple[str, ...] = ()
+    bridge_namespace: str = ""
+    onlink_subnets: tuple[str, ...] = ()
     sysctls: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BridgeOrder:
+class BridgeSpec:
     """A bridge with the host's addresses on it, in CIDR form."""
 
     name: str
@@ -55,7 +55,7 @@ class BridgeOrder:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Route:
+class DefaultRoute:
     """A default route: its interface and its gateway."""
 
     link: str
@@ -83,7 +83,7 @@ class Links(Protocol):
         """Return the path of the user namespace created with a network namespace, if any."""
 
     async def open_namespace(
-        self, key: str, links: Sequence[LinkOrder], owner: UserNamespace | None = None
+        self, key: str, links: Sequence[LinkSpec], owner: UserNamespace | None = None
     ) -> None:
         """Create a namespace with loopback up and these links. Errors: Internal."""
 
@@ -93,16 +93,16 @@ class Links(Protocol):
         Returns when they are gone.
         """
 
-    async def attach(self, key: str, link: LinkOrder) -> None:
+    async def attach(self, key: str, link: LinkSpec) -> None:
         """Add one more link to an open namespace. Errors: Internal."""
 
-    async def unplug(self, key: str, link: LinkOrder) -> None:
+    async def unplug(self, key: str, link: LinkSpec) -> None:
         """Remove one link from an open namespace, if it exists. Errors: Internal."""
 
-    async def set_default_routes(self, key: str, routes: Sequence[Route]) -> None:
+    async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
         """Replace a namespace's default routes by these, one per family. Errors: Internal."""
 
-    async def route_by_source(self, key: str, routes: Mapping[str, Route]) -> None:
+    async def route_by_source(self, key: str, routes: Mapping[str, DefaultRoute]) -> None:
         """Send all packets from these addresses of a namespace by these routes. Errors: Internal.
 
         Idempotent. Does nothing on a kernel without routing rules.
@@ -117,7 +117,7 @@ class Links(Protocol):
     async def detach(self, host_name: str) -> None:
         """Remove a link, both ends, if it exists. Errors: Internal."""
 
-    async def ensure_bridge(self, order: BridgeOrder) -> None:
+    async def ensure_bridge(self, order: BridgeSpec) -> None:
         """Create the bridge, or configure the existing one.
 
         A bridge whose MAC differs from the order's belongs to another program: it gets missing
@@ -125,10 +125,10 @@ class Links(Protocol):
         Errors:  Internal; InvalidArgument if an interface of another kind has the name.
         """
 
-    async def remove_bridge(self, order: BridgeOrder) -> None:
+    async def remove_bridge(self, order: BridgeSpec) -> None:
         """Remove the bridge that was created for an order, if it exists. Errors: Internal."""
 
-    async def narrow_routes(self, order: BridgeOrder, addresses: Collection[str]) -> None:
+    async def narrow_routes(self, order: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these IPv4 addresses to a bridge of ours; without any, its whole subnets.
 
         Calls take effect in their order. Errors: Internal.
@@ -154,11 +154,11 @@ class Links(Protocol):
         Errors:  Internal.
         """
 
-    async def adopt(self, link: LinkOrder) -> bool:
+    async def adopt(self, link: LinkSpec) -> bool:
         """Add an existing host end to its bridge again; return False if there is none."""
 
-    async def host_subnets(self, besides: Collection[str] = ()) -> list[str]:
-        """Return the subnets of the host's interfaces and routes, except those `besides`."""
+    async def host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
+        """Return the subnets of the host's interfaces and routes, except those `exclude`."""
 
     async def bridge_addresses(self, name: str) -> list[str]:
         """Return the addresses of an interface in CIDR form; [] when there is none."""
@@ -210,19 +210,19 @@ class Firewall(Protocol):
     async def publish(self, publications: Sequence[Publication]) -> None:
         """Make the ports reachable, all or none. Errors: Internal."""
 
-    async def close_router(self, version: int, interfaces: Collection[str]) -> None:
+    async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
         """Drop traffic of an IP version between interfaces, except for bridges and veths.
 
         Bridges and veths in `interfaces` are not exempt. Errors: Internal.
         """
 
-    async def open_router(self) -> None:
-        """Undo `close_router`. Idempotent. Errors: Internal."""
+    async def allow_routing(self) -> None:
+        """Undo `block_routing`. Idempotent. Errors: Internal."""
 
     async def remove_table(self) -> None:
         """Remove the whole table, if it exists. Errors: Internal."""
 
-    async def withdraw(self, publications: Sequence[Publication]) -> None:
+    async def unpublish(self, publications: Sequence[Publication]) -> None:
         """Remove publications, if they exist. Errors: Internal."""
 
 

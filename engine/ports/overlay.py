@@ -13,31 +13,31 @@ from typing import Protocol
 from api.errors import SkepError
 from engine.core.networks.nft_batch import INET
 from engine.core.overlay import esp
-from engine.core.overlay.overlay import Change, Tables, Tunnel
+from engine.core.overlay.overlay import KernelTables, TablesChange, VxlanTunnel
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SpaceOrder:
+class OverlayNamespaceSpec:
     """The namespace of one network: a bridge and its tunnels.
 
     `local` is the address that this node's tunnels send from, `port` their UDP port.
     """
 
     key: str
-    tunnels: tuple[Tunnel, ...]
+    tunnels: tuple[VxlanTunnel, ...]
     mtu: int
     local: str
     port: int
 
 
-class Overlays(Protocol):
+class OverlayNamespaces(Protocol):
     """The kernel namespaces of overlay networks, by network id."""
 
     def path(self, key: str) -> str:
         """Return the namespace's mount path, whether it exists or not."""
         ...
 
-    async def open(self, order: SpaceOrder) -> None:
+    async def open(self, order: OverlayNamespaceSpec) -> None:
         """Create the namespace with bridge and tunnels, or update an existing one to the order.
 
         Errors:  Internal; TunnelTaken and TunnelPortTaken if another program has the id or port.
@@ -62,42 +62,42 @@ class Overlays(Protocol):
         """Return the names of containers' links on the bridge. Errors: Internal."""
         ...
 
-    async def tables(self, key: str) -> Tables:
+    async def tables(self, key: str) -> KernelTables:
         """Return the neighbour and forwarding tables. Errors: Internal."""
         ...
 
-    async def change(self, key: str, change: Change) -> None:
+    async def change(self, key: str, change: TablesChange) -> None:
         """Apply a change to the tables; entries to delete may be missing. Errors: Internal."""
 
 
 class Encryption(Protocol):
     """Encryption of tunnel packets between nodes, by the kernel."""
 
-    async def lacks(self, version: int) -> str:
+    async def missing_support(self, version: int) -> str:
         """Return what the kernel lacks to encrypt over IPv4 or IPv6, "" if it can."""
         ...
 
     async def guard(self, vnis: Collection[int], ports: Collection[int]) -> None:
         """Let packets of exactly these tunnels pass only if encrypted. Errors: Internal."""
 
-    async def guarded(self) -> set[int]:
+    async def guarded_vnis(self) -> set[int]:
         """Return the VXLAN ids of guarded tunnels. Errors: Internal."""
         ...
 
-    async def present(self) -> esp.Associations:
+    async def read_associations(self) -> esp.Associations:
         """Return our states and policies. Errors: Internal."""
         ...
 
-    async def most_sent(self) -> int:
+    async def max_packets_sent(self) -> int:
         """Return the highest packet count of our sending states. Errors: Internal."""
         ...
 
-    async def change(self, change: esp.Change) -> None:
+    async def change(self, change: esp.AssociationsChange) -> None:
         """Apply a change; entries to delete may be missing. Errors: Internal."""
 
 
 @dataclass(frozen=True, slots=True)
-class Transaction:
+class NftTransaction:
     """An nftables transaction for the sandbox `key`."""
 
     key: str
@@ -105,13 +105,13 @@ class Transaction:
     text: str
 
 
-class Balancers(Protocol):
+class NftRunner(Protocol):
     """nftables in sandboxes. Transactions of one sandbox run in the order of the calls."""
 
     async def run(self, key: str, namespace_path: str, text: str) -> None:
         """Run a transaction in the namespace. Errors: Internal; nothing has changed then."""
 
-    async def run_all(self, orders: Sequence[Transaction]) -> dict[str, SkepError]:
+    async def run_all(self, orders: Sequence[NftTransaction]) -> dict[str, SkepError]:
         """Run a transaction in each of several sandboxes; return the errors by key."""
         ...
 

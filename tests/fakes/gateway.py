@@ -8,9 +8,9 @@ from itertools import count
 
 from api.errors import Internal, SkepError
 from api.types.gateway import GatewayReport
-from engine.gateway.core.route import Route
-from engine.ports.overlay import Transaction
-from tests.fakes.overlay import FakeBalancers
+from engine.gateway.core.route import ProxyRoute
+from engine.ports.overlay import NftTransaction
+from tests.fakes.overlay import FakeNftRunner
 
 _COMMAND = re.compile(
     r"^(add|delete) (table|element) inet (\S*gateway\S*)(?: (\S+) \{ (.*) \})?$", re.M
@@ -22,8 +22,8 @@ class FakeProxy:
 
     def __init__(self) -> None:
         self.is_running = False
-        self.routes: dict[str, Route] = {}
-        self.changes: list[Mapping[str, Route | None]] = []
+        self.routes: dict[str, ProxyRoute] = {}
+        self.changes: list[Mapping[str, ProxyRoute | None]] = []
         self.error: SkepError | None = None
         self.refused: set[str] = set()
         self.problem = ""
@@ -37,7 +37,7 @@ class FakeProxy:
         self.is_running = True
 
     async def apply(
-        self, changes: Mapping[str, Route | None], *, is_complete: bool = False
+        self, changes: Mapping[str, ProxyRoute | None], *, is_complete: bool = False
     ) -> None:
         if self.error is not None:
             raise self.error
@@ -69,7 +69,7 @@ class FakeProxy:
         self.is_running, self.routes, self._ports = False, {}, {}
 
 
-class FakeTables(FakeBalancers):
+class FakeTables(FakeNftRunner):
     """Keeps the elements of the gateway's tables, and refuses to delete a missing one."""
 
     def __init__(self) -> None:
@@ -96,7 +96,7 @@ class FakeTables(FakeBalancers):
                     assert tables[place].setdefault(key_, element) == element
         self.tables = tables
 
-    async def run_all(self, orders: Sequence[Transaction]) -> dict[str, SkepError]:
+    async def run_all(self, orders: Sequence[NftTransaction]) -> dict[str, SkepError]:
         failed: dict[str, SkepError] = {}
         for order in orders:
             try:

@@ -21,14 +21,14 @@ from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, LayerRecord
 from engine.images.store import ImageStore
-from engine.networks.built_in import add_built_in
+from engine.networks.built_in import add_builtin_drivers
 from engine.networks.env import NetworksEnv
 from engine.networks.store import NetworkStore
 from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import OverlayState
-from engine.ports.name_server import Ask
-from engine.ports.network import BridgeOrder, LinkOrder, UserNamespace
+from engine.ports.name_server import QueryHandler
+from engine.ports.network import BridgeSpec, LinkSpec, UserNamespace
 from engine.ports.runtime import Monitored, MonitorExit, MonitorOrder, MonitorStream
 from engine.settings import LiveSettings, RuntimeBinary, Settings
 from engine.volumes.env import VolumesEnv
@@ -36,11 +36,11 @@ from engine.volumes.store import VolumeStore
 from tests.fakes.clock import FakeClock
 from tests.fakes.monitor_stream import FakeMonitorStream
 from tests.fakes.overlay import (
-    FakeBalancers,
     FakeEncryption,
     FakeFlows,
     FakeHealthPorts,
-    FakeOverlays,
+    FakeNftRunner,
+    FakeOverlayNamespaces,
 )
 from tests.fakes.pinned_paths import FakePinnedPaths
 from tests.fakes.records import FakeRecords
@@ -342,7 +342,7 @@ class _Links:
         return f"/run/userns/{key}"
 
     async def open_namespace(
-        self, key: str, links: Sequence[LinkOrder], owner: UserNamespace | None = None
+        self, key: str, links: Sequence[LinkSpec], owner: UserNamespace | None = None
     ) -> None:
         try:
             await asyncio.sleep(0)
@@ -354,10 +354,10 @@ class _Links:
         await asyncio.sleep(0)
         self._machine.give("netns", key)
 
-    async def attach(self, key: str, link: LinkOrder) -> None:
+    async def attach(self, key: str, link: LinkSpec) -> None:
         self._machine.take("link", f"{key}/{link.name}")
 
-    async def unplug(self, key: str, link: LinkOrder) -> None:
+    async def unplug(self, key: str, link: LinkSpec) -> None:
         self._machine.give("link", f"{key}/{link.name}")
 
     async def set_default_routes(self, key: str, routes: object) -> None:
@@ -366,13 +366,13 @@ class _Links:
     async def route_by_source(self, key: str, routes: object) -> None:
         return
 
-    async def ensure_bridge(self, order: BridgeOrder) -> None:
+    async def ensure_bridge(self, order: BridgeSpec) -> None:
         return
 
-    async def remove_bridge(self, order: BridgeOrder) -> None:
+    async def remove_bridge(self, order: BridgeSpec) -> None:
         return
 
-    async def narrow_routes(self, order: BridgeOrder, addresses: object) -> None:
+    async def narrow_routes(self, order: BridgeSpec, addresses: object) -> None:
         return
 
     def has_ipv6(self) -> bool:
@@ -390,7 +390,7 @@ class _Links:
     async def adopt(self, *_: object) -> bool:
         return True
 
-    async def host_subnets(self, besides: Collection[str] = ()) -> list[str]:
+    async def host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
         return []
 
     async def bridge_addresses(self, name: str) -> list[str]:
@@ -430,16 +430,16 @@ class _Firewall:
     async def guard_tunnels(self, ports: object) -> None:
         return
 
-    async def close_router(self, version: int, interfaces: object) -> None:
+    async def block_routing(self, version: int, interfaces: object) -> None:
         return
 
-    async def open_router(self) -> None:
+    async def allow_routing(self) -> None:
         return
 
     async def publish(self, publications: object) -> None:
         return
 
-    async def withdraw(self, publications: object) -> None:
+    async def unpublish(self, publications: object) -> None:
         return
 
 
@@ -462,17 +462,17 @@ class _Reservations:
 
 class _NameServers:
     def __init__(self) -> None:
-        self.asks: dict[str, Ask] = {}
+        self.asks: dict[str, QueryHandler] = {}
 
     async def open(
-        self, key: str, namespace_path: str, ask: Ask, outside: Callable[[], Sequence[str]]
+        self, key: str, namespace_path: str, ask: QueryHandler, outside: Callable[[], Sequence[str]]
     ) -> None:
         self.asks[key] = ask
 
     def close(self, key: str) -> None:
         self.asks.pop(key, None)
 
-    async def unanswered(self, namespace_path: str) -> list[str]:
+    async def probe(self, namespace_path: str) -> list[str]:
         del namespace_path
         return []
 
@@ -503,14 +503,20 @@ class Daemon:
         )
         self.overlay = OverlayEnv(
             networks,
-            FakeOverlays(),
-            FakeBalancers(),
+            networks.settings,
+            networks.store,
+            networks.links,
+            networks.firewall,
+            networks.reservations,
+            networks.name_servers,
+            FakeOverlayNamespaces(),
+            FakeNftRunner(),
             FakeFlows(),
             FakeEncryption(),
             OverlayState(),
             FakeHealthPorts(),
         )
-        add_built_in(networks, self.overlay.flows)
+        add_builtin_drivers(networks, self.overlay.flows)
         networks.drivers.add("overlay", OverlayDriver(self.overlay))
         images = cast(
             "ImagesEnv",

@@ -8,10 +8,10 @@ from typing import Any
 from api.errors import SkepError
 from engine.core.networks.nft_batch import INET
 from engine.core.overlay import esp
-from engine.core.overlay.overlay import Change, Tables, Tunnel
+from engine.core.overlay.overlay import KernelTables, TablesChange, VxlanTunnel
 from engine.networks.record import NetworkRecord, OverlayRecord, SubnetRecord
 from engine.ports.flows import FlowKind
-from engine.ports.overlay import SpaceOrder, Transaction
+from engine.ports.overlay import NftTransaction, OverlayNamespaceSpec
 
 
 def overlay_network(
@@ -36,7 +36,7 @@ def overlay_network(
         ],
         mtu=mtu,
         overlay=OverlayRecord(
-            tunnels=[Tunnel(*each) for each in tunnels],
+            tunnels=[VxlanTunnel(*each) for each in tunnels],
             address=address,
             port=4789,
             is_ingress=is_ingress,
@@ -45,21 +45,21 @@ def overlay_network(
     )
 
 
-class FakeOverlays:
+class FakeOverlayNamespaces:
     """Fulfils `Overlays`; `spaces` are those in the kernel."""
 
     def __init__(self) -> None:
-        self.spaces: dict[str, Tables] = {}
-        self.orders: dict[str, SpaceOrder] = {}
+        self.spaces: dict[str, KernelTables] = {}
+        self.orders: dict[str, OverlayNamespaceSpec] = {}
 
     def path(self, key: str) -> str:
         """Return a path that does not exist."""
         return f"/run/overlay/{key}"
 
-    async def open(self, order: SpaceOrder) -> None:
+    async def open(self, order: OverlayNamespaceSpec) -> None:
         """Make a namespace, or keep it."""
         self.orders[order.key] = order
-        self.spaces.setdefault(order.key, Tables())
+        self.spaces.setdefault(order.key, KernelTables())
 
     async def close(self, key: str) -> None:
         """Forget it."""
@@ -82,14 +82,14 @@ class FakeOverlays:
         del key
         return set()
 
-    async def tables(self, key: str) -> Tables:
+    async def tables(self, key: str) -> KernelTables:
         """Return what was set."""
         return self.spaces[key]
 
-    async def change(self, key: str, change: Change) -> None:
+    async def change(self, key: str, change: TablesChange) -> None:
         """Apply a change."""
         before = self.spaces[key]
-        self.spaces[key] = Tables(
+        self.spaces[key] = KernelTables(
             {
                 **{
                     k: v for k, v in before.neighbours.items() if k not in change.removed_neighbours
@@ -116,7 +116,7 @@ class FakeEncryption:
         self.guards: list[set[int]] = []
         self.calls: list[str] = []
 
-    async def lacks(self, version: int) -> str:
+    async def missing_support(self, version: int) -> str:
         """Return what a test says."""
         del version
         self.calls.append("lacks")
@@ -128,20 +128,20 @@ class FakeEncryption:
         self.vnis = set(vnis)
         self.guards.append(self.vnis)
 
-    async def guarded(self) -> set[int]:
+    async def guarded_vnis(self) -> set[int]:
         """Return them."""
         return self.vnis
 
-    async def present(self) -> esp.Associations:
+    async def read_associations(self) -> esp.Associations:
         """Return what was set."""
         self.calls.append("present")
         return self.associations
 
-    async def most_sent(self) -> int:
+    async def max_packets_sent(self) -> int:
         """Return what a test says."""
         return self.sent
 
-    async def change(self, change: esp.Change) -> None:
+    async def change(self, change: esp.AssociationsChange) -> None:
         """Apply a change."""
         before = self.associations
         self.associations = esp.Associations(
@@ -156,7 +156,7 @@ class FakeEncryption:
         )
 
 
-class FakeBalancers:
+class FakeNftRunner:
     """Fulfils `Balancers`; `texts` are transactions by sandbox."""
 
     def __init__(self) -> None:
@@ -167,7 +167,7 @@ class FakeBalancers:
         del namespace_path
         self.texts.setdefault(key, []).append(text)
 
-    async def run_all(self, orders: Sequence[Transaction]) -> dict[str, SkepError]:
+    async def run_all(self, orders: Sequence[NftTransaction]) -> dict[str, SkepError]:
         """Note transactions."""
         for each in orders:
             await self.run(each.key, each.namespace_path, each.text)

@@ -51,7 +51,10 @@ FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
 }  # fmt: skip
 
 # Class names are not stored. This maps a renamed class to its name in tests/data/formats.
-RENAMED: Mapping[str, str] = {}
+RENAMED: Mapping[str, str] = {
+    "PortRequest": "Wanted",
+    "VxlanTunnel": "Tunnel",
+}
 
 Shape = dict[str, str]
 """By `Struct.field`: the type, and a `?` behind it where the field may lack."""

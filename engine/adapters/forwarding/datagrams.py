@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from selectors import BaseSelector
     from typing import Any
 
-    from engine.adapters.forwarding.fd_budget import Room
+    from engine.adapters.forwarding.fd_budget import FdBudget
 
 MOST_OF_A_PORT = 1024
 _QUIET_S = 90.0
@@ -46,7 +46,7 @@ class DatagramPort:
     """A bound socket, and its clients, the longest inactive ones first."""
 
     def __init__(
-        self, selector: BaseSelector, room: Room, door: socket.socket, target: tuple[str, int]
+        self, selector: BaseSelector, room: FdBudget, door: socket.socket, target: tuple[str, int]
     ) -> None:
         self._selector = selector
         self._room = room

@@ -5,7 +5,7 @@ from __future__ import annotations
 _OWN = 64
 
 
-class Room:
+class FdBudget:
     """Descriptors of the process; a quarter is reserved for ports, which the daemon sends."""
 
     def __init__(self, descriptors: int) -> None:

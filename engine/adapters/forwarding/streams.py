@@ -18,7 +18,7 @@ TYPE_CHECKING = False  # the module typing costs milliseconds
 if TYPE_CHECKING:
     from selectors import BaseSelector
 
-    from engine.adapters.forwarding.fd_budget import Room
+    from engine.adapters.forwarding.fd_budget import FdBudget
 
 MOST_OF_A_PORT = 4096
 _ENDS = 2
@@ -42,7 +42,7 @@ class StreamPort:
     """A listening socket, and the connections accepted from it."""
 
     def __init__(
-        self, selector: BaseSelector, room: Room, door: socket.socket, target: tuple[str, int]
+        self, selector: BaseSelector, room: FdBudget, door: socket.socket, target: tuple[str, int]
     ) -> None:
         self.selector = selector
         self._room = room

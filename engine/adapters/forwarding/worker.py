@@ -17,7 +17,7 @@ import socket
 import time
 
 from engine.adapters.forwarding.datagrams import DatagramPort
-from engine.adapters.forwarding.fd_budget import Room
+from engine.adapters.forwarding.fd_budget import FdBudget
 from engine.adapters.forwarding.streams import StreamPort
 
 TYPE_CHECKING = False  # the module typing costs milliseconds
@@ -35,7 +35,7 @@ class Worker:
 
     def __init__(self, control: socket.socket, descriptors: int) -> None:
         self._control = control
-        self._room = Room(descriptors)
+        self._room = FdBudget(descriptors)
         self._selector = selectors.DefaultSelector()
         self._ports: dict[str, StreamPort | DatagramPort] = {}
         self._has_daemon = True

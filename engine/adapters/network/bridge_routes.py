@@ -8,7 +8,7 @@ from ipaddress import IPv4Interface, IPv4Network, ip_interface, ip_network
 
 from engine.adapters.network import netlink
 from engine.adapters.network.netlink import NetlinkSocket
-from engine.ports.network import BridgeOrder
+from engine.ports.network import BridgeSpec
 
 
 class BridgeRoutes:
@@ -17,13 +17,13 @@ class BridgeRoutes:
     def __init__(self, host: NetlinkSocket) -> None:
         self._host = host
         # None for a bridge of another program, whose routes stay as they are.
-        self._present: dict[BridgeOrder, set[str] | None] = {}
+        self._present: dict[BridgeSpec, set[str] | None] = {}
 
-    def forget(self, order: BridgeOrder) -> None:
+    def forget(self, order: BridgeSpec) -> None:
         """Drop what is known of a bridge's routes."""
         self._present.pop(order, None)
 
-    def narrow(self, order: BridgeOrder, addresses: Collection[str]) -> None:
+    def narrow(self, order: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these addresses to the bridge; without any, its subnets. Errors: OSError."""
         own = map(ip_interface, order.addresses)
         subnets = [address.network for address in own if isinstance(address, IPv4Interface)]
@@ -36,13 +36,13 @@ class BridgeRoutes:
             wanted = {f"{address}/32" for address in addresses} or set(map(str, subnets))
             # Add first, so that no container is without a route at any time.
             for route in wanted - present:
-                self._host.send(netlink.add_near_route(index, route), fine={errno.EEXIST})
+                self._host.send(netlink.add_onlink_route(index, route), ignore={errno.EEXIST})
             for route in present - wanted:
-                self._host.send(netlink.delete_route(index, route), fine={errno.ESRCH})
+                self._host.send(netlink.delete_route(index, route), ignore={errno.ESRCH})
             present = wanted
         self._present[order] = present
 
-    def _read(self, order: BridgeOrder, index: int, subnets: list[IPv4Network]) -> set[str] | None:
+    def _read(self, order: BridgeSpec, index: int, subnets: list[IPv4Network]) -> set[str] | None:
         links = netlink.links(self._host)
         if not any((link.index, link.mac) == (index, order.mac) for link in links):
             return None

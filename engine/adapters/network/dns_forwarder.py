@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import structlog
 
-from engine.core.networks.dns import refusal
+from engine.core.networks.dns import error_response
 from engine.core.networks.dns_message import (
     REFUSED,
     SERVER_FAILURE,
@@ -28,7 +28,7 @@ _AT_ONCE = 1024
 _LONGEST = 65535
 
 
-class Forwarder:
+class DnsForwarder:
     """Asks servers in order until one has an answer, from the host's own network.
 
     Each query has its own socket, and so a random port, and a random id, against forged answers.
@@ -52,7 +52,7 @@ class Forwarder:
                 last = reply
                 if rcode_of(reply) not in {SERVER_FAILURE, REFUSED}:
                     break
-        return with_id(last, int.from_bytes(packet[:2])) if last else refusal(packet)
+        return with_id(last, int.from_bytes(packet[:2])) if last else error_response(packet)
 
 
 async def _by_udp(server: str, asked: bytes) -> bytes:

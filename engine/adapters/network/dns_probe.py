@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from pathlib import Path
 
-from engine.adapters.network.host_links import explained
+from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
 from engine.core.networks.dns import ADDRESS
 from engine.core.networks.dns_message import is_answer_to, pack_status_question
@@ -17,7 +17,7 @@ _NUMBER = 4711
 
 def unanswered(namespace: Path) -> list[str]:
     """Return the protocols, of UDP and TCP, without an answer in a namespace. Errors: Internal."""
-    with explained("enter a sandbox"):
+    with translate_errors("enter a sandbox"):
         enter_network(namespace)
     question = pack_status_question(_NUMBER)
     ways = {"UDP": _over_udp, "TCP": _over_tcp}

@@ -18,14 +18,14 @@ from typing import Any
 import structlog
 
 from api.errors import Internal
-from engine.adapters.network.dns_forwarder import Forwarder
+from engine.adapters.network.dns_forwarder import DnsForwarder
 from engine.adapters.network.dns_probe import unanswered
 from engine.adapters.network.netns import enter_network
-from engine.adapters.network.nftables import run_here
+from engine.adapters.network.nftables import run_in_current_namespace
 from engine.adapters.own_thread import in_own_thread
-from engine.core.networks.dns import ADDRESS, Forward, refusal
+from engine.core.networks.dns import ADDRESS, Forward, error_response
 from engine.core.networks.dns_message import REFUSED
-from engine.ports.name_server import Ask
+from engine.ports.name_server import QueryHandler
 from process.streams import send
 
 log = structlog.get_logger(__name__)
@@ -61,7 +61,7 @@ class NameServerFailed(Internal):
 class _Resolver:
     datagrams: socket.socket
     stream: socket.socket
-    ask: Ask
+    ask: QueryHandler
     outside: Callable[[], Sequence[str]]
     tasks: set[asyncio.Task[None]]
     server: asyncio.Server | None = None
@@ -72,10 +72,10 @@ class DnsServers:
 
     def __init__(self) -> None:
         self._resolvers: dict[str, _Resolver] = {}
-        self._forwarder = Forwarder()
+        self._forwarder = DnsForwarder()
 
     async def open(
-        self, key: str, namespace_path: str, ask: Ask, outside: Callable[[], Sequence[str]]
+        self, key: str, namespace_path: str, ask: QueryHandler, outside: Callable[[], Sequence[str]]
     ) -> None:
         """Serve names in a namespace, in place of an earlier server. Errors: Internal."""
         self.close(key)
@@ -109,7 +109,7 @@ class DnsServers:
         for task in resolver.tasks:
             task.cancel()
 
-    async def unanswered(self, namespace_path: str) -> list[str]:
+    async def probe(self, namespace_path: str) -> list[str]:
         """Return the protocols, of UDP and TCP, without an answer there. Errors: Internal."""
         return await in_own_thread(lambda: unanswered(Path(namespace_path)))
 
@@ -135,7 +135,7 @@ class DnsServers:
         self, resolver: _Resolver, packet: bytes, sender: Any, loop: asyncio.AbstractEventLoop
     ) -> None:
         if len(resolver.tasks) >= _FORWARDED:
-            _send(resolver, refusal(packet, REFUSED), sender)
+            _send(resolver, error_response(packet, REFUSED), sender)
             return
         task = loop.create_task(self._relay(resolver, packet, sender))
         resolver.tasks.add(task)
@@ -196,7 +196,7 @@ def _listen(namespace: Path, made: list[socket.socket]) -> None:
             listener.bind((ADDRESS, 0))
     made[1].listen(_CONNECTIONS)
     udp, tcp = (each.getsockname()[1] for each in made)
-    run_here(_TABLE.format(address=ADDRESS, udp=udp, tcp=tcp))
+    run_in_current_namespace(_TABLE.format(address=ADDRESS, udp=udp, tcp=tcp))
 
 
 def _close_all(sockets: Sequence[socket.socket]) -> None:

@@ -22,7 +22,7 @@ class NetworkFailed(Internal):
         super().__init__(f"failed to {what}: {error.strerror or error}")
 
 
-class KernelLacks(Internal):
+class LinkKindUnsupported(Internal):
     """The kernel has no such kind of interface."""
 
     def __init__(self, kind: str) -> None:
@@ -43,7 +43,7 @@ def exists(name: str) -> bool:
 
 def delete(where: NetlinkSocket, name: str) -> None:
     """Delete an interface, if it exists. Errors: NetworkFailed."""
-    with explained(f"delete the interface {name}"):
+    with translate_errors(f"delete the interface {name}"):
         try:
             where.send(netlink.delete_link(name))
         except NetlinkError as error:
@@ -52,18 +52,18 @@ def delete(where: NetlinkSocket, name: str) -> None:
 
 
 @contextmanager
-def kind_needed(kind: str) -> Iterator[None]:
-    """Translate the error for an unknown kind of interface. Errors: KernelLacks."""
+def require_link_kind(kind: str) -> Iterator[None]:
+    """Translate the error for an unknown kind of interface. Errors: LinkKindUnsupported."""
     try:
         yield
     except NetlinkError as error:
         if error.errno == errno.EOPNOTSUPP:
-            raise KernelLacks(kind) from error
+            raise LinkKindUnsupported(kind) from error
         raise
 
 
 @contextmanager
-def explained(what: str) -> Iterator[None]:
+def translate_errors(what: str) -> Iterator[None]:
     """Translate errors of the kernel. Errors: NetworkFailed."""
     try:
         yield

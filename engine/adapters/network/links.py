@@ -16,7 +16,7 @@ import structlog
 from api.errors import InvalidArgument
 from engine.adapters.network import namespaces, netlink
 from engine.adapters.network.bridge_routes import BridgeRoutes
-from engine.adapters.network.host_links import delete, exists, explained
+from engine.adapters.network.host_links import delete, exists, translate_errors
 from engine.adapters.network.link_parents import ensure_parent, plug_child
 from engine.adapters.network.netlink import NetlinkError, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
@@ -24,7 +24,7 @@ from engine.adapters.network.overlay_links import plug_into_overlay
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import make_namespaces
 from engine.adapters.own_thread import in_own_thread
-from engine.ports.network import BridgeOrder, LinkOrder, Route, UserNamespace
+from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, UserNamespace
 
 log = structlog.get_logger(__name__)
 
@@ -72,7 +72,7 @@ class KernelLinks:
         return str(self._users / key)
 
     async def open_namespace(
-        self, key: str, links: Sequence[LinkOrder], owner: UserNamespace | None = None
+        self, key: str, links: Sequence[LinkSpec], owner: UserNamespace | None = None
     ) -> None:
         """Create a namespace with loopback up and these links. Errors: Internal."""
         await self._run(lambda: self._open(key, links, owner))
@@ -86,22 +86,22 @@ class KernelLinks:
             if not await _goes_by_itself(host_name):
                 await self.detach(host_name)
 
-    async def attach(self, key: str, link: LinkOrder) -> None:
+    async def attach(self, key: str, link: LinkSpec) -> None:
         """Add one more link to an open namespace. Errors: Internal."""
         await self._run(lambda: self._attach(self._directory / key, link))
 
-    async def unplug(self, key: str, link: LinkOrder) -> None:
+    async def unplug(self, key: str, link: LinkSpec) -> None:
         """Remove one link from an open namespace, if it exists. Errors: Internal."""
-        if link.kind == "veth" and not link.space:
+        if link.kind == "veth" and not link.bridge_namespace:
             await self.detach(link.host_name)
         else:
             await self._run(lambda: _delete_inside(self._directory / key, link.name))
 
-    async def set_default_routes(self, key: str, routes: Sequence[Route]) -> None:
+    async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
         """Give a namespace these default routes and no others. Errors: Internal."""
         await self._run(lambda: _set_default_routes(self._directory / key, routes))
 
-    async def route_by_source(self, key: str, routes: Mapping[str, Route]) -> None:
+    async def route_by_source(self, key: str, routes: Mapping[str, DefaultRoute]) -> None:
         """Send all packets from these addresses by these routes. Errors: Internal."""
         await self._run(lambda: _route_by_source(self._directory / key, routes))
 
@@ -113,15 +113,15 @@ class KernelLinks:
         """Remove a link, both ends, if it exists. Errors: Internal."""
         await self._run(lambda: delete(self._host, host_name))
 
-    async def ensure_bridge(self, order: BridgeOrder) -> None:
+    async def ensure_bridge(self, order: BridgeSpec) -> None:
         """Create the bridge, or configure the existing one. Errors: Internal."""
         await self._run(lambda: self._ensure_bridge(order))
 
-    async def remove_bridge(self, order: BridgeOrder) -> None:
+    async def remove_bridge(self, order: BridgeSpec) -> None:
         """Remove the bridge that was created for an order, if it exists. Errors: Internal."""
         await self._run(lambda: self._remove_bridge(order))
 
-    async def narrow_routes(self, order: BridgeOrder, addresses: Collection[str]) -> None:
+    async def narrow_routes(self, order: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these IPv4 addresses to a bridge of ours; without any, its whole subnets.
 
         Calls take effect in their order. Errors: Internal.
@@ -149,13 +149,13 @@ class KernelLinks:
         path = self._directory / key if key else None
         await self._run(lambda: _forward(path, ipv6=ipv6))
 
-    async def adopt(self, link: LinkOrder) -> bool:
+    async def adopt(self, link: LinkSpec) -> bool:
         """Add an existing host end to its bridge again; return False if there is none."""
         return await self._run(lambda: self._adopt(link))
 
-    async def host_subnets(self, besides: Collection[str] = ()) -> list[str]:
-        """Return the subnets of the host's interfaces and routes, except those `besides`."""
-        return await self._run(lambda: self._host_subnets(besides))
+    async def host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
+        """Return the subnets of the host's interfaces and routes, except those `exclude`."""
+        return await self._run(lambda: self._host_subnets(exclude))
 
     async def bridge_addresses(self, name: str) -> list[str]:
         """Return the addresses of an interface in CIDR form; [] when there is none."""
@@ -183,16 +183,16 @@ class KernelLinks:
         async with self._threads:
             return await in_own_thread(work)
 
-    def _open(self, key: str, links: Sequence[LinkOrder], owner: UserNamespace | None) -> None:
+    def _open(self, key: str, links: Sequence[LinkSpec], owner: UserNamespace | None) -> None:
         path = self._directory / key
-        with explained("make the network namespace"):
+        with translate_errors("make the network namespace"):
             if owner is None:
                 unshare_network(path)
             else:
                 make_namespaces(path, self._users / key, owner)
         made: list[str] = []
         try:
-            with explained("set up the container's network"):
+            with translate_errors("set up the container's network"):
                 if owner is not None:
                     enter_network(path)
                 # Opened after the move, so it speaks to the new namespace.
@@ -210,19 +210,19 @@ class KernelLinks:
             self._unmount(key)
             raise
 
-    def _attach(self, path: Path, link: LinkOrder) -> None:
-        with explained("connect the container to the network"):
+    def _attach(self, path: Path, link: LinkSpec) -> None:
+        with translate_errors("connect the container to the network"):
             enter_network(path)
             inside = NetlinkSocket()
             try:
                 self._plug(path, inside, link)
             except BaseException:
-                delete(inside if link.space else self._host, _name_to_delete(link))
+                delete(inside if link.bridge_namespace else self._host, _name_to_delete(link))
                 raise
             finally:
                 inside.close()
 
-    def _plug(self, path: Path, inside: NetlinkSocket, link: LinkOrder) -> None:
+    def _plug(self, path: Path, inside: NetlinkSocket, link: LinkSpec) -> None:
         """Create the link on the host and configure its inner end, from inside the namespace."""
         if link.kind == "veth":
             self._plug_pair(path, link)
@@ -230,21 +230,21 @@ class KernelLinks:
             plug_child(self._host, path, link)
         self._configure(inside, link)
 
-    def _plug_pair(self, path: Path, link: LinkOrder) -> None:
-        if link.space:
+    def _plug_pair(self, path: Path, link: LinkSpec) -> None:
+        if link.bridge_namespace:
             plug_into_overlay(path, link)
             return
         bridge = self._host.index_of(link.bridge)
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            make = netlink.make_veth(
+            make = netlink.add_veth(
                 link.host_name, bridge, link.name, link.mac, link.mtu, descriptor
             )
             self._host.send(make, *_port_settings(link))
         finally:
             os.close(descriptor)
 
-    def _configure(self, inside: NetlinkSocket, link: LinkOrder) -> None:
+    def _configure(self, inside: NetlinkSocket, link: LinkSpec) -> None:
         has_ipv6 = any(ip_interface(each).version == 6 for each in link.addresses)
         # Set before the link is up, so that the kernel configures no address and accepts no router.
         for name, value in (
@@ -261,25 +261,25 @@ class KernelLinks:
         inside.send(
             netlink.set_up(index),
             *(netlink.add_address(index, each) for each in link.addresses),
-            *(netlink.add_near_route(index, each) for each in link.near),
+            *(netlink.add_onlink_route(index, each) for each in link.onlink_subnets),
             *(netlink.add_default_route(index, each) for each in link.gateways),
         )
 
     def _unmount(self, key: str) -> None:
-        with explained("remove the network namespace"):
+        with translate_errors("remove the network namespace"):
             unpin_namespace(self._directory / key)
             unpin_namespace(self._users / key)
 
-    def _narrow_routes(self, order: BridgeOrder, addresses: Collection[str]) -> None:
-        with explained(f"set the routes to the bridge {order.name}"):
+    def _narrow_routes(self, order: BridgeSpec, addresses: Collection[str]) -> None:
+        with translate_errors(f"set the routes to the bridge {order.name}"):
             if exists(order.name):
                 self._routes.narrow(order, addresses)
 
-    def _ensure_bridge(self, order: BridgeOrder) -> None:
+    def _ensure_bridge(self, order: BridgeSpec) -> None:
         self._routes.forget(order)
-        with explained(f"set up the bridge {order.name}"):
+        with translate_errors(f"set up the bridge {order.name}"):
             try:
-                self._host.send(netlink.make_bridge(order.name, order.mac, order.mtu))
+                self._host.send(netlink.add_bridge(order.name, order.mac, order.mtu))
             except NetlinkError as error:
                 if error.errno != errno.EEXIST:
                     raise
@@ -303,11 +303,11 @@ class KernelLinks:
             write_sysctl(f"net/ipv4/conf/{order.name}/arp_announce", "2")
             self._set_addresses(index, order)
 
-    def _found(self, order: BridgeOrder) -> netlink.LinkInfo:
+    def _found(self, order: BridgeSpec) -> netlink.LinkInfo:
         everything = {each.name: each for each in netlink.links(self._host)}
         return everything.get(order.name, netlink.LinkInfo(0, order.name, 0))
 
-    def _join_bridge(self, index: int, order: BridgeOrder) -> None:
+    def _join_bridge(self, index: int, order: BridgeSpec) -> None:
         """Use an existing foreign bridge, which may carry the host's own connection."""
         present = {each for owner, each in netlink.addresses(self._host) if owner == index}
         missing = set(order.addresses) - present
@@ -317,14 +317,14 @@ class KernelLinks:
         if self._guards_loopback:
             write_sysctl(f"net/ipv4/conf/{order.name}/route_localnet", "1")
 
-    def _remove_bridge(self, order: BridgeOrder) -> None:
+    def _remove_bridge(self, order: BridgeSpec) -> None:
         self._routes.forget(order)
-        with explained(f"remove the bridge {order.name}"):
+        with translate_errors(f"remove the bridge {order.name}"):
             found = self._found(order)
         if (found.kind, found.mac) == ("bridge", order.mac):
             delete(self._host, order.name)
 
-    def _set_addresses(self, index: int, order: BridgeOrder) -> None:
+    def _set_addresses(self, index: int, order: BridgeSpec) -> None:
         present = {
             address
             for owner, address in netlink.addresses(self._host)
@@ -337,8 +337,8 @@ class KernelLinks:
                 *(netlink.add_address(index, each) for each in wanted - present),
             )
 
-    def _adopt(self, link: LinkOrder) -> bool:
-        with explained(f"put {link.host_name} back on {link.bridge}"):
+    def _adopt(self, link: LinkSpec) -> bool:
+        with translate_errors(f"put {link.host_name} back on {link.bridge}"):
             bridge = self._host.index_of(link.bridge)
             try:
                 self._host.send(netlink.set_master(link.host_name, bridge), *_port_settings(link))
@@ -348,19 +348,19 @@ class KernelLinks:
                 return False
             return True
 
-    def _host_subnets(self, besides: Collection[str]) -> list[str]:
-        with explained("read the host's addresses"):
+    def _host_subnets(self, exclude: Collection[str]) -> list[str]:
+        with translate_errors("read the host's addresses"):
             names = {each.index: each.name for each in netlink.links(self._host)}
             used = netlink.addresses(self._host) + netlink.routes(self._host)
             found = {
                 str(ip_interface(address).network)
                 for index, address in used
-                if names.get(index) not in besides
+                if names.get(index) not in exclude
             }
             return sorted(found)
 
     def _addresses_of(self, name: str) -> list[str]:
-        with explained("read the host's addresses"):
+        with translate_errors("read the host's addresses"):
             if not exists(name):
                 return []
             index = socket.if_nametoindex(name)
@@ -371,7 +371,7 @@ class KernelLinks:
             ]
 
     def _virtual_uplinks(self) -> set[str]:
-        with explained("read the host's interfaces"):
+        with translate_errors("read the host's interfaces"):
             everything = netlink.links(self._host)
             addressed = {
                 index
@@ -387,13 +387,13 @@ class KernelLinks:
         }
 
     def _ports_of(self, bridge: str) -> set[str]:
-        with explained("read the host's interfaces"):
+        with translate_errors("read the host's interfaces"):
             everything = netlink.links(self._host)
             index = next((each.index for each in everything if each.name == bridge), None)
             return {each.name for each in everything if index is not None and each.master == index}
 
 
-def _port_settings(link: LinkOrder) -> list[netlink.Message]:
+def _port_settings(link: LinkSpec) -> list[netlink.NetlinkMessage]:
     # The group comes first: it may replace the isolation of a port that is in use.
     group = [netlink.set_group(link.host_name, link.group)] if link.group else []
     # Hairpin: with bridge netfilter, a container's packets to its own published port return through
@@ -401,8 +401,8 @@ def _port_settings(link: LinkOrder) -> list[netlink.Message]:
     return [*group, netlink.set_port(link.host_name, hairpin=True, isolated=link.is_isolated)]
 
 
-def _name_to_delete(link: LinkOrder) -> str:
-    return link.name if link.space else link.host_name
+def _name_to_delete(link: LinkSpec) -> str:
+    return link.name if link.bridge_namespace else link.host_name
 
 
 def _delete_inside(path: Path, name: str) -> None:
@@ -410,7 +410,7 @@ def _delete_inside(path: Path, name: str) -> None:
         delete(inside, name)
 
 
-def _set_default_routes(path: Path, routes: Sequence[Route]) -> None:
+def _set_default_routes(path: Path, routes: Sequence[DefaultRoute]) -> None:
     with namespaces.inside(path, "set the container's default route") as inside:
         for family in (socket.AF_INET, socket.AF_INET6):
             _delete_default_routes(inside, family)
@@ -419,15 +419,15 @@ def _set_default_routes(path: Path, routes: Sequence[Route]) -> None:
             inside.send(netlink.add_default_route(index, route.gateway))
 
 
-def _route_by_source(path: Path, routes: Mapping[str, Route]) -> None:
-    fine = {errno.EEXIST, errno.EOPNOTSUPP, errno.EAFNOSUPPORT}
+def _route_by_source(path: Path, routes: Mapping[str, DefaultRoute]) -> None:
+    ignore = {errno.EEXIST, errno.EOPNOTSUPP, errno.EAFNOSUPPORT}
     with namespaces.inside(path, "add a routing rule") as inside:
         for source, route in routes.items():
             index = socket.if_nametoindex(route.link)
             inside.send(
                 netlink.add_default_route(index, route.gateway, _SOURCE_TABLE),
                 netlink.add_source_rule(source, _SOURCE_TABLE),
-                fine=fine,
+                ignore=ignore,
             )
 
 
@@ -454,7 +454,7 @@ async def _goes_by_itself(host_name: str) -> bool:
 
 
 def _forward(path: Path | None, *, ipv6: bool) -> None:
-    with explained("let the kernel forward packets"):
+    with translate_errors("let the kernel forward packets"):
         if path is not None:
             enter_network(path)
         write_sysctl(_FORWARDING[4], "1")

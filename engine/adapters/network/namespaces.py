@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from engine.adapters.network.host_links import explained
+from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netlink import NetlinkSocket
 from engine.adapters.network.netns import enter_network
 
@@ -24,7 +24,7 @@ def inside(path: Path, what: str) -> Iterator[NetlinkSocket]:
 
     Errors:  NetworkFailed, with the purpose.
     """
-    with explained(what):
+    with translate_errors(what):
         enter_network(path)
         socket = NetlinkSocket()
         try:

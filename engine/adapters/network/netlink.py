@@ -32,8 +32,8 @@ NEW_RULE = 32
 
 _REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
 _CREATE, _EXCLUSIVE = 0x400, 0x200
-_MAKE = _REQUEST | _ACK | _CREATE | _EXCLUSIVE
-_CHANGE = _REQUEST | _ACK
+_CREATE_FLAGS = _REQUEST | _ACK | _CREATE | _EXCLUSIVE
+_CHANGE_FLAGS = _REQUEST | _ACK
 
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_LINK, _IFLA_MASTER = 1, 3, 4, 5, 10
 _IFLA_LINKINFO, _IFLA_GROUP, _IFLA_NET_NS_FD = 18, 27, 28
@@ -65,7 +65,7 @@ _HEADER = struct.Struct("=IHHII")
 
 
 @dataclass(frozen=True, slots=True)
-class Message:
+class NetlinkMessage:
     """One request: its type, its flags, its body."""
 
     kind: int
@@ -105,10 +105,10 @@ class NetlinkSocket:
         self._socket.setsockopt(_SOL_NETLINK, _EXT_ACK, 1)
         self._socket.settimeout(_TIMEOUT_S)
 
-    def send(self, *messages: Message, fine: Collection[int] = ()) -> None:
+    def send(self, *messages: NetlinkMessage, ignore: Collection[int] = ()) -> None:
         """Send messages together; return when the kernel has carried out all of them, in order.
 
-        Errors:  NetlinkError of the first that failed, except with an errno in `fine`; later ones
+        Errors:  NetlinkError of the first that failed, except with an errno in `ignore`; later ones
                  are carried out or refused independently.
         """
         with self._lock:
@@ -118,13 +118,13 @@ class NetlinkSocket:
                 self._sequence += 1
                 packets.append(_pack(message, self._sequence))
             self._socket.send(b"".join(packets))
-            self._await_acks(first, self._sequence, fine)
+            self._await_acks(first, self._sequence, ignore)
 
     def dump(self, kind: int, body: bytes) -> list[bytes]:
         """Return the bodies of all objects of a kind. Errors: NetlinkError."""
         with self._lock:
             self._sequence += 1
-            self._socket.send(_pack(Message(kind, _REQUEST | _DUMP, body), self._sequence))
+            self._socket.send(_pack(NetlinkMessage(kind, _REQUEST | _DUMP, body), self._sequence))
             found: list[bytes] = []
             while True:
                 for answer, _, sequence, payload in _split(self._socket.recv(1 << 18)):
@@ -133,7 +133,7 @@ class NetlinkSocket:
                     if answer == _DONE:
                         return found
                     if answer == _ERROR:
-                        raise _refused(payload, b"")
+                        raise _parse_error(payload, b"")
                     found.append(payload)
 
     def index_of(self, name: str) -> int:
@@ -141,13 +141,13 @@ class NetlinkSocket:
         body = LINK.pack(0, 0, 0, 0, 0) + attribute(_IFLA_IFNAME, string(name))
         with self._lock:
             self._sequence += 1
-            self._socket.send(_pack(Message(GET_LINK, _REQUEST, body), self._sequence))
+            self._socket.send(_pack(NetlinkMessage(GET_LINK, _REQUEST, body), self._sequence))
             while True:
                 for answer, flags, sequence, payload in _split(self._socket.recv(1 << 16)):
                     if sequence != self._sequence:
                         continue
                     if answer == _ERROR:
-                        raise _refused(payload, _extended(payload, flags))
+                        raise _parse_error(payload, _extended_ack(payload, flags))
                     index: int = struct.unpack_from("=i", payload, 4)[0]
                     return index
 
@@ -155,7 +155,7 @@ class NetlinkSocket:
         """Close the socket."""
         self._socket.close()
 
-    def _await_acks(self, first: int, last: int, fine: Collection[int]) -> None:
+    def _await_acks(self, first: int, last: int, ignore: Collection[int]) -> None:
         failure: NetlinkError | None = None
         missing = last - first + 1
         while missing:
@@ -164,13 +164,13 @@ class NetlinkSocket:
                     continue  # the rest of an exchange that timed out
                 missing -= 1
                 code = -struct.unpack_from("=i", payload)[0]
-                if code and code not in fine and failure is None:
-                    failure = _refused(payload, _extended(payload, flags))
+                if code and code not in ignore and failure is None:
+                    failure = _parse_error(payload, _extended_ack(payload, flags))
         if failure is not None:
             raise failure
 
 
-def make_bridge(name: str, mac: str, mtu: int) -> Message:
+def add_bridge(name: str, mac: str, mtu: int) -> NetlinkMessage:
     """Create a bridge, up. Without a MAC given here, it would change with the ports."""
     kind = attribute(_INFO_KIND, b"bridge")
     body = (
@@ -180,12 +180,12 @@ def make_bridge(name: str, mac: str, mtu: int) -> Message:
         + attribute(_IFLA_MTU, u32(mtu))
         + attribute(_IFLA_LINKINFO, kind)
     )
-    return Message(NEW_LINK, _MAKE, body)
+    return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
 
-def make_veth(
+def add_veth(
     name: str, bridge_index: int, peer: str, peer_mac: str, mtu: int, namespace_fd: int
-) -> Message:
+) -> NetlinkMessage:
     """Create a pair: `name` here, up, a port of the bridge; `peer` in the namespace, down."""
     end = (
         LINK.pack(0, 0, 0, 0, 0)
@@ -202,12 +202,12 @@ def make_veth(
         + attribute(_IFLA_MASTER, u32(bridge_index))
         + attribute(_IFLA_LINKINFO, info)
     )
-    return Message(NEW_LINK, _MAKE, body)
+    return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
 
-def make_child(
+def add_subinterface(
     kind: str, mode: str, parent_index: int, name: str, mac: str, mtu: int, namespace_fd: int
-) -> Message:
+) -> NetlinkMessage:
     """Create a macvlan or an ipvlan of a parent, down, in the namespace.
 
     `mac` "" and `mtu` 0 are left to the kernel.
@@ -223,10 +223,10 @@ def make_child(
         + attribute(_IFLA_NET_NS_FD, u32(namespace_fd))
         + attribute(_IFLA_LINKINFO, info)
     )
-    return Message(NEW_LINK, _MAKE, body)
+    return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
 
-def make_vlan(name: str, parent_index: int, number: int) -> Message:
+def add_vlan(name: str, parent_index: int, number: int) -> NetlinkMessage:
     """Create a VLAN of an interface, up."""
     data = attribute(_VLAN_ID, struct.pack("=H", number))
     info = attribute(_INFO_KIND, b"vlan") + attribute(_INFO_DATA, data)
@@ -236,20 +236,20 @@ def make_vlan(name: str, parent_index: int, number: int) -> Message:
         + attribute(_IFLA_LINK, u32(parent_index))
         + attribute(_IFLA_LINKINFO, info)
     )
-    return Message(NEW_LINK, _MAKE, body)
+    return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
 
-def make_dummy(name: str) -> Message:
+def add_dummy(name: str) -> NetlinkMessage:
     """Create a dummy interface, up."""
     body = (
         LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
         + attribute(_IFLA_IFNAME, string(name))
         + attribute(_IFLA_LINKINFO, attribute(_INFO_KIND, b"dummy"))
     )
-    return Message(NEW_LINK, _MAKE, body)
+    return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
 
-def set_port(name: str, *, hairpin: bool, isolated: bool) -> Message:
+def set_port(name: str, *, hairpin: bool, isolated: bool) -> NetlinkMessage:
     """Set how a bridge treats one of its ports."""
     data = attribute(_BRPORT_MODE, bytes([hairpin])) + attribute(
         _BRPORT_ISOLATED, bytes([isolated])
@@ -260,69 +260,69 @@ def set_port(name: str, *, hairpin: bool, isolated: bool) -> Message:
         + attribute(_IFLA_IFNAME, string(name))
         + attribute(_IFLA_LINKINFO, info)
     )
-    return Message(NEW_LINK, _CHANGE, body)
+    return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
-def set_group(name: str, group: int) -> Message:
+def set_group(name: str, group: int) -> NetlinkMessage:
     """Put an interface into a group, which firewall rules can match."""
     body = (
         LINK.pack(0, 0, 0, 0, 0)
         + attribute(_IFLA_IFNAME, string(name))
         + attribute(_IFLA_GROUP, u32(group))
     )
-    return Message(NEW_LINK, _CHANGE, body)
+    return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
-def set_up(index: int) -> Message:
+def set_up(index: int) -> NetlinkMessage:
     """Set an interface up."""
-    return Message(NEW_LINK, _CHANGE, LINK.pack(0, 0, index, _IFF_UP, _IFF_UP))
+    return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, LINK.pack(0, 0, index, _IFF_UP, _IFF_UP))
 
 
-def set_master(name: str, bridge_index: int) -> Message:
+def set_master(name: str, bridge_index: int) -> NetlinkMessage:
     """Add an interface to a bridge, and set it up."""
     body = (
         LINK.pack(0, 0, 0, _IFF_UP, _IFF_UP)
         + attribute(_IFLA_IFNAME, string(name))
         + attribute(_IFLA_MASTER, u32(bridge_index))
     )
-    return Message(NEW_LINK, _CHANGE, body)
+    return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
-def delete_link(name: str) -> Message:
+def delete_link(name: str) -> NetlinkMessage:
     """Delete an interface, for a veth both ends."""
     body = LINK.pack(0, 0, 0, 0, 0) + attribute(_IFLA_IFNAME, string(name))
-    return Message(DELETE_LINK, _CHANGE, body)
+    return NetlinkMessage(DELETE_LINK, _CHANGE_FLAGS, body)
 
 
-def add_address(index: int, address: str) -> Message:
+def add_address(index: int, address: str) -> NetlinkMessage:
     """Give an interface an address in CIDR form; IPv6 without waiting for duplicates."""
-    return Message(NEW_ADDRESS, _MAKE, _address_body(index, address))
+    return NetlinkMessage(NEW_ADDRESS, _CREATE_FLAGS, _address_body(index, address))
 
 
-def delete_address(index: int, address: str) -> Message:
+def delete_address(index: int, address: str) -> NetlinkMessage:
     """Remove an address, in CIDR form, from an interface."""
-    return Message(DELETE_ADDRESS, _CHANGE, _address_body(index, address))
+    return NetlinkMessage(DELETE_ADDRESS, _CHANGE_FLAGS, _address_body(index, address))
 
 
-def add_default_route(index: int, gateway: str, table: int = _TABLE_MAIN) -> Message:
+def add_default_route(index: int, gateway: str, table: int = _TABLE_MAIN) -> NetlinkMessage:
     """Add a default route to the gateway, over this interface."""
     family, packed = _family(gateway), ip_address(gateway).packed
     head = struct.pack("=BBBBBBBBI", family, 0, 0, 0, table, _PROTOCOL_BOOT, 0, _TYPE_UNICAST, 0)
     body = head + attribute(_RTA_GATEWAY, packed) + attribute(_RTA_OIF, u32(index))
-    return Message(NEW_ROUTE, _MAKE, body)
+    return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)
 
 
-def add_source_rule(source: str, table: int) -> Message:
+def add_source_rule(source: str, table: int) -> NetlinkMessage:
     """Look up the routes of packets from an address in another table, before the main one."""
     packed = ip_address(source).packed
     head = struct.pack(
         "=BBBBBBBBI", _family(source), 0, 8 * len(packed), 0, table, 0, 0, _RULE_TO_TABLE, 0
     )
     body = head + attribute(_FRA_SRC, packed) + attribute(_FRA_PRIORITY, u32(table))
-    return Message(NEW_RULE, _MAKE, body)
+    return NetlinkMessage(NEW_RULE, _CREATE_FLAGS, body)
 
 
-def add_near_route(index: int, subnet: str) -> Message:
+def add_onlink_route(index: int, subnet: str) -> NetlinkMessage:
     """Add a route to a directly connected subnet, in CIDR form, over this interface."""
     network = ip_network(subnet)
     address = network.network_address
@@ -331,10 +331,10 @@ def add_near_route(index: int, subnet: str) -> Message:
         _SCOPE_LINK if network.version == 4 else 0, _TYPE_UNICAST, 0,
     )  # fmt: skip
     body = head + attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, u32(index))
-    return Message(NEW_ROUTE, _MAKE, body)
+    return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)
 
 
-def delete_route(index: int, subnet: str) -> Message:
+def delete_route(index: int, subnet: str) -> NetlinkMessage:
     """Remove the route to a subnet, in CIDR form, over this interface."""
     network = ip_network(subnet)
     address = network.network_address
@@ -343,13 +343,13 @@ def delete_route(index: int, subnet: str) -> Message:
         _ANY_SCOPE, 0, 0,
     )  # fmt: skip
     body = head + attribute(_RTA_DST, address.packed) + attribute(_RTA_OIF, u32(index))
-    return Message(DELETE_ROUTE, _CHANGE, body)
+    return NetlinkMessage(DELETE_ROUTE, _CHANGE_FLAGS, body)
 
 
-def delete_default_route(family: int) -> Message:
+def delete_default_route(family: int) -> NetlinkMessage:
     """Remove the first default route of a family, AF_INET or AF_INET6."""
     head = struct.pack("=BBBBBBBBI", family, 0, 0, 0, _TABLE_MAIN, 0, 0, 0, 0)
-    return Message(DELETE_ROUTE, _CHANGE, head)
+    return NetlinkMessage(DELETE_ROUTE, _CHANGE_FLAGS, head)
 
 
 def links(connection: NetlinkSocket) -> list[LinkInfo]:
@@ -405,7 +405,7 @@ def _family(address: str) -> int:
     return socket.AF_INET if ip_address(address).version == 4 else socket.AF_INET6
 
 
-def _pack(message: Message, sequence: int) -> bytes:
+def _pack(message: NetlinkMessage, sequence: int) -> bytes:
     length = _HEADER.size + len(message.body)
     return _HEADER.pack(length, message.kind, message.flags, sequence, 0) + message.body
 
@@ -419,7 +419,7 @@ def _split(packet: bytes) -> Iterator[tuple[int, int, int, bytes]]:
         offset += length + (-length % 4)
 
 
-def _extended(payload: bytes, flags: int) -> bytes:
+def _extended_ack(payload: bytes, flags: int) -> bytes:
     """Return the kernel's explanation that may follow an error."""
     if not flags & 0x200:  # NLM_F_ACK_TLVS
         return b""
@@ -429,7 +429,7 @@ def _extended(payload: bytes, flags: int) -> bytes:
     return dict(attributes(payload[start:])).get(1, b"").rstrip(b"\0")
 
 
-def _refused(payload: bytes, words: bytes) -> NetlinkError:
+def _parse_error(payload: bytes, words: bytes) -> NetlinkError:
     number = -struct.unpack_from("=i", payload)[0]
     detail = f" ({words.decode(errors='replace')})" if words else ""
     return NetlinkError(number, f"{os.strerror(number)}{detail}")

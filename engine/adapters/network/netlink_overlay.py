@@ -15,7 +15,7 @@ from msgspec import Struct
 from engine.adapters.network.netlink import (
     GET_LINK,
     NEW_LINK,
-    Message,
+    NetlinkMessage,
     NetlinkSocket,
     set_master,
 )
@@ -62,7 +62,9 @@ class TunnelInfo(Struct, frozen=True):
     local: str
 
 
-def make_tunnel(name: str, vni: int, local: str, port: int, mtu: int, namespace_fd: int) -> Message:
+def make_tunnel(
+    name: str, vni: int, local: str, port: int, mtu: int, namespace_fd: int
+) -> NetlinkMessage:
     """Create a VXLAN device, down, in the namespace; its packets use the caller's namespace."""
     address = ip_address(local)
     data = (
@@ -80,10 +82,10 @@ def make_tunnel(name: str, vni: int, local: str, port: int, mtu: int, namespace_
         + attribute(_IFLA_NET_NS_FD, u32(namespace_fd))
         + attribute(_IFLA_LINKINFO, info)
     )
-    return Message(NEW_LINK, _REQUEST | _ACK | _CREATE | _EXCLUSIVE, body)
+    return NetlinkMessage(NEW_LINK, _REQUEST | _ACK | _CREATE | _EXCLUSIVE, body)
 
 
-def make_port(name: str, bridge_index: int) -> list[Message]:
+def make_port(name: str, bridge_index: int) -> list[NetlinkMessage]:
     """Add a link to the bridge, up, without learning and without unknown unicast."""
     data = attribute(_BRPORT_LEARNING, b"\0") + attribute(_BRPORT_UNICAST_FLOOD, b"\0")
     info = attribute(_INFO_SLAVE_KIND, b"bridge") + attribute(_INFO_SLAVE_DATA, data)
@@ -92,10 +94,10 @@ def make_port(name: str, bridge_index: int) -> list[Message]:
         + attribute(_IFLA_IFNAME, string(name))
         + attribute(_IFLA_LINKINFO, info)
     )
-    return [set_master(name, bridge_index), Message(NEW_LINK, _REQUEST | _ACK, body)]
+    return [set_master(name, bridge_index), NetlinkMessage(NEW_LINK, _REQUEST | _ACK, body)]
 
 
-def stop_snooping(bridge: str) -> Message:
+def stop_snooping(bridge: str) -> NetlinkMessage:
     """Disable multicast snooping, so that neighbour discovery works without memberships."""
     data = attribute(_BR_MCAST_SNOOPING, b"\0")
     info = attribute(_INFO_KIND, b"bridge") + attribute(_INFO_DATA, data)
@@ -104,10 +106,10 @@ def stop_snooping(bridge: str) -> Message:
         + attribute(_IFLA_IFNAME, string(bridge))
         + attribute(_IFLA_LINKINFO, info)
     )
-    return Message(NEW_LINK, _REQUEST | _ACK, body)
+    return NetlinkMessage(NEW_LINK, _REQUEST | _ACK, body)
 
 
-def forward_to_node(tunnel_index: int, mac: str, node: str) -> list[Message]:
+def forward_to_node(tunnel_index: int, mac: str, node: str) -> list[NetlinkMessage]:
     """Send frames for this MAC into the tunnel, and through it to the node's address."""
     return [
         _change(tunnel_index, _STATIC, _NTF_SELF, mac, node),
@@ -115,15 +117,15 @@ def forward_to_node(tunnel_index: int, mac: str, node: str) -> list[Message]:
     ]
 
 
-def forward_to_port(port_index: int, mac: str) -> Message:
+def forward_to_port(port_index: int, mac: str) -> NetlinkMessage:
     """Send frames for this MAC to this port of its bridge."""
     return _change(port_index, _STATIC, _NTF_MASTER, mac)
 
 
-def forget_node(tunnel_index: int, mac: str) -> list[Message]:
+def forget_node(tunnel_index: int, mac: str) -> list[NetlinkMessage]:
     """Undo `forward_to_node`."""
     return [
-        Message(
+        NetlinkMessage(
             DELETE_NEIGHBOUR,
             _REQUEST | _ACK,
             _NEIGHBOUR.pack(_AF_BRIDGE, tunnel_index, 0, flag, 0)
@@ -133,15 +135,15 @@ def forget_node(tunnel_index: int, mac: str) -> list[Message]:
     ]
 
 
-def set_neighbour(tunnel_index: int, address: str, mac: str) -> Message:
+def set_neighbour(tunnel_index: int, address: str, mac: str) -> NetlinkMessage:
     """Have the tunnel answer ARP and neighbour discovery for an address."""
     body = _neighbour_head(tunnel_index, address) + attribute(_NDA_LLADDR, mac_bytes(mac))
-    return Message(NEW_NEIGHBOUR, _REQUEST | _ACK | _CREATE | _REPLACE, body)
+    return NetlinkMessage(NEW_NEIGHBOUR, _REQUEST | _ACK | _CREATE | _REPLACE, body)
 
 
-def delete_neighbour(tunnel_index: int, address: str) -> Message:
+def delete_neighbour(tunnel_index: int, address: str) -> NetlinkMessage:
     """Undo `set_neighbour`."""
-    return Message(DELETE_NEIGHBOUR, _REQUEST | _ACK, _neighbour_head(tunnel_index, address))
+    return NetlinkMessage(DELETE_NEIGHBOUR, _REQUEST | _ACK, _neighbour_head(tunnel_index, address))
 
 
 def tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
@@ -196,13 +198,13 @@ def by_vni(table: dict[tuple[int, str], str], vnis: dict[int, int]) -> dict[Key,
     return {(vnis[index], key): value for (index, key), value in table.items() if index in vnis}
 
 
-def _change(index: int, state: int, flags: int, mac: str, node: str = "") -> Message:
+def _change(index: int, state: int, flags: int, mac: str, node: str = "") -> NetlinkMessage:
     body = _NEIGHBOUR.pack(_AF_BRIDGE, index, state, flags, 0) + attribute(
         _NDA_LLADDR, mac_bytes(mac)
     )
     if node:
         body += attribute(_NDA_DST, ip_address(node).packed)
-    return Message(NEW_NEIGHBOUR, _REQUEST | _ACK | _CREATE | _REPLACE, body)
+    return NetlinkMessage(NEW_NEIGHBOUR, _REQUEST | _ACK | _CREATE | _REPLACE, body)
 
 
 def _neighbour_head(index: int, address: str) -> bytes:

@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterator
 from ipaddress import ip_address
 
-from engine.adapters.network.netlink import Message, NetlinkSocket
+from engine.adapters.network.netlink import NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netlink_attributes import attribute, attributes
 from engine.core.overlay.esp import MARK, REQUEST_ID, Path, StateKey
 
@@ -47,25 +47,25 @@ _STATE_TAIL_OFFSET = _STATE_BYTES - _STATE_TAIL.size
 _POLICY_TAIL_OFFSET = _POLICY_BYTES - _POLICY_TAIL.size
 
 
-def add_state(key: StateKey, secret: bytes) -> Message:
+def add_state(key: StateKey, secret: bytes) -> NetlinkMessage:
     """Create a state, without a replay window: a restarted peer counts from 1 again."""
-    return Message(_NEW_STATE, _REQUEST | _ACK | _CREATE | _EXCLUSIVE, _state(key, secret))
+    return NetlinkMessage(_NEW_STATE, _REQUEST | _ACK | _CREATE | _EXCLUSIVE, _state(key, secret))
 
 
-def replace_state(key: StateKey, secret: bytes) -> Message:
+def replace_state(key: StateKey, secret: bytes) -> NetlinkMessage:
     """Create a state in place of one that the kernel made to request its key."""
-    return Message(_UPDATE_STATE, _REQUEST | _ACK, _state(key, secret))
+    return NetlinkMessage(_UPDATE_STATE, _REQUEST | _ACK, _state(key, secret))
 
 
-def delete_state(key: StateKey) -> Message:
+def delete_state(key: StateKey) -> NetlinkMessage:
     """Delete a state."""
     _, target, spi = key
     tail = struct.pack("=HBx", _family(target), socket.IPPROTO_ESP)
     body = _packed(target) + struct.pack(">I", spi) + tail
-    return Message(_DELETE_STATE, _REQUEST | _ACK, body)
+    return NetlinkMessage(_DELETE_STATE, _REQUEST | _ACK, body)
 
 
-def set_policy(path: Path, spi: int) -> Message:
+def set_policy(path: Path, spi: int) -> NetlinkMessage:
     """Encrypt marked UDP packets on this path with the state; replaces an earlier policy."""
     source, target, _ = path
     body = (
@@ -76,13 +76,13 @@ def set_policy(path: Path, spi: int) -> Message:
         + attribute(_TEMPLATE, _template(source, target, spi))
         + _mark()
     )
-    return Message(_UPDATE_POLICY, _REQUEST | _ACK, body)
+    return NetlinkMessage(_UPDATE_POLICY, _REQUEST | _ACK, body)
 
 
-def delete_policy(path: Path) -> Message:
+def delete_policy(path: Path) -> NetlinkMessage:
     """Delete a policy."""
     body = _selector(path) + struct.pack("=IBxxx", 0, _OUT) + _mark()
-    return Message(_DELETE_POLICY, _REQUEST | _ACK, body)
+    return NetlinkMessage(_DELETE_POLICY, _REQUEST | _ACK, body)
 
 
 def states(connection: NetlinkSocket) -> Iterator[tuple[StateKey, bytes]]:
@@ -98,7 +98,7 @@ def states(connection: NetlinkSocket) -> Iterator[tuple[StateKey, bytes]]:
         yield (source, target, spi), parts.get(_AEAD, b"")[72:]
 
 
-def most_sent(connection: NetlinkSocket) -> int:
+def max_packets_sent(connection: NetlinkSocket) -> int:
     """Return the largest number of packets sent with one of our states."""
     most = 0
     for payload in connection.dump(_GET_STATE, b""):

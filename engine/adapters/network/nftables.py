@@ -29,7 +29,7 @@ from engine.core.networks.firewall import (
     withdraw_text,
 )
 from engine.core.networks.foreign_firewall import closing_text, is_foreign, opening_text
-from engine.core.networks.nft_batch import removal
+from engine.core.networks.nft_batch import delete_table_text
 from engine.core.networks.port_isolation import isolation_removal_text, isolation_text
 from engine.core.networks.router_guard import close_router_text, open_router_text
 from process.tasks import run_to_completion
@@ -39,7 +39,7 @@ log = structlog.get_logger(__name__)
 Arguments = TypeVarTuple("Arguments")
 
 _OUTPUT_JSON = 1 << 4
-NO_SUCH_THING = "No such file or directory"
+ENOENT_TEXT = "No such file or directory"
 
 
 class FirewallFailed(Internal):
@@ -107,7 +107,7 @@ class Nftables:
         """
         await self._run(self._refuse_foreign)
         await self.remove_table()
-        await self.open_router()
+        await self.allow_routing()
         for rules in networks:
             await self._run(self._close_foreign, rules.bridge)
 
@@ -152,7 +152,7 @@ class Nftables:
             translated = filter(is_translated, publications)
             await self._change(text, lambda: self._content.publish(translated))
 
-    async def withdraw(self, publications: Sequence[Publication]) -> None:
+    async def unpublish(self, publications: Sequence[Publication]) -> None:
         """Remove publications, if they exist. Errors: Internal."""
         translated = [each for each in publications if is_translated(each)]
         if translated:
@@ -160,16 +160,16 @@ class Nftables:
 
     async def remove_table(self) -> None:
         """Remove the whole table, if it exists. Errors: Internal."""
-        await self._change(removal(self._table), self._forget_table)
+        await self._change(delete_table_text(self._table), self._forget_table)
         await self._run(self._end_isolation)
 
-    async def close_router(self, version: int, interfaces: Collection[str]) -> None:
+    async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
         """Drop traffic between the host's own networks. Errors: Internal."""
         await self._change(close_router_text(self._table, version, interfaces), self._look)
 
-    async def open_router(self) -> None:
-        """Undo `close_router`. Idempotent. Errors: Internal."""
-        await self._change(open_router_text(self._table), self._content.open_router)
+    async def allow_routing(self) -> None:
+        """Undo `block_routing`. Idempotent. Errors: Internal."""
+        await self._change(open_router_text(self._table), self._content.allow_routing)
 
     def close(self) -> None:
         """Finish pending changes and end the threads."""
@@ -229,11 +229,11 @@ class Nftables:
         self._ready().run(text)
 
     def _withdraw(self, publications: Sequence[Publication]) -> None:
-        self._content.withdraw(publications)
+        self._content.unpublish(publications)
         try:
             self._apply(withdraw_text(self._table, publications))
         except FirewallFailed as error:
-            if NO_SUCH_THING not in error.message:
+            if ENOENT_TEXT not in error.message:
                 raise
             for each in publications:
                 self._remove(withdraw_text(self._table, [each]))
@@ -243,7 +243,7 @@ class Nftables:
         try:
             self._apply(text)
         except FirewallFailed as error:
-            if NO_SUCH_THING not in error.message:
+            if ENOENT_TEXT not in error.message:
                 raise
 
     def _refuse_foreign(self) -> None:
@@ -282,7 +282,7 @@ class Nftables:
         return self._context
 
 
-def run_here(text: str) -> None:
+def run_in_current_namespace(text: str) -> None:
     """Run one transaction in the network namespace of the calling thread. Errors: Internal."""
     context = NftContext()
     try:

@@ -62,16 +62,16 @@ class NoFirewall:
     async def publish(self, publications: Sequence[Publication]) -> None:
         """Do nothing."""
 
-    async def withdraw(self, publications: Sequence[Publication]) -> None:
+    async def unpublish(self, publications: Sequence[Publication]) -> None:
         """Do nothing."""
 
     async def remove_table(self) -> None:
         """Do nothing."""
 
-    async def close_router(self, version: int, interfaces: Collection[str]) -> None:
+    async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
         """Do nothing."""
 
-    async def open_router(self) -> None:
+    async def allow_routing(self) -> None:
         """Do nothing."""
 
     def close(self) -> None:

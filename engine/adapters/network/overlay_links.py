@@ -8,18 +8,19 @@ from pathlib import Path
 from engine.adapters.network import netlink, netlink_overlay
 from engine.adapters.network.netlink import NetlinkSocket
 from engine.adapters.network.netns import enter_network
-from engine.ports.network import LinkOrder
+from engine.ports.network import LinkSpec
 
 
-def plug_into_overlay(path: Path, link: LinkOrder) -> None:
-    """Create a pair: one end in the container's namespace at `path`, down, the other in `space`.
+def plug_into_overlay(path: Path, link: LinkSpec) -> None:
+    """Create a veth pair between the container's namespace at `path` and the overlay's bridge.
 
+    The container's end stays down.
     The thread is in the container's namespace before and after.
     Errors:  OSError, which leaves nothing behind.
     """
     target = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        enter_network(Path(link.space))
+        enter_network(Path(link.bridge_namespace))
         try:
             # A socket stays in the namespace where it was opened.
             space = NetlinkSocket()
@@ -33,12 +34,12 @@ def plug_into_overlay(path: Path, link: LinkOrder) -> None:
         os.close(target)
 
 
-def _make(space: NetlinkSocket, link: LinkOrder, target: int) -> None:
+def _make(space: NetlinkSocket, link: LinkSpec, target: int) -> None:
     bridge = space.index_of(link.bridge)
     # A leftover of a crash, from an earlier link of this container, would block the new one.
-    space.send(netlink.delete_link(link.host_name), fine=netlink_overlay.GONE)
+    space.send(netlink.delete_link(link.host_name), ignore=netlink_overlay.GONE)
     space.send(
-        netlink.make_veth(link.host_name, bridge, link.name, link.mac, link.mtu, target),
+        netlink.add_veth(link.host_name, bridge, link.name, link.mac, link.mtu, target),
         *netlink_overlay.make_port(link.host_name, bridge),
     )
     index = space.index_of(link.host_name)

@@ -77,12 +77,12 @@ class TableContent:
         """Record publications."""
         self._publications.update(dict.fromkeys(publications))
 
-    def withdraw(self, publications: Iterable[Publication]) -> None:
+    def unpublish(self, publications: Iterable[Publication]) -> None:
         """Forget publications, if known."""
         for each in publications:
             self._publications.pop(each, None)
 
-    def open_router(self) -> None:
+    def allow_routing(self) -> None:
         """Record that routed traffic is allowed again."""
         self._routers.clear()
 

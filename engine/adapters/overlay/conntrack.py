@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import NamedTuple
 
-from engine.adapters.network.netlink import Message, NetlinkSocket
+from engine.adapters.network.netlink import NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netlink_attributes import attribute, attributes, u32
 
 _NETLINK_NETFILTER = 12
@@ -88,7 +88,9 @@ class Conntrack:
     def delete(self, flow: TrackedFlow) -> None:
         """Delete a flow, if it still exists, so that its next packet is balanced again."""
         body = _head(flow.family) + attribute(_TUPLE_ORIG | _NESTED, flow.origin)
-        self._connection.send(Message(_DELETE, _REQUEST | _ACK, body), fine={_NO_SUCH_FLOW})
+        self._connection.send(
+            NetlinkMessage(_DELETE, _REQUEST | _ACK, body), ignore={_NO_SUCH_FLOW}
+        )
 
     def close(self) -> None:
         """Close the socket."""

@@ -9,14 +9,19 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 
 from engine.adapters.network import netlink_xfrm
-from engine.adapters.network.host_links import explained
-from engine.adapters.network.netlink import Message, NetlinkError, NetlinkSocket
+from engine.adapters.network.host_links import translate_errors
+from engine.adapters.network.netlink import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netlink_overlay import GONE
 from engine.adapters.network.netlink_xfrm import NETLINK_XFRM
-from engine.adapters.network.nftables import NO_SUCH_THING, FirewallFailed, NftContext, run_here
+from engine.adapters.network.nftables import (
+    ENOENT_TEXT,
+    FirewallFailed,
+    NftContext,
+    run_in_current_namespace,
+)
 from engine.adapters.own_thread import in_own_thread
-from engine.core.networks.nft_batch import removal
-from engine.core.overlay.esp import Associations, Change, guard_text
+from engine.core.networks.nft_batch import delete_table_text
+from engine.core.overlay.esp import Associations, AssociationsChange, guard_text
 
 _BATCH = 128
 _ABSENT = frozenset(
@@ -33,7 +38,7 @@ class KernelEsp:
     def __init__(self, table: str) -> None:
         self._table = table
 
-    async def lacks(self, version: int) -> str:
+    async def missing_support(self, version: int) -> str:
         """Return what the kernel lacks to encrypt over IPv4 or IPv6, "" if it can.
 
         The test creates an unused state and deletes it again.
@@ -42,22 +47,22 @@ class KernelEsp:
 
     async def guard(self, vnis: Collection[int], ports: Collection[int]) -> None:
         """Let packets of exactly these tunnels pass only if encrypted. Errors: Internal."""
-        text = guard_text(self._table, vnis, ports) if vnis else removal(self._table)
-        await in_own_thread(lambda: run_here(text))
+        text = guard_text(self._table, vnis, ports) if vnis else delete_table_text(self._table)
+        await in_own_thread(lambda: run_in_current_namespace(text))
 
-    async def guarded(self) -> set[int]:
+    async def guarded_vnis(self) -> set[int]:
         """Return the VXLAN ids of guarded tunnels. Errors: Internal."""
         return await in_own_thread(lambda: _guarded(self._table))
 
-    async def present(self) -> Associations:
+    async def read_associations(self) -> Associations:
         """Return our states and policies. Errors: Internal."""
         return await in_own_thread(_present)
 
-    async def most_sent(self) -> int:
+    async def max_packets_sent(self) -> int:
         """Return the highest packet count of our sending states. Errors: Internal."""
         return await in_own_thread(_most_sent)
 
-    async def change(self, change: Change) -> None:
+    async def change(self, change: AssociationsChange) -> None:
         """Apply a change; entries to delete may be missing. Errors: Internal."""
         if change:
             await in_own_thread(lambda: _change(change))
@@ -72,7 +77,7 @@ def _lacks(version: int) -> str:
         return "its kernel has no IPsec (module xfrm_user)"
     try:
         connection.send(netlink_xfrm.add_state(key, secrets.token_bytes(_TRIAL_KEY_BYTES)))
-        connection.send(netlink_xfrm.delete_state(key), fine=GONE)
+        connection.send(netlink_xfrm.delete_state(key), ignore=GONE)
     except NetlinkError as error:
         if error.errno in {*_ABSENT, errno.ENOSYS}:
             return f"its kernel has no IPsec ESP with AES-GCM (modules esp{version}, gcm, seqiv)"
@@ -87,7 +92,7 @@ def _guarded(table: str) -> set[int]:
     try:
         text = context.run(f"list set inet {table} vnis", as_json=True)
     except FirewallFailed as error:
-        if NO_SUCH_THING not in error.message:
+        if ENOENT_TEXT not in error.message:
             raise
         return set()
     finally:
@@ -110,10 +115,10 @@ def _present() -> Associations:
 
 def _most_sent() -> int:
     with _connected("read how much was encrypted") as connection:
-        return netlink_xfrm.most_sent(connection) if connection is not None else 0
+        return netlink_xfrm.max_packets_sent(connection) if connection is not None else 0
 
 
-def _change(change: Change) -> None:
+def _change(change: AssociationsChange) -> None:
     with _connected("change the encryption between nodes") as connection:
         if connection is None:
             raise OSError(errno.EPROTONOSUPPORT, "there is no XFRM")
@@ -129,15 +134,15 @@ def _change(change: Change) -> None:
         _send(connection, [netlink_xfrm.delete_state(key) for key in change.removed_states])
 
 
-def _send(connection: NetlinkSocket, messages: Sequence[Message]) -> None:
+def _send(connection: NetlinkSocket, messages: Sequence[NetlinkMessage]) -> None:
     for start in range(0, len(messages), _BATCH):
-        connection.send(*messages[start : start + _BATCH], fine=GONE)
+        connection.send(*messages[start : start + _BATCH], ignore=GONE)
 
 
 @contextmanager
 def _connected(what: str) -> Iterator[NetlinkSocket | None]:
     """Open an XFRM socket, None if the kernel has no XFRM; translate errors of the block."""
-    with explained(what):
+    with translate_errors(what):
         try:
             connection = NetlinkSocket(NETLINK_XFRM)
         except OSError as error:

@@ -12,14 +12,20 @@ from pathlib import Path
 from typing import TypeVar
 
 from engine.adapters.network import namespaces, netlink, netlink_overlay
-from engine.adapters.network.host_links import delete, explained, kind_needed
-from engine.adapters.network.netlink import Message, NetlinkError, NetlinkSocket
+from engine.adapters.network.host_links import delete, require_link_kind, translate_errors
+from engine.adapters.network.netlink import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
 from engine.adapters.network.sysctl import write_sysctl
 from engine.adapters.own_thread import in_own_thread
 from engine.core.networks.link_names import OVERLAY_BRIDGE, mac_from
-from engine.core.overlay.overlay import Change, Tables, Tunnel, TunnelPortTaken, TunnelTaken
-from engine.ports.overlay import SpaceOrder
+from engine.core.overlay.overlay import (
+    KernelTables,
+    TablesChange,
+    TunnelPortTaken,
+    TunnelTaken,
+    VxlanTunnel,
+)
+from engine.ports.overlay import OverlayNamespaceSpec
 
 T = TypeVar("T")
 
@@ -30,7 +36,7 @@ _NO_ADDRESSES = "1"
 _NOT_SHOWN = "iptables", "ip6tables", "arptables"
 
 
-class KernelOverlays:
+class KernelOverlayNamespaces:
     """Fulfils `Overlays`. `directory` holds a mount of each namespace, named by its key."""
 
     def __init__(self, directory: Path) -> None:
@@ -42,7 +48,7 @@ class KernelOverlays:
         """Return the namespace's mount path, whether it exists or not."""
         return str(self._directory / key)
 
-    async def open(self, order: SpaceOrder) -> None:
+    async def open(self, order: OverlayNamespaceSpec) -> None:
         """Create the namespace with bridge and tunnels, or update an existing one to the order."""
         await self._run(lambda: self._open(order))
 
@@ -66,16 +72,16 @@ class KernelOverlays:
         """Return the names of containers' links on the bridge. Errors: Internal."""
         return await self._run(lambda: _ports(self._directory / key))
 
-    async def tables(self, key: str) -> Tables:
+    async def tables(self, key: str) -> KernelTables:
         """Return the neighbour and forwarding tables. Errors: Internal."""
         return await self._run(lambda: _tables(self._directory / key))
 
-    async def change(self, key: str, change: Change) -> None:
+    async def change(self, key: str, change: TablesChange) -> None:
         """Apply a change to the tables. Errors: Internal."""
         if change:
             await self._run(lambda: _change(self._directory / key, change))
 
-    def shut(self) -> None:
+    def close_socket(self) -> None:
         """Close the socket."""
         self._host.close()
 
@@ -83,11 +89,11 @@ class KernelOverlays:
         async with self._threads:
             return await in_own_thread(work)
 
-    def _open(self, order: SpaceOrder) -> None:
+    def _open(self, order: OverlayNamespaceSpec) -> None:
         path = self._directory / order.key
         is_new = not is_pinned(path)
         try:
-            with explained(f"make the namespace of the overlay network {order.key}"):
+            with translate_errors(f"make the namespace of the overlay network {order.key}"):
                 order = replace(order, local=self._source(order.local))
                 if is_new:
                     path.unlink(missing_ok=True)
@@ -110,7 +116,7 @@ class KernelOverlays:
         own = (ip_interface(each).ip for _, each in netlink.addresses(self._host))
         return address if wanted.is_loopback or wanted in own else str(type(wanted)(0))
 
-    def _furnish(self, path: Path, inside: NetlinkSocket, order: SpaceOrder) -> None:
+    def _furnish(self, path: Path, inside: NetlinkSocket, order: OverlayNamespaceSpec) -> None:
         # Bridge and tunnels need no addresses: they only forward, and answer ARP for others.
         write_sysctl("net/ipv6/conf/default/addr_gen_mode", _NO_ADDRESSES)
         write_sysctl("net/ipv6/conf/default/accept_ra", "0")
@@ -133,16 +139,21 @@ class KernelOverlays:
                 self._make_tunnel(path, inside, order, tunnel, bridge)
 
     def _make_tunnel(
-        self, path: Path, inside: NetlinkSocket, order: SpaceOrder, tunnel: Tunnel, bridge: int
+        self,
+        path: Path,
+        inside: NetlinkSocket,
+        order: OverlayNamespaceSpec,
+        tunnel: VxlanTunnel,
+        bridge: int,
     ) -> None:
         name = f"vx{tunnel.vni}"
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            with explained(f"make the tunnel {tunnel.vni} on UDP port {order.port}"):
+            with translate_errors(f"make the tunnel {tunnel.vni} on UDP port {order.port}"):
                 make = netlink_overlay.make_tunnel(
                     name, tunnel.vni, order.local, order.port, order.mtu, descriptor
                 )
-                with kind_needed("vxlan"):
+                with require_link_kind("vxlan"):
                     self._send_make(make, path, order, tunnel)
         finally:
             os.close(descriptor)
@@ -153,7 +164,9 @@ class KernelOverlays:
                 raise
             raise TunnelPortTaken(order.port) from error
 
-    def _send_make(self, make: Message, path: Path, order: SpaceOrder, tunnel: Tunnel) -> None:
+    def _send_make(
+        self, make: NetlinkMessage, path: Path, order: OverlayNamespaceSpec, tunnel: VxlanTunnel
+    ) -> None:
         """Create a tunnel; if a removed network left its tunnel behind, replace it.
 
         A VXLAN id belongs to one network of the cluster, so another of our namespaces with the same
@@ -178,7 +191,7 @@ class KernelOverlays:
 
     def _close(self, key: str) -> None:
         path = self._directory / key
-        with explained(f"remove the namespace of the overlay network {key}"):
+        with translate_errors(f"remove the namespace of the overlay network {key}"):
             try:
                 enter_network(path)
             except OSError as error:
@@ -204,17 +217,17 @@ def _drop_tunnel(path: Path, vni: int, port: int) -> None:
                 delete(inside, tunnel.name)
 
 
-def _ensure_bridge(inside: NetlinkSocket, order: SpaceOrder) -> int:
+def _ensure_bridge(inside: NetlinkSocket, order: OverlayNamespaceSpec) -> int:
     mac = mac_from(order.tunnels[0].vni.to_bytes(4))
     try:
-        inside.send(netlink.make_bridge(OVERLAY_BRIDGE, mac, order.mtu))
+        inside.send(netlink.add_bridge(OVERLAY_BRIDGE, mac, order.mtu))
     except NetlinkError as error:
         if error.errno != errno.EEXIST:
             raise
     index = inside.index_of(OVERLAY_BRIDGE)
     inside.send(netlink.set_up(1), netlink.set_up(index))
     # A kernel without snooping forwards all multicast anyway.
-    inside.send(netlink_overlay.stop_snooping(OVERLAY_BRIDGE), fine={errno.EOPNOTSUPP})
+    inside.send(netlink_overlay.stop_snooping(OVERLAY_BRIDGE), ignore={errno.EOPNOTSUPP})
     return index
 
 
@@ -231,16 +244,16 @@ def _ports(path: Path) -> set[str]:
         }
 
 
-def _tables(path: Path) -> Tables:
+def _tables(path: Path) -> KernelTables:
     with namespaces.inside(path, "read the tables of an overlay network") as inside:
         vnis = {each.index: each.vni for each in netlink_overlay.tunnels(inside)}
-        return Tables(
+        return KernelTables(
             neighbours=netlink_overlay.by_vni(netlink_overlay.neighbours(inside), vnis),
             forwarding=netlink_overlay.by_vni(netlink_overlay.forwarding(inside), vnis),
         )
 
 
-def _change(path: Path, change: Change) -> None:
+def _change(path: Path, change: TablesChange) -> None:
     with namespaces.inside(path, "change the tables of an overlay network") as inside:
         indexes = {each.vni: each.index for each in netlink_overlay.tunnels(inside)}
         lost = [
@@ -251,7 +264,7 @@ def _change(path: Path, change: Change) -> None:
         for vni, mac in change.removed_forwarding:
             if vni in indexes:
                 lost += netlink_overlay.forget_node(indexes[vni], mac)
-        _send(inside, lost, fine=netlink_overlay.GONE)
+        _send(inside, lost, ignore=netlink_overlay.GONE)
         fresh = [
             message
             for (vni, mac), node in change.forwarding.items()
@@ -267,7 +280,7 @@ def _change(path: Path, change: Change) -> None:
 
 
 def _send(
-    inside: NetlinkSocket, messages: Sequence[Message], fine: frozenset[int] = frozenset()
+    inside: NetlinkSocket, messages: Sequence[NetlinkMessage], ignore: frozenset[int] = frozenset()
 ) -> None:
     for start in range(0, len(messages), _BATCH):
-        inside.send(*messages[start : start + _BATCH], fine=fine)
+        inside.send(*messages[start : start + _BATCH], ignore=ignore)

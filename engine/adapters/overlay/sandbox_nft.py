@@ -12,12 +12,12 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from api.errors import SkepError
-from engine.adapters.network.host_links import explained
+from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
-from engine.adapters.network.nftables import NO_SUCH_THING, FirewallFailed, NftContext
+from engine.adapters.network.nftables import ENOENT_TEXT, FirewallFailed, NftContext
 from engine.adapters.own_thread import in_own_thread
 from engine.core.networks.nft_batch import BRIDGE, INET
-from engine.ports.overlay import Transaction
+from engine.ports.overlay import NftTransaction
 
 # A context caches its namespace's tables: a change takes 0.1 ms with it, while a new context first
 # reads all tables. Each context takes 0.5 MB.
@@ -46,7 +46,7 @@ class SandboxNft:
                 raise
             self._keep({key: context})
 
-    async def run_all(self, orders: Sequence[Transaction]) -> dict[str, SkepError]:
+    async def run_all(self, orders: Sequence[NftTransaction]) -> dict[str, SkepError]:
         """Run a transaction in each of several sandboxes, in a single thread."""
         async with AsyncExitStack() as held:
             # Lock in sorted order to avoid deadlock.
@@ -176,7 +176,7 @@ def _ask(context: NftContext, question: str) -> list[dict[str, Any]]:
     try:
         text = context.run(question, as_json=True)
     except FirewallFailed as error:
-        if NO_SUCH_THING not in error.message:
+        if ENOENT_TEXT not in error.message:
             raise
         return []
     found: list[dict[str, Any]] = json.loads(text)["nftables"]
@@ -189,7 +189,7 @@ def _counter(element: Mapping[str, Any]) -> tuple[tuple[str, int], int]:
 
 
 def _run_all(
-    orders: Sequence[Transaction], contexts: dict[str, NftContext]
+    orders: Sequence[NftTransaction], contexts: dict[str, NftContext]
 ) -> dict[str, SkepError]:
     """Run all transactions; return the failed ones.
 
@@ -212,7 +212,7 @@ def _run_all(
 
 
 def _open(path: Path) -> NftContext:
-    with explained("enter a sandbox"):
+    with translate_errors("enter a sandbox"):
         enter_network(path)
     # A context stays bound to the namespace in which it was created, whichever thread uses it.
     return NftContext()

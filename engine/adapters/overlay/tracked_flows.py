@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from api.errors import SkepError
-from engine.adapters.network.host_links import explained
+from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
 from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow, conntrack
 from engine.adapters.own_thread import in_own_thread
@@ -77,7 +77,7 @@ class KernelFlows:
             with self._lock:
                 for path in paths:
                     try:
-                        with explained("delete tracked flows"):
+                        with translate_errors("delete tracked flows"):
                             if self._enter(path) and _is_any_tracked():
                                 action(path)
                     except SkepError as error:
@@ -151,7 +151,7 @@ def _possible(seen: _Seen) -> FlowKind:
         found |= FlowKind.DATAGRAMS
     before, seen.sent_again = seen.sent_again, _sent_again()
     if seen.suspects or seen.sent_again != before:
-        found |= FlowKind.BEGUN | FlowKind.STUCK | FlowKind.STREAMS
+        found |= FlowKind.UNANSWERED | FlowKind.STUCK | FlowKind.STREAMS
     return found
 
 
@@ -189,7 +189,7 @@ def _is_due(flow: TrackedFlow, kinds: FlowKind, suspects: Suspects, now_s: float
         return FlowKind.DATAGRAMS in kinds
     if not flow.is_translated:
         return False
-    if FlowKind.STREAMS in kinds or (FlowKind.BEGUN in kinds and not flow.is_answered):
+    if FlowKind.STREAMS in kinds or (FlowKind.UNANSWERED in kinds and not flow.is_answered):
         return True
     return FlowKind.STUCK in kinds and suspects.is_stuck(
         flow.origin, is_answered=flow.is_answered, unheard_s=flow.unheard_s, now_s=now_s

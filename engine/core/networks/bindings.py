@@ -59,7 +59,7 @@ class NoFreePort(Internal):
         super().__init__("all ports are allocated")
 
 
-class Wanted(Struct, frozen=True):
+class PortRequest(Struct, frozen=True):
     """A container's port to publish at the first free host port from `first` to `last`.
 
     `first` 0 means an ephemeral port. `host_ip` "" means every address.
@@ -101,9 +101,9 @@ def parse_host_port(text: str) -> tuple[int, int]:
     return first, last
 
 
-def wanted_ports(
+def parse_port_requests(
     bindings: Mapping[str, list[PortBinding] | None], exposed: Iterable[str], *, publish_all: bool
-) -> list[Wanted]:
+) -> list[PortRequest]:
     """Return the ports to publish, by port and protocol, fixed host ports first.
 
     With `publish_all` every exposed port without bindings gets an ephemeral port.
@@ -114,17 +114,17 @@ def wanted_ports(
         port, protocol = parse_port(key)
         for binding in hosts or ():
             first, last = parse_host_port(binding.HostPort)
-            wanted.append(Wanted(port, protocol, _host_ip(binding.HostIp), first, last))
+            wanted.append(PortRequest(port, protocol, _host_ip(binding.HostIp), first, last))
     if publish_all:
         bound = {(each.port, each.protocol) for each in wanted}
         open_ports = {parse_port(each) for each in exposed} | {parse_port(key) for key in bindings}
-        wanted += [Wanted(*each) for each in open_ports - bound]
+        wanted += [PortRequest(*each) for each in open_ports - bound]
     return sorted(
         wanted, key=lambda each: (each.first == 0, each.last > each.first, each.port, each.protocol)
     )
 
 
-def candidates(wanted: Wanted, ephemeral: tuple[int, int], start: int) -> Iterator[int]:
+def candidate_ports(wanted: PortRequest, ephemeral: tuple[int, int], start: int) -> Iterator[int]:
     """Yield the host ports to try, in order; ephemeral ones begin at `start` and wrap around."""
     if wanted.first:
         yield from range(wanted.first, wanted.last + 1)
@@ -136,7 +136,7 @@ def candidates(wanted: Wanted, ephemeral: tuple[int, int], start: int) -> Iterat
 
 
 def host_addresses(
-    wanted: Wanted, default: str, families: Collection[int], routed: Collection[int] = ()
+    wanted: PortRequest, default: str, families: Collection[int], routed: Collection[int] = ()
 ) -> list[str]:
     """Return the host's addresses to publish on, for an endpoint with these families, 4 and 6.
 

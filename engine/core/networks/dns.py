@@ -38,7 +38,7 @@ class Forward:
 FORWARD = Forward()
 
 
-class Entry(Struct, frozen=True):
+class DnsEntry(Struct, frozen=True):
     """A container on a network: its names, the main one first, and its addresses.
 
     Names in any case; "" for a family without an address. With `is_main`, reverse look-ups of its
@@ -51,7 +51,7 @@ class Entry(Struct, frozen=True):
     is_main: bool = True
 
 
-class View(Struct, frozen=True, kw_only=True):
+class DnsView(Struct, frozen=True, kw_only=True):
     """The names that one container can resolve.
 
     `networks` are (id, name) in the order of the search; `links` are this container's own names for
@@ -62,19 +62,19 @@ class View(Struct, frozen=True, kw_only=True):
     networks: tuple[tuple[str, str], ...]
     subnets: tuple[str, ...] = ()
     links: dict[str, str] = {}
-    may_ask_outside: bool = True
+    may_forward: bool = True
 
 
-class Directory:
+class DnsDirectory:
     """All names on all networks, with their owners; `changes` grows with each change."""
 
     def __init__(self) -> None:
         self.changes = 0
-        self._names: dict[str, dict[str, dict[str, Entry]]] = {}
+        self._names: dict[str, dict[str, dict[str, DnsEntry]]] = {}
         self._addresses: dict[str, dict[str, str]] = {}
-        self._entries: dict[str, dict[str, Entry]] = {}
+        self._entries: dict[str, dict[str, DnsEntry]] = {}
 
-    def put(self, container_id: str, entries: dict[str, Entry]) -> None:
+    def put(self, container_id: str, entries: dict[str, DnsEntry]) -> None:
         """Replace a container's entries, by network id."""
         self.drop(container_id)
         self._entries[container_id] = entries
@@ -100,12 +100,12 @@ class Directory:
                 if entry.names and addresses.get(address) == entry.names[0]:
                     del addresses[address]
 
-    def has(self, owner: str, network_id: str, entry: Entry) -> bool:
+    def has(self, owner: str, network_id: str, entry: DnsEntry) -> bool:
         """Return whether an owner has exactly this entry on a network, under all its names."""
         names = self._names.get(network_id, {})
         return all(names.get(name.lower(), {}).get(owner) == entry for name in entry.names)
 
-    def find(self, view: View, name: str) -> list[Entry]:
+    def find(self, view: DnsView, name: str) -> list[DnsEntry]:
         """Return the entries of a name, on the first of the networks that has any."""
         name = view.links.get(name, name)
         host, _, suffix = name.rpartition(".")
@@ -120,7 +120,7 @@ class Directory:
                 return list(found.values())
         return []
 
-    def name_at(self, view: View, address: str) -> str:
+    def name_at(self, view: DnsView, address: str) -> str:
         """Return the name of an address's owner, "" if there is none.
 
         The network's name follows it, if that is valid at the end of a host name.
@@ -132,8 +132,8 @@ class Directory:
         return ""
 
 
-def answer(
-    packet: bytes, directory: Directory, view: View, turn: int, *, over_tcp: bool = False
+def answer_query(
+    packet: bytes, directory: DnsDirectory, view: DnsView, turn: int, *, over_tcp: bool = False
 ) -> bytes | Forward | None:
     """Return the answer to a packet, FORWARD for outside servers, None for malformed packets.
 
@@ -156,19 +156,19 @@ def answer(
         return pack_answer(query, known[first:] + known[:first], limit=limit)
     if _is_ours_alone(query, view):
         return pack_answer(query, rcode=NO_SUCH_NAME, limit=limit)
-    if not view.may_ask_outside:
+    if not view.may_forward:
         return pack_answer(query, rcode=SERVER_FAILURE, limit=limit)
     return FORWARD
 
 
-def refusal(packet: bytes, rcode: int = SERVER_FAILURE) -> bytes:
+def error_response(packet: bytes, rcode: int = SERVER_FAILURE) -> bytes:
     """Return the answer that reports a failure to the client."""
     query = parse_query(packet)
     assert query is not None, "only what was parsed is forwarded"
     return pack_answer(query, rcode=rcode, limit=query.limit)
 
 
-def _owners(query: Query, directory: Directory, view: View) -> list[str] | None:
+def _owners(query: Query, directory: DnsDirectory, view: DnsView) -> list[str] | None:
     found = directory.find(view, query.name)
     if not found:
         return None
@@ -179,13 +179,13 @@ def _owners(query: Query, directory: Directory, view: View) -> list[str] | None:
     return []
 
 
-def _pointer(query: Query, directory: Directory, view: View) -> list[str] | None:
+def _pointer(query: Query, directory: DnsDirectory, view: DnsView) -> list[str] | None:
     address = address_of_pointer(query.name)
     name = directory.name_at(view, address) if address else ""
     return [name] if name else None
 
 
-def _is_ours_alone(query: Query, view: View) -> bool:
+def _is_ours_alone(query: Query, view: DnsView) -> bool:
     """Return whether outside servers cannot know: an address of our networks, or a name in one."""
     address = address_of_pointer(query.name) if query.kind == PTR else ""
     if address:
@@ -198,5 +198,5 @@ def _is_ours_alone(query: Query, view: View) -> bool:
     )
 
 
-def _addresses(entry: Entry) -> Iterable[str]:
+def _addresses(entry: DnsEntry) -> Iterable[str]:
     return (each for each in (entry.ipv4, entry.ipv6) if each)

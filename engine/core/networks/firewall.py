@@ -24,7 +24,7 @@ from ipaddress import ip_address, ip_network
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.networks.nft_batch import Batch, replacement
+from engine.core.networks.nft_batch import NftBatch, replace_table_text
 
 WILDCARDS = ("0.0.0.0", "::")  # noqa: S104  (recognised here, not bound)
 FAMILIES = frozenset({4, 6})
@@ -184,7 +184,7 @@ def clients_text(
     table: str, before: Set[MasqueradedClients], after: Set[MasqueradedClients]
 ) -> str:
     """Return the transaction that changes the masqueraded clients, "" for none."""
-    batch = Batch(table)
+    batch = NftBatch(table)
     for change, changed in ((batch.delete, before - after), (batch.add, after - before)):
         for clients in changed:
             family = ip_address(clients.container_ip).version
@@ -207,7 +207,7 @@ def table_text(
     ports = tunnel_ports_text(table, tunnel_ports)
     passed = "".join(f"    meta nfproto ipv{each} accept\n" for each in FAMILIES - {*families})
     content = re.sub(r"(?m)^    type .*\n", rf"\g<0>{passed}", _TABLE)
-    return replacement(table, content, *elements, ports, publish_text(table, publications))
+    return replace_table_text(table, content, *elements, ports, publish_text(table, publications))
 
 
 def tunnel_ports_text(table: str, ports: Iterable[int]) -> str:

@@ -5,18 +5,18 @@ from __future__ import annotations
 INET, BRIDGE = "inet", "bridge"
 
 
-def removal(table: str, family: str = INET) -> str:
+def delete_table_text(table: str, family: str = INET) -> str:
     """Return the commands that remove a table, whether it exists or not."""
     return f"add table {family} {table}\ndelete table {family} {table}"
 
 
-def replacement(table: str, content: str, *more: str, family: str = INET) -> str:
+def replace_table_text(table: str, content: str, *more: str, family: str = INET) -> str:
     """Return the commands that replace a table by one with this content, and more commands."""
-    parts = (removal(table, family), f"table {family} {table} {{{content}}}", *more)
+    parts = (delete_table_text(table, family), f"table {family} {table} {{{content}}}", *more)
     return "\n".join(part for part in parts if part)
 
 
-class Batch:
+class NftBatch:
     """Changes of one table: chains first, then deletions, then additions.
 
     Elements of one set or map go together.

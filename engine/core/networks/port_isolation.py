@@ -8,7 +8,7 @@ The ports of all such networks have one interface group, so the table never chan
 
 from __future__ import annotations
 
-from engine.core.networks.nft_batch import BRIDGE, removal, replacement
+from engine.core.networks.nft_batch import BRIDGE, delete_table_text, replace_table_text
 
 ISOLATED_GROUP = 21323
 
@@ -27,9 +27,9 @@ def isolation_table(table: str) -> str:
 
 def isolation_text(table: str) -> str:
     """Return the transaction that creates or replaces the table."""
-    return replacement(isolation_table(table), _TABLE, family=BRIDGE)
+    return replace_table_text(isolation_table(table), _TABLE, family=BRIDGE)
 
 
 def isolation_removal_text(table: str) -> str:
     """Return the transaction that removes the table, whether it exists or not."""
-    return removal(isolation_table(table), BRIDGE)
+    return delete_table_text(isolation_table(table), BRIDGE)

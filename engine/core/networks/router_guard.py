@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from engine.core.networks.nft_batch import removal, replacement
+from engine.core.networks.nft_batch import delete_table_text, replace_table_text
 
 FAMILIES = {4: "ip", 6: "ip6"}
 
@@ -42,7 +42,7 @@ def close_router_text(table: str, version: int, interfaces: Collection[str]) -> 
     family, name = FAMILIES[version], router_table(table)
     closed = ", ".join(f'"{each}"' for each in sorted(interfaces))
     elements = f"add element {family} {name} closed_interfaces {{ {closed} }}" if closed else ""
-    return replacement(name, _TABLE, elements, family=family)
+    return replace_table_text(name, _TABLE, elements, family=family)
 
 
 def closed_routers(ruleset: Mapping[str, Any], table: str) -> dict[int, list[str]]:
@@ -61,4 +61,4 @@ def _is_guard(found: Mapping[str, Any], table: str) -> bool:
 
 def open_router_text(table: str) -> str:
     """Return the transaction that removes both tables, whether they exist or not."""
-    return "\n".join(removal(router_table(table), family) for family in FAMILIES.values())
+    return "\n".join(delete_table_text(router_table(table), family) for family in FAMILIES.values())

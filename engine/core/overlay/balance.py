@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from api.addresses import version_of
-from engine.core.networks.nft_batch import Batch, replacement
+from engine.core.networks.nft_batch import NftBatch, replace_table_text
 from engine.core.overlay.slots import SlotChange, Slots, chain_of, write_slots
 
 TABLE = "skep-vip"
@@ -51,7 +51,7 @@ Services = Mapping[str, Mapping[str, int]]
 _NONE: Services = {}
 
 
-class Balance:
+class BalancerTable:
     """The table of one sandbox. Methods return the transaction for a change, "" for none.
 
     The object assumes that the transaction succeeds; if it fails, call `rebuild`.
@@ -67,7 +67,7 @@ class Balance:
         parts = "".join(
             _PARTS.format(n=n, proto=proto, kind=kind) for n, (proto, kind) in _FAMILY.items()
         )
-        return replacement(TABLE, parts + _CHAINS, self.change(services))
+        return replace_table_text(TABLE, parts + _CHAINS, self.change(services))
 
     def change(
         self, services: Services, gone: Iterable[str] = (), weights: Services = _NONE
@@ -76,7 +76,7 @@ class Balance:
 
         `weights` updates single targets of existing services; weight 0 removes a target.
         """
-        batch = Batch(TABLE)
+        batch = NftBatch(TABLE)
         for address in gone:
             slots = self._slots.pop(address, None)
             if slots is not None:
@@ -102,12 +102,12 @@ class Balance:
         """The virtual addresses in the table."""
         return set(self._slots)
 
-    def _apply(self, batch: Batch, address: str, change: SlotChange) -> None:
+    def _apply(self, batch: NftBatch, address: str, change: SlotChange) -> None:
         n = version_of(address)
         self._ensure_chain(batch, n, change.size)
         write_slots(batch, address, n, change, sizes=f"services{n}")
 
-    def _ensure_chain(self, batch: Batch, n: int, size: int) -> None:
+    def _ensure_chain(self, batch: NftBatch, n: int, size: int) -> None:
         """Add the chain for services with this many slots, if it is missing.
 
         Chains are never deleted: there are only as many as services have had different sizes.

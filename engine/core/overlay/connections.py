@@ -20,7 +20,7 @@ from typing import Final
 
 from api.addresses import version_of
 from api.types.connections import ConnectionCount
-from engine.core.networks.nft_batch import BRIDGE, Batch, removal, replacement
+from engine.core.networks.nft_batch import BRIDGE, NftBatch, delete_table_text, replace_table_text
 
 # Successive reads that must all miss an answer before a connection counts as unanswered.
 _READS: Final = 3
@@ -128,7 +128,7 @@ class ConnectionTable:
             _OF_FAMILY.format(n=n, ip=ip, kind=kind) for n, (ip, kind) in _FAMILY.items()
         )
         content = f"{parts}{_CHAINS}{self._chains}"
-        return replacement(self.name, content, self.change(targets), family=BRIDGE)
+        return replace_table_text(self.name, content, self.change(targets), family=BRIDGE)
 
     def change(self, targets: Mapping[str, str]) -> str:
         """Return the transaction that limits counting to these targets, "" for no change.
@@ -138,7 +138,7 @@ class ConnectionTable:
         """
         if any(self._had.get(address, member) != member for address, member in targets.items()):
             return self.rebuild(targets)
-        batch = Batch(self.name, BRIDGE)
+        batch = NftBatch(self.name, BRIDGE)
         for address in self._targets.keys() - targets.keys():
             batch.delete(f"targets{version_of(address)}", address)
         for address in targets.keys() - self._targets.keys():
@@ -149,7 +149,7 @@ class ConnectionTable:
 
     def removal(self) -> str:
         """Return the transaction that deletes the table, whether it exists or not."""
-        return removal(self.name, BRIDGE)
+        return delete_table_text(self.name, BRIDGE)
 
     def read(self, counters: Counters) -> dict[Key, ConnectionCount]:
         """Return the counts by member and port. Call it every few seconds.

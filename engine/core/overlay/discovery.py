@@ -6,18 +6,18 @@ from collections.abc import Mapping
 
 from api.addresses import version_of
 from api.types.overlay import Member, OverlayService
-from engine.core.networks.dns import Entry
+from engine.core.networks.dns import DnsEntry
 from engine.core.networks.link_names import mac_of_endpoint
-from engine.core.overlay.overlay import Peer
+from engine.core.overlay.overlay import OverlayPeer
 
 TASKS_PREFIX = "tasks."
 
 
-def peer_of(member: Member | None, node_id: str) -> Peer | None:
+def peer_of(member: Member | None, node_id: str) -> OverlayPeer | None:
     """Return the member as a peer of this node's tunnels; None for a member on this node itself."""
     if member is None or member.node_id == node_id or not member.node_address:
         return None
-    return Peer(member.addresses, mac_of_endpoint(member.addresses), member.node_address)
+    return OverlayPeer(member.addresses, mac_of_endpoint(member.addresses), member.node_address)
 
 
 def service_owner(service_id: str, member_id: str = "") -> str:
@@ -27,7 +27,7 @@ def service_owner(service_id: str, member_id: str = "") -> str:
 
 def service_entries(
     service_id: str, service: OverlayService | None, members: Mapping[str, Member]
-) -> dict[str, Entry]:
+) -> dict[str, DnsEntry]:
     """Return the DNS entries of a service and its targets, by directory key."""
     if service is None:
         return {}
@@ -60,10 +60,12 @@ def targets_by_address(
     }
 
 
-def entry_of(names: tuple[str, ...], addresses: tuple[str, ...], *, is_main: bool = True) -> Entry:
+def entry_of(
+    names: tuple[str, ...], addresses: tuple[str, ...], *, is_main: bool = True
+) -> DnsEntry:
     """Return a DNS entry with these names and the first address of each family."""
     by_family = {version_of(each): each for each in reversed(addresses)}
-    return Entry(names, by_family.get(4, ""), by_family.get(6, ""), is_main=is_main)
+    return DnsEntry(names, by_family.get(4, ""), by_family.get(6, ""), is_main=is_main)
 
 
 def _of_family(member: Member | None, version: int) -> str:

@@ -22,7 +22,7 @@ from typing import TypeAlias
 
 from api.addresses import version_of
 from api.types.overlay import OverlayKey
-from engine.core.networks.nft_batch import replacement
+from engine.core.networks.nft_batch import replace_table_text
 
 REQUEST_ID = 0x5CE9
 """Marks our own states and policies among those of other programs."""
@@ -54,7 +54,7 @@ class Associations:
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class AssociationsChange:
     """The changes from one set of associations to another, in the order to apply them.
 
     A state is created before a policy needs it, and deleted after the last policy that used it.
@@ -98,9 +98,9 @@ def sending_key(newest_first: list[OverlayKey]) -> OverlayKey:
     return newest_first[1] if len(newest_first) > 1 else newest_first[0]
 
 
-def difference(present: Associations, wanted: Associations) -> Change:
+def difference(present: Associations, wanted: Associations) -> AssociationsChange:
     """Return the changes that turn `present` into `wanted`."""
-    return Change(
+    return AssociationsChange(
         states={key: value for key, value in wanted.states.items() if key not in present.states},
         policies={
             path: spi for path, spi in wanted.policies.items() if present.policies.get(path) != spi
@@ -144,7 +144,7 @@ chain arriving {{
     {packets} jump arrived
 }}
 """
-    return replacement(table, content)
+    return replace_table_text(table, content)
 
 
 def _derive(key: OverlayKey, source: str, target: str) -> tuple[int, bytes]:

@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from api.addresses import version_of
-from engine.core.networks.nft_batch import Batch, removal, replacement
+from engine.core.networks.nft_batch import NftBatch, delete_table_text, replace_table_text
 from engine.core.overlay.slots import SlotChange, Slots, chain_of, write_slots
 
 Port = tuple[str, int]
@@ -83,7 +83,7 @@ chain postrouting {
 """
 
 
-class Mesh:
+class MeshTable:
     """One of the two tables. Methods return the transaction for a change, "" for none.
 
     The object assumes that the transaction succeeds; if it fails, call `rebuild`. The table is
@@ -105,7 +105,7 @@ class Mesh:
 
     def change(self, published: Published, gone: Iterable[Port] = ()) -> str:
         """Return the transaction that sets these ports' targets and unpublishes those in `gone`."""
-        batch = Batch(self._table)
+        batch = NftBatch(self._table)
         for port in gone:
             if port in self._slots:
                 batch.delete("known", _key(port))
@@ -129,7 +129,7 @@ class Mesh:
     def removal(self) -> str:
         """Return the transaction that deletes the table, whether it exists or not."""
         self._slots = {}
-        return removal(self._table)
+        return delete_table_text(self._table)
 
     def targets(self, port: Port) -> set[str]:
         """Return the targets of a published port, of both families."""
@@ -154,7 +154,7 @@ class Mesh:
             for n, proto in _FAMILIES.items()
             for size in sizes
         )
-        batch = Batch(self._table)
+        batch = NftBatch(self._table)
         for port, by_family in self._slots.items():
             batch.add("known", _key(port))
             for n, slots in by_family.items():
@@ -162,7 +162,7 @@ class Mesh:
                 change = SlotChange(size_before=0, size=len(written), written=written)
                 write_slots(batch, _key(port), n, change, sizes=f"ports{n}")
         content = f"{maps}{chains}{_PUBLISHED}{self._chains}"
-        return replacement(self._table, content, batch.text())
+        return replace_table_text(self._table, content, batch.text())
 
 
 def _key(port: Port) -> str:

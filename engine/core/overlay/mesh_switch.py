@@ -10,11 +10,15 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from api.addresses import version_of
-from engine.core.overlay.mesh import Mesh, Published
+from engine.core.overlay.mesh import MeshTable, Published
 
 
 def interim_targets(
-    host: Mesh, sandbox: Mesh, here: Published, there: Published, sandbox_addresses: Collection[str]
+    host: MeshTable,
+    sandbox: MeshTable,
+    here: Published,
+    there: Published,
+    sandbox_addresses: Collection[str],
 ) -> Published:
     """Return the host's targets while the sandbox's table changes, for the ports that need any.
 

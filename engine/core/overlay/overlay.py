@@ -26,7 +26,7 @@ ENCRYPTED = "encrypted"
 OVERHEAD_BYTES = 50
 """Bytes that a tunnel adds to a packet: inner Ethernet, IPv4, UDP and VXLAN headers."""
 _IPV6_MORE_BYTES = 20
-_CABLE_MTU = 1500
+_ETHERNET_MTU = 1500
 
 Key: TypeAlias = tuple[int, str]
 Table: TypeAlias = Mapping[Key, str]
@@ -70,17 +70,17 @@ def default_mtu(node: str, *, is_encrypted: bool) -> int:
     `node` is the address that the tunnels send from.
     """
     outer = OVERHEAD_BYTES + (_IPV6_MORE_BYTES if version_of(node) == 6 else 0)
-    return _CABLE_MTU - outer - (ESP_BYTES if is_encrypted else 0)
+    return _ETHERNET_MTU - outer - (ESP_BYTES if is_encrypted else 0)
 
 
-class Tunnel(Struct, frozen=True):
+class VxlanTunnel(Struct, frozen=True):
     """A subnet of an overlay network in CIDR form, and its VXLAN id."""
 
     subnet: str
     vni: int
 
 
-class Peer(Struct, frozen=True):
+class OverlayPeer(Struct, frozen=True):
     """An endpoint on another node. The first of its bare addresses decides its tunnel."""
 
     addresses: tuple[str, ...]
@@ -89,7 +89,7 @@ class Peer(Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Tables:
+class KernelTables:
     """Neighbour and forwarding entries, wanted or present in the kernel."""
 
     neighbours: Table = field(default_factory=dict)
@@ -97,7 +97,7 @@ class Tables:
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class TablesChange:
     """The changes from one set of tables to another.
 
     Delete a neighbour before its forwarding entry, and add it afterwards.
@@ -114,9 +114,9 @@ class Change:
         )
 
 
-def difference(present: Tables, wanted: Tables) -> Change:
+def difference(present: KernelTables, wanted: KernelTables) -> TablesChange:
     """Return the changes that turn `present` into `wanted`."""
-    return Change(
+    return TablesChange(
         neighbours=_missing(present.neighbours, wanted.neighbours),
         forwarding=_missing(present.forwarding, wanted.forwarding),
         removed_neighbours=tuple(key for key in present.neighbours if key not in wanted.neighbours),
@@ -131,9 +131,9 @@ class PeerTable:
     returns to the other one.
     """
 
-    def __init__(self, tunnels: Iterable[Tunnel]) -> None:
+    def __init__(self, tunnels: Iterable[VxlanTunnel]) -> None:
         self._tunnels = [(ip_network(each.subnet), each.vni) for each in tunnels]
-        self._peers: dict[str, Peer] = {}
+        self._peers: dict[str, OverlayPeer] = {}
         self._nodes: Counter[str] = Counter()
         self._neighbours: dict[Key, dict[str, str]] = {}
         self._forwarding: dict[Key, dict[str, str]] = {}
@@ -148,11 +148,11 @@ class PeerTable:
         """The addresses of other nodes with endpoints on the network."""
         return set(self._nodes)
 
-    def tables(self) -> Tables:
+    def tables(self) -> KernelTables:
         """Return the complete kernel tables."""
         return self._part(self._neighbours, self._forwarding)
 
-    def change(self, peers: Mapping[str, Peer | None]) -> Change:
+    def change(self, peers: Mapping[str, OverlayPeer | None]) -> TablesChange:
         """Add or replace peers, remove those given as None, and return the change for the kernel.
 
         The cost depends on the change only. Peers outside the network's subnets are ignored.
@@ -166,7 +166,7 @@ class PeerTable:
             self._replace(endpoint_id, peer)
         return difference(before, self._part(neighbours, forwarding))
 
-    def _replace(self, endpoint_id: str, peer: Peer | None) -> None:
+    def _replace(self, endpoint_id: str, peer: OverlayPeer | None) -> None:
         before = self._peers.pop(endpoint_id, None)
         for table, key, _ in self._entries(before):
             owners = table[key]
@@ -183,7 +183,9 @@ class PeerTable:
             self._peers[endpoint_id] = peer
             self._nodes[peer.node] += 1
 
-    def _entries(self, peer: Peer | None) -> list[tuple[dict[Key, dict[str, str]], Key, str]]:
+    def _entries(
+        self, peer: OverlayPeer | None
+    ) -> list[tuple[dict[Key, dict[str, str]], Key, str]]:
         vni = self._vni_of(peer.addresses[0]) if peer is not None and peer.addresses else None
         if peer is None or vni is None:
             return []
@@ -196,8 +198,8 @@ class PeerTable:
         parsed = ip_address(address)
         return next((vni for subnet, vni in self._tunnels if parsed in subnet), None)
 
-    def _part(self, neighbours: Iterable[Key], forwarding: Iterable[Key]) -> Tables:
-        return Tables(
+    def _part(self, neighbours: Iterable[Key], forwarding: Iterable[Key]) -> KernelTables:
+        return KernelTables(
             {key: _last(self._neighbours[key]) for key in neighbours if key in self._neighbours},
             {key: _last(self._forwarding[key]) for key in forwarding if key in self._forwarding},
         )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from engine.core.networks.nft_batch import Batch
+from engine.core.networks.nft_batch import NftBatch
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class SlotChange:
         return bool(self.written or self.cleared)
 
 
-def write_slots(batch: Batch, key: str, n: int, change: SlotChange, *, sizes: str) -> None:
+def write_slots(batch: NftBatch, key: str, n: int, change: SlotChange, *, sizes: str) -> None:
     """Add a change of slots for IP version `n` to a batch.
 
     `key` identifies the address in the table's maps. The map `sizes` leads to the chain for the

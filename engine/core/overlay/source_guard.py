@@ -22,7 +22,7 @@ from ipaddress import IPv6Address, ip_address
 from msgspec import Struct
 
 from api.addresses import version_of
-from engine.core.networks.nft_batch import BRIDGE, Batch, replacement
+from engine.core.networks.nft_batch import BRIDGE, NftBatch, replace_table_text
 from engine.core.overlay.difference_lines import difference_lines
 
 TABLE = "skep-sources"
@@ -55,7 +55,7 @@ _BUT = {
 }
 
 
-class Source(Struct, frozen=True):
+class PermittedSource(Struct, frozen=True):
     """A container's MAC address and bare IP addresses on a network."""
 
     mac: str
@@ -71,17 +71,17 @@ class SourceGuard:
     def __init__(self, subnets: Iterable[str]) -> None:
         self._subnets = tuple(subnets)
         self._elements: dict[str, list[tuple[str, str]]] = {}
-        self._sources: dict[str, Source] = {}
+        self._sources: dict[str, PermittedSource] = {}
 
-    def rebuild(self, sources: Mapping[str, Source]) -> str:
+    def rebuild(self, sources: Mapping[str, PermittedSource]) -> str:
         """Return the transaction that replaces the whole table."""
         self._elements, self._sources = {}, {}
         content = _CONTENT.format(others="\n    ".join(self._others()))
-        return replacement(TABLE, content, self.change(sources), family=BRIDGE)
+        return replace_table_text(TABLE, content, self.change(sources), family=BRIDGE)
 
-    def change(self, sources: Mapping[str, Source]) -> str:
+    def change(self, sources: Mapping[str, PermittedSource]) -> str:
         """Return the transaction that permits exactly these sources, by link."""
-        batch = Batch(TABLE, BRIDGE)
+        batch = NftBatch(TABLE, BRIDGE)
         for link, source in list(self._sources.items()):
             if sources.get(link) != source:
                 del self._sources[link]
@@ -133,7 +133,7 @@ def link_local_of(mac: str) -> str:
     return str(IPv6Address(b"\xfe\x80" + bytes(6) + own))
 
 
-def _elements(link: str, source: Source) -> Iterable[tuple[str, str]]:
+def _elements(link: str, source: PermittedSource) -> Iterable[tuple[str, str]]:
     name = f'"{link}"'
     for address in source.addresses:
         if version_of(address) == 4:

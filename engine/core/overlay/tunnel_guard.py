@@ -18,7 +18,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 
 from api.addresses import version_of
-from engine.core.networks.nft_batch import Batch, removal, replacement
+from engine.core.networks.nft_batch import NftBatch, delete_table_text, replace_table_text
 
 # The 24-bit id follows the UDP header and the first word of the VXLAN header (RFC 7348).
 _VNI = "@th,96,24"
@@ -60,10 +60,10 @@ class TunnelGuard:
 
     def rebuild(self) -> str:
         """Return the transaction that replaces the whole table."""
-        batch = Batch(self.table)
+        batch = NftBatch(self.table)
         for place, element in sorted(self._counts):
             batch.add(place, element)
-        return replacement(self.table, _CONTENT, batch.text())
+        return replace_table_text(self.table, _CONTENT, batch.text())
 
     def change(
         self, network_id: str, port: int, vnis: Iterable[int], nodes: Collection[str]
@@ -81,7 +81,7 @@ class TunnelGuard:
 
     def removal(self) -> str:
         """Return the transaction that deletes the table, whether it exists or not."""
-        return removal(self.table)
+        return delete_table_text(self.table)
 
     @property
     def elements(self) -> set[str]:
@@ -102,7 +102,7 @@ class TunnelGuard:
         before = self._guarded.pop(network_id, frozenset())
         if wanted:
             self._guarded[network_id] = wanted
-        batch = Batch(self.table)
+        batch = NftBatch(self.table)
         for each in sorted(wanted - before):
             self._counts[each] += 1
             if self._counts[each] == 1:

@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from api.addresses import version_of
 from api.types.gateway import HttpRoute, gateway_id
 from api.types.overlay import Member, OverlayService, OverlayUpdate
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 
 Addresses = Mapping[str, tuple[str, ...]]
 """The gateway's addresses by network id."""
 
 
-class Attachment(Struct, frozen=True, kw_only=True):
+class GatewayEndpoint(Struct, frozen=True, kw_only=True):
     """The gateway on one network: its `addresses` there, and those on the link to the `outside`."""
 
     network_id: str
@@ -26,11 +26,11 @@ class Attachment(Struct, frozen=True, kw_only=True):
     outside: tuple[str, ...]
 
 
-class Plan(Struct, frozen=True, kw_only=True):
+class RoutePlan(Struct, frozen=True, kw_only=True):
     """A route, and the virtual addresses and published ports that lead to it."""
 
     network_id: str
-    route: Route
+    route: ProxyRoute
     virtual_addresses: tuple[str, ...] = ()
     published_ports: tuple[int, ...] = ()
 
@@ -49,11 +49,11 @@ def addresses_after(before: Addresses, update: OverlayUpdate, node_id: str) -> A
 
 
 def plans_of(
-    attachment: Attachment,
+    attachment: GatewayEndpoint,
     service_id: str,
     service: OverlayService | None,
     members: Mapping[str, Member],
-) -> dict[str, Plan | None]:
+) -> dict[str, RoutePlan | None]:
     """Return a service's plans on a network by key, with None for each key that it does not use.
 
     With `is_local_only`, published ports get a second route: host names reach all tasks.
@@ -63,8 +63,8 @@ def plans_of(
     if service is None or service.http is None:
         return {key: None, local_key: None}
     tasks = _task_addresses(attachment, service.targets, members)
-    route = Route(service_id=service_id, http=service.http, tasks=tasks)
-    plan = Plan(network_id=attachment.network_id, route=route)
+    route = ProxyRoute(service_id=service_id, http=service.http, tasks=tasks)
+    plan = RoutePlan(network_id=attachment.network_id, route=route)
     if not attachment.is_ingress:
         addresses = attachment.addresses if service.addresses else ()
         route = replace(route, addresses=addresses, is_inside=True)
@@ -90,7 +90,7 @@ def plans_of(
 
 
 def _task_addresses(
-    attachment: Attachment, targets: Collection[str], members: Mapping[str, Member]
+    attachment: GatewayEndpoint, targets: Collection[str], members: Mapping[str, Member]
 ) -> dict[str, str]:
     """Return an address of each target in a family that the gateway has, IPv4 if possible."""
     families = set(map(version_of, attachment.addresses))

@@ -9,7 +9,7 @@ from msgspec import Struct
 from api.types.gateway import HttpRoute
 
 
-class Route(Struct, frozen=True, kw_only=True):
+class ProxyRoute(Struct, frozen=True, kw_only=True):
     """A route and its targets. Each route has a port of its own in the gateway's sandbox.
 
     tasks:      the address of each target, by task id.

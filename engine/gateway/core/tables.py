@@ -19,8 +19,8 @@ from typing import Final
 from msgspec import Struct
 
 from api.addresses import version_of
-from engine.core.networks.nft_batch import Batch, replacement
-from engine.gateway.core.plan import Plan
+from engine.core.networks.nft_batch import NftBatch, replace_table_text
+from engine.gateway.core.plan import RoutePlan
 
 Elements = Mapping[tuple[str, str], str]
 """The values of elements by (map, key); "" for the elements of a set."""
@@ -30,7 +30,7 @@ HOLD_S: Final = 10
 _OUTSIDE_LINK: Final = "eth0"
 
 
-class Table(Struct, frozen=True):
+class GatewayTable(Struct, frozen=True):
     """A table with fixed rules, whose elements change. Methods return transactions."""
 
     name: str
@@ -38,11 +38,11 @@ class Table(Struct, frozen=True):
 
     def rebuild(self, elements: Elements) -> str:
         """Return the transaction that replaces the whole table."""
-        return replacement(self.name, self.content, self.change({}, elements))
+        return replace_table_text(self.name, self.content, self.change({}, elements))
 
     def change(self, before: Elements, after: Elements) -> str:
         """Return the transaction that replaces some elements by others, "" for none."""
-        batch = Batch(self.name)
+        batch = NftBatch(self.name)
         for element, value in before.items():
             if after.get(element) != value:
                 batch.delete(*element)
@@ -52,7 +52,7 @@ class Table(Struct, frozen=True):
         return batch.text()
 
 
-CLIENT: Final = Table(
+CLIENT: Final = GatewayTable(
     "skep-gateway",
     """
 map routes4 { type ipv4_addr . inet_service : ipv4_addr . inet_service; }
@@ -66,7 +66,7 @@ chain output {
 """,
 )
 # The client repeats a dropped first packet. The kernel ends a hold even if the daemon has died.
-HOLD: Final = Table(
+HOLD: Final = GatewayTable(
     "skep-gateway-hold",
     f"""
 set held4 {{ type ipv4_addr . inet_service; timeout {HOLD_S}s; }}
@@ -101,7 +101,7 @@ chain output {
 }
 """
 # The gateway's tables need no connection tracking, which would cost time for every packet.
-PORTS: Final = Table(
+PORTS: Final = GatewayTable(
     "skep-gateway-ports",
     """
 set open4 { type ipv4_addr . inet_service; }
@@ -118,7 +118,7 @@ chain input {
 )
 # A packet must be for an address of its link, so nothing is forwarded. Only clients from the
 # outside may have any address: others could direct answers into another network.
-ISOLATION: Final = Table(
+ISOLATION: Final = GatewayTable(
     "skep-gateway-isolation",
     f"""
 chain prerouting {{
@@ -132,12 +132,12 @@ chain prerouting {{
 )
 
 
-def host_table(firewall_table: str) -> Table:
+def host_table(firewall_table: str) -> GatewayTable:
     """Return the host's table. It has the firewall's prefix, since daemons may share a host."""
-    return Table(f"{firewall_table}-gateway", _HOST)
+    return GatewayTable(f"{firewall_table}-gateway", _HOST)
 
 
-class Rules(Struct, frozen=True, kw_only=True):
+class RouteRules(Struct, frozen=True, kw_only=True):
     """The elements of one route: in the clients on its network, on the host, in the gateway."""
 
     network_id: str = ""
@@ -146,10 +146,10 @@ class Rules(Struct, frozen=True, kw_only=True):
     gateway: Elements = {}
 
 
-def rules_of(plan: Plan, port: int) -> Rules:
+def rules_of(plan: RoutePlan, port: int) -> RouteRules:
     """Return the elements that lead to a route, which the proxy serves at `port`."""
     targets = {version_of(address): f"{address} . {port}" for address in plan.route.addresses}
-    return Rules(
+    return RouteRules(
         network_id=plan.network_id,
         client={
             (f"routes{family}", f"{address} . {plan.route.http.port}"): targets[family]
@@ -165,10 +165,10 @@ def rules_of(plan: Plan, port: int) -> Rules:
     )
 
 
-def host_name_rules(outside: Iterable[str], ports: Iterable[int]) -> Rules:
+def host_name_rules(outside: Iterable[str], ports: Iterable[int]) -> RouteRules:
     """Return the elements that lead ports of the host to the same ports of the gateway."""
     targets = [(version_of(ip), port, f"{ip} . {port}") for port in ports for ip in outside]
-    return Rules(
+    return RouteRules(
         host={(f"routes{family}", str(port)): target for family, port, target in targets},
         gateway={(f"open{family}", target): "" for family, _, target in targets},
     )

@@ -21,7 +21,7 @@ from engine.gateway.haproxy.runtime_api import RuntimeApi
 from process.tasks import finish_in_thread
 
 
-class CertificateStore:
+class ProxyCertificates:
     """Loads and removes certificates. All methods raise OSError if HAProxy does not answer.
 
     A certificate gets a file only after the worker has accepted it, since HAProxy does not start

@@ -22,7 +22,7 @@ import structlog
 from api.errors import Unsupported
 from engine.adapters.network.netns import enter_network
 from engine.adapters.runtime.monitor_cgroup import enter_group
-from engine.gateway.core.haproxy.config import GROUP_FILE, SCRIPT, Machine
+from engine.gateway.core.haproxy.config import GROUP_FILE, SCRIPT, HostCapabilities
 
 log = structlog.get_logger(__name__)
 
@@ -48,10 +48,10 @@ def find_program() -> str:
     return os.path.abspath(program)
 
 
-def inspect_machine() -> Machine:
+def inspect_machine() -> HostCapabilities:
     """Return the facts for the configuration."""
     threads = min(len(os.sched_getaffinity(0)), _MAX_THREADS)
-    return Machine(threads=threads, has_ipv6=os.path.exists("/proc/net/if_inet6"))
+    return HostCapabilities(threads=threads, has_ipv6=os.path.exists("/proc/net/if_inet6"))
 
 
 def is_running(directory: Path) -> bool:

@@ -24,14 +24,14 @@ from engine.adapters.runtime import pidfd
 from engine.gateway.core.haproxy.config import static_files
 from engine.gateway.core.haproxy.counts import SHOW_TABLES, clear_commands, parse_counts
 from engine.gateway.core.haproxy.slots import MAX_POOL_SIZE, Slot, SlotPool
-from engine.gateway.core.haproxy.state import Scope, WantedState
+from engine.gateway.core.haproxy.state import ChangeScope, DesiredState
 from engine.gateway.core.haproxy.validation import check_route
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy import files, process
-from engine.gateway.haproxy.certificate_store import CertificateStore
+from engine.gateway.haproxy.certificate_store import ProxyCertificates
 from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
-from engine.gateway.haproxy.worker import Worker
+from engine.gateway.haproxy.worker import HaProxyWorker
 from process.clock import Clock
 from process.tasks import cancel, finish_in_thread, run_to_completion
 
@@ -61,10 +61,10 @@ class HaProxy:
 
     def _forget(self) -> None:
         self._pool = SlotPool()
-        self._wanted = WantedState()
-        self._certificates = CertificateStore(self._directory, self._api)
+        self._wanted = DesiredState()
+        self._certificates = ProxyCertificates(self._directory, self._api)
         self._unwritten: set[int] = set()
-        self._worker: Worker | None = None
+        self._worker: HaProxyWorker | None = None
         """None while the worker's state is in doubt."""
         self._loaded_slots = 0
         self._probed: dict[int, dict[str, bool]] = {}
@@ -84,7 +84,7 @@ class HaProxy:
                 self._forget()
                 self._pool = SlotPool(await finish_in_thread(files.read_slots, self._directory))
                 for slot in self._pool:
-                    self._wanted.replace(Slot(number=slot.number), slot, Scope())
+                    self._wanted.replace(Slot(number=slot.number), slot, ChangeScope())
                 is_adopted = process.is_running(self._directory)
                 try:
                     await self._synchronize()
@@ -97,7 +97,7 @@ class HaProxy:
             self._watcher = asyncio.create_task(self._watch())
 
     async def apply(
-        self, changes: Mapping[str, Route | None], *, is_complete: bool = False
+        self, changes: Mapping[str, ProxyRoute | None], *, is_complete: bool = False
     ) -> None:
         """Set routes by key, and remove those given as None; a complete change replaces all."""
         async with self._lock:
@@ -159,7 +159,7 @@ class HaProxy:
                 await finish_in_thread(files.remove, self._directory)
             self._forget()
 
-    async def _apply(self, changes: Mapping[str, Route | None]) -> None:
+    async def _apply(self, changes: Mapping[str, ProxyRoute | None]) -> None:
         numbers = {slot.number for key in changes if (slot := self._pool.find(key))}
         try:
             await self._change(changes)
@@ -172,11 +172,11 @@ class HaProxy:
             for number in numbers:
                 self._prober.probe(self._namespace, self._pool[number])
 
-    async def _change(self, changes: Mapping[str, Route | None]) -> None:
+    async def _change(self, changes: Mapping[str, ProxyRoute | None]) -> None:
         with self._doubting_on_failure():
             if self._worker is None:
                 await self._synchronize()
-            scope, splits = Scope(), set(self._wanted.split_services)
+            scope, splits = ChangeScope(), set(self._wanted.split_services)
             # Removals come first, since they may spare the pool from growing.
             for key, route in sorted(changes.items(), key=lambda change: change[1] is not None):
                 slot = await self._slot_for(key, route)
@@ -188,7 +188,7 @@ class HaProxy:
             if not splits.issubset(self._wanted.split_services):
                 await self._clear_counts()
 
-    async def _slot_for(self, key: str, route: Route | None) -> Slot | None:
+    async def _slot_for(self, key: str, route: ProxyRoute | None) -> Slot | None:
         """Return the slot as a change leaves it, with its certificates loaded."""
         slot = self._pool.find(key)
         is_known = slot is not None and slot.route == route
@@ -209,10 +209,10 @@ class HaProxy:
             self._note_problem(key, route, problem)
         return slot.with_route(route, accepted)
 
-    def _note_problem(self, key: str, route: Route, problem: str) -> None:
+    def _note_problem(self, key: str, route: ProxyRoute, problem: str) -> None:
         self._problems[key] = f"service {route.service_id[:80]}: {problem}"
 
-    def _put(self, slot: Slot, scope: Scope) -> None:
+    def _put(self, slot: Slot, scope: ChangeScope) -> None:
         self._wanted.replace(self._pool[slot.number], slot, scope)
         self._pool.put(slot)
         self._unwritten.add(slot.number)
@@ -221,14 +221,14 @@ class HaProxy:
         """Store a probe's result, together with the others that wait for the lock."""
         self._probed.setdefault(number, {})[task] = speaks_http1
         async with self._lock:
-            probed, self._probed, scope = self._probed, {}, Scope()
+            probed, self._probed, scope = self._probed, {}, ChangeScope()
             for probed_number, results in probed.items():
                 self._put(self._pool[probed_number].with_probes(results), scope)
             if probed:
                 with _as_internal("configure"), self._doubting_on_failure():
                     await run_to_completion(self._load(scope))
 
-    async def _load(self, scope: Scope) -> None:
+    async def _load(self, scope: ChangeScope) -> None:
         """Bring the files and then the worker up to date."""
         if self._worker is None or self._loaded_slots != len(self._pool):
             await self._synchronize()
@@ -246,7 +246,7 @@ class HaProxy:
         requests, answers = await self._api.run(SHOW_TABLES)
         await self._api.run(clear_commands(requests, answers, self._wanted.split_services))
 
-    async def _synchronize(self) -> Worker:
+    async def _synchronize(self) -> HaProxyWorker:
         """Start or reload HAProxy as needed, read the state of its worker, and correct it."""
         self._worker = None
         static, description = static_files(self._machine, len(self._pool))
@@ -260,7 +260,7 @@ class HaProxy:
             with contextlib.suppress(ConnectionError):
                 await self._api.reload()
             await self._wait_for_worker(description)
-        worker = await Worker.inspect(self._api, self._clock.now_s())
+        worker = await HaProxyWorker.inspect(self._api, self._clock.now_s())
         await self._certificates.synchronize(self._pool)
         await worker.update(self._wanted, None, self._clock.now_s())
         await self._certificates.keep_only(self._wanted.certificates.keys())

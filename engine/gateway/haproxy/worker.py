@@ -11,9 +11,9 @@ from engine.gateway.core.haproxy.backends import task_of
 from engine.gateway.core.haproxy.state import (
     BARRIER,
     SHOW_STATE,
+    ChangeScope,
+    DesiredState,
     LoadedState,
-    Scope,
-    WantedState,
     parse_connections,
     parse_state,
 )
@@ -25,7 +25,7 @@ _GOOD_ANSWERS: Final = ("", "New server registered.")
 
 
 @dataclass
-class Worker:
+class HaProxyWorker:
     """A worker. All methods raise OSError if it does not answer, or refuses a command.
 
     predecessors: the pids of the workers from before reloads, which finish their requests.
@@ -43,7 +43,7 @@ class Worker:
         pid, _ = parse_info(info)
         return cls(api, pid, parse_state(state, now_s), await api.workers() - {pid})
 
-    async def update(self, wanted: WantedState, scope: Scope | None, now_s: float) -> None:
+    async def update(self, wanted: DesiredState, scope: ChangeScope | None, now_s: float) -> None:
         """Load the wanted state within a scope; without a scope, all of it."""
         commands = self.loaded.advance(wanted, scope or wanted.whole_scope(self.loaded), now_s)
         for command, answer in zip(commands, await self.api.run(commands), strict=True):
@@ -51,7 +51,7 @@ class Worker:
                 raise OSError(f"HAProxy refused `{' '.join(command.split()[:3])}`: {answer}")
         await self._delete_retired(now_s)
 
-    async def draining(self, wanted: WantedState) -> frozenset[str]:
+    async def draining(self, wanted: DesiredState) -> frozenset[str]:
         """Return the tasks that have left their routes, and have requests in any worker."""
         leaving = (server for server in self.loaded.retired if not wanted.has_task(*server))
         connections = list((await self._connections(leaving)).items())

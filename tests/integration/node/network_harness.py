@@ -17,12 +17,12 @@ from engine.adapters.network.links import KernelLinks
 from engine.adapters.network.nftables import Nftables
 from engine.adapters.overlay.esp import KernelEsp
 from engine.adapters.overlay.health_ports import HealthServers
-from engine.adapters.overlay.overlays import KernelOverlays
+from engine.adapters.overlay.overlays import KernelOverlayNamespaces
 from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.events.bus import EventBus
-from engine.networks.bridge import bridge_order
-from engine.networks.built_in import add_built_in
+from engine.networks.bridge import bridge_spec
+from engine.networks.built_in import add_builtin_drivers
 from engine.networks.env import NetworksEnv
 from engine.networks.restore import restore
 from engine.networks.sandbox import SandboxRequest
@@ -98,12 +98,12 @@ class Bed:
             links = [each.link for each in box.endpoints if each.link] if box is not None else []
             await self.env.links.close_namespace(key, links)
         for box in self.env.store.all_sandboxes():
-            self.env.store.let_go(box.container_id)
+            self.env.store.unregister(box.container_id)
         await shut_down(self.env)
-        await self.env.firewall.open_router()
+        await self.env.firewall.allow_routing()
         for network in self.env.store.all():
             if network.bridge:
-                await self.env.links.remove_bridge(bridge_order(network))
+                await self.env.links.remove_bridge(bridge_spec(network))
         self._end_firewall()
         shutil.rmtree(self.root)
 
@@ -138,14 +138,20 @@ def new_env(settings: Settings, records: FakeRecords, root: Path) -> OverlayEnv:
     )
     env = OverlayEnv(
         networks,
-        KernelOverlays(root / "overlay"),
+        networks.settings,
+        networks.store,
+        networks.links,
+        networks.firewall,
+        networks.reservations,
+        networks.name_servers,
+        KernelOverlayNamespaces(root / "overlay"),
         SandboxNft(),
         KernelFlows(),
         KernelEsp(f"{settings.firewall_table}-esp"),
         OverlayState(),
         HealthServers(),
     )
-    add_built_in(networks, env.flows)
+    add_builtin_drivers(networks, env.flows)
     networks.drivers.add("overlay", OverlayDriver(env))
     return env
 

@@ -115,7 +115,7 @@ class OverlayNode:
 
     def space(self, *command: str, net: str = NET) -> str:
         """Run a command in the namespace of the overlay network."""
-        return run("nsenter", f"--net={self.overlay.spaces.path(net)}", *command)
+        return run("nsenter", f"--net={self.overlay.namespaces.path(net)}", *command)
 
     def host(self, *command: str, check: bool = True) -> str:
         """Run a command in the network of the node itself."""
@@ -138,7 +138,7 @@ class OverlayNode:
         return Bed(self._root, settings, records, env)
 
     async def _unplug(self) -> list[str]:
-        links, spaces = self.env.links, self.overlay.spaces
+        links, spaces = self.env.links, self.overlay.namespaces
         boxes, keys = await links.namespaces(), await spaces.keys()
         for box in boxes:
             await links.close_namespace(box, [])
@@ -149,8 +149,8 @@ class OverlayNode:
     async def _destroy(self) -> None:
         for box in self.env.store.all_sandboxes():
             await close_sandbox(self.env, box.container_id)
-        for key in await self.overlay.spaces.keys():
-            await self.overlay.spaces.close(key)
+        for key in await self.overlay.namespaces.keys():
+            await self.overlay.namespaces.close(key)
         await self.bed.destroy()
 
     def _run(self) -> None:

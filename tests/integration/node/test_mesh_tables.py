@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 import pytest
 
 from engine.adapters.overlay.sandbox_nft import SandboxNft
-from engine.core.overlay.mesh import Mesh
+from engine.core.overlay.mesh import MeshTable
 from tests.integration.cluster.lan import run
 
 PORTS = {("tcp", 8080), ("udp", 53), ("sctp", 7)}
@@ -33,7 +33,7 @@ def spread(*numbers: int) -> Mapping[tuple[str, int], Mapping[str, int]]:
 async def test_the_kernel_takes_each_change_by_itself(space: str) -> None:
     """No change needs the whole table anew, whose cost would be that of all services."""
     balancers = SandboxNft()
-    mesh = Mesh("t", is_host=True)
+    mesh = MeshTable("t", is_host=True)
     sizes = [range(2, last) for last in (3, 5, 12, 4, 3, 2, 7)]
 
     await balancers.run("k", space, mesh.rebuild({}))

@@ -14,11 +14,11 @@ import pytest
 from api.types.networks import NetworkCreateRequest
 from engine.adapters.network.netlink import NetlinkSocket
 from engine.core.networks.link_names import mac_of
-from engine.core.overlay.overlay import Tunnel, TunnelPortTaken, TunnelTaken
+from engine.core.overlay.overlay import TunnelPortTaken, TunnelTaken, VxlanTunnel
 from engine.networks.create import create
 from engine.networks.inspect import inspect
 from engine.overlay.networks import put_overlay
-from engine.ports.overlay import SpaceOrder
+from engine.ports.overlay import OverlayNamespaceSpec
 from tests.integration.cluster.lan import run
 from tests.integration.node.node import wait_until
 from tests.integration.node.overlay_harness import (
@@ -50,12 +50,12 @@ def pair() -> Iterator[list[OverlayNode]]:
 def test_tunnel_that_a_gone_network_left_is_taken_over(pair: list[OverlayNode]) -> None:
     """Managers give the id of a removed network out again, maybe before a node has let go."""
     node, _ = pair
-    overlays = node.overlay.spaces
-    tunnels = (Tunnel("10.0.9.0/24", 5001),)
+    overlays = node.overlay.namespaces
+    tunnels = (VxlanTunnel("10.0.9.0/24", 5001),)
 
     async def take_over() -> list[set[int]]:
         orders = [
-            SpaceOrder(key=key, tunnels=tunnels, mtu=1450, local=node.address, port=4789)
+            OverlayNamespaceSpec(key=key, tunnels=tunnels, mtu=1450, local=node.address, port=4789)
             for key in ("old", "new")
         ]
         try:
@@ -124,7 +124,7 @@ def test_a_member_that_goes_leaves_no_entry(pair: list[OverlayNode]) -> None:
 
     one.members({"b": None})
 
-    tables = one.do(one.overlay.spaces.tables(NET))
+    tables = one.do(one.overlay.namespaces.tables(NET))
     assert (dict(tables.neighbours), dict(tables.forwarding)) == ({}, {})
 
 
@@ -145,7 +145,7 @@ def test_the_namespace_goes_with_the_last_container(pair: list[OverlayNode]) -> 
     introduce(one, other)
 
     one.stop("a")
-    left = one.do(one.overlay.spaces.keys())
+    left = one.do(one.overlay.namespaces.keys())
     assert "skep-tunnels" not in one.host("nft", "list", "tables")
     one.start("c", "10.0.7.4")
     other.members({"c": member(one, "c", "10.0.7.4")})
@@ -176,7 +176,7 @@ def test_what_a_crash_left_is_removed_at_the_start(pair: list[OverlayNode]) -> N
 
     one.restart([])
 
-    assert one.do(one.overlay.spaces.keys()) == set()
+    assert one.do(one.overlay.namespaces.keys()) == set()
     one.start("a", "10.0.7.2")
 
 
@@ -184,7 +184,7 @@ def test_a_namespace_that_was_lost_is_made_again(pair: list[OverlayNode]) -> Non
     """An administrator may have removed it while the daemon was down."""
     one, other = pair
     introduce(one, other)
-    one.do(one.overlay.spaces.close(NET))
+    one.do(one.overlay.namespaces.close(NET))
 
     one.restart(["a"])
     introduce(one, other)
@@ -201,7 +201,7 @@ def test_frames_are_shown_to_no_rules_where_there_are_none(pair: list[OverlayNod
     def shown() -> dict[str, str]:
         return {each.name: each.read_text() for each in settings.glob("bridge-nf-call-*")}
 
-    found = in_namespace(Path(one.overlay.spaces.path(NET)), shown)
+    found = in_namespace(Path(one.overlay.namespaces.path(NET)), shown)
 
     assert {"0\n"} >= {*found.values()}
 
@@ -213,7 +213,7 @@ def test_what_is_anothers_is_in_the_way_and_left_alone() -> None:
     """
     with overlay_nodes(1) as (node,):
         node.put()
-        spaces = node.overlay.spaces
+        spaces = node.overlay.namespaces
         file = Path(spaces.path(NET))
         file.parent.mkdir(exist_ok=True)
         file.touch()

@@ -10,7 +10,7 @@ import pytest
 from api.types.cluster_networks import PortConfig
 from api.types.connections import ConnectionCount
 from api.types.overlay import OverlayService
-from engine.overlay.connections import Counting, count_connections, stop_counting_host
+from engine.overlay.connections import CountingState, count_connections, stop_counting_host
 from engine.overlay.ingress import close_ingress, open_ingress, set_published
 from engine.overlay.networks import put_overlay
 from tests.integration.node.overlay_harness import (
@@ -40,7 +40,9 @@ def pair() -> Iterator[list[OverlayNode]]:
         yield nodes
 
 
-def counted(node: OverlayNode, counting: Counting, *services: str) -> dict[tuple[str, int], object]:
+def counted(
+    node: OverlayNode, counting: CountingState, *services: str
+) -> dict[tuple[str, int], object]:
     """Return what a node counts."""
     found = node.do(count_connections(node.overlay, counting, services))
     assert found is not None
@@ -55,7 +57,7 @@ def try_to_reach(node: OverlayNode, name: str, address: str, port: int, timeout_
 
 def test_connections_are_counted_once_where_they_begin(pair: list[OverlayNode]) -> None:
     here, there = pair
-    ours, theirs = Counting(), Counting()
+    ours, theirs = CountingState(), CountingState()
     assert counted(here, ours, "s") == counted(there, theirs, "s") == {}
 
     with answering(there, "b"):
@@ -75,7 +77,7 @@ def test_a_request_that_is_sent_again_is_one_connection_without_an_answer(
 ) -> None:
     """Its packets are lost on their way: the target's node would have nothing to count."""
     here, there = pair
-    counting = Counting()
+    counting = CountingState()
     counted(here, counting, "s")
     there.space("nft", "add table bridge t; add chain bridge t c { type filter hook prerouting "
                 "priority 0; }; add rule bridge t c tcp dport 80 drop")  # fmt: skip
@@ -88,7 +90,7 @@ def test_a_request_that_is_sent_again_is_one_connection_without_an_answer(
 
 def test_what_is_not_asked_for_is_not_counted_and_leaves_nothing(pair: list[OverlayNode]) -> None:
     here, there = pair
-    counting = Counting()
+    counting = CountingState()
     before = here.space("nft", "list", "tables"), here.host("nft", "list", "tables")
     assert counted(here, counting, "other") == {}
     counted(here, counting, "s")
@@ -105,16 +107,16 @@ def test_a_killed_daemon_leaves_a_table_that_the_next_one_takes_away(
     pair: list[OverlayNode],
 ) -> None:
     here, _ = pair
-    counted(here, Counting(), "s")
+    counted(here, CountingState(), "s")
 
-    assert counted(here, Counting()) == {}
+    assert counted(here, CountingState()) == {}
 
     assert "skep-connections" not in here.space("nft", "list", "tables")
 
 
 def test_the_table_is_made_again_after_a_flush(pair: list[OverlayNode]) -> None:
     here, there = pair
-    counting = Counting()
+    counting = CountingState()
     counted(here, counting, "s")
     here.space("nft", "flush", "ruleset")
 
@@ -164,7 +166,7 @@ def test_published_ports_count_for_the_task_behind_them(
     service = OverlayService(id="s", names=("web",), targets={task: 1}, ports=ports)
     here.services({"s": service})
     here.do(set_published(here.overlay, NET, {"s": service}))
-    counting = Counting()
+    counting = CountingState()
     counted(here, counting, "s")
     address = here.address if family == 4 else here.address6
 

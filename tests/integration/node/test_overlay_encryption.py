@@ -324,7 +324,7 @@ def test_a_kernel_without_esp_is_named_and_nothing_is_left() -> None:
         with pytest.raises(EncryptionUnavailable, match=r"web_net is encrypted .* no IPsec"):
             one.start("a", "10.0.7.2")
 
-        assert one.do(one.overlay.spaces.keys()) == set()
+        assert one.do(one.overlay.namespaces.keys()) == set()
         assert one.do(one.env.links.namespaces()) == set()
         assert "skep-esp" not in one.host("nft", "list", "tables")
         assert NET in {each.id for each in one.env.store.all()}
@@ -333,7 +333,7 @@ def test_a_kernel_without_esp_is_named_and_nothing_is_left() -> None:
 def test_trying_leaves_no_state() -> None:
     """The kernel is asked by a state that is gone at once."""
     with overlay_nodes(1) as (one,):
-        one.do(one.overlay.encryption.lacks(4))
-        one.do(one.overlay.encryption.lacks(6))
+        one.do(one.overlay.encryption.missing_support(4))
+        one.do(one.overlay.encryption.missing_support(6))
 
         assert one.host("ip", "xfrm", "state") == ""

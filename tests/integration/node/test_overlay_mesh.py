@@ -19,9 +19,9 @@ from engine.overlay.flows import age_flows
 from engine.overlay.ingress import (
     SANDBOX_TABLE,
     close_ingress,
+    gwbridge_addresses,
     host_mesh,
     open_ingress,
-    outside_addresses,
     set_published,
 )
 from engine.overlay.networks import put_overlay
@@ -152,12 +152,12 @@ def test_a_switch_neither_mixes_the_sides_nor_leaves_a_gap(pair, monkeypatch) ->
     one, other = pair
     one.start("t3", *both(3))
     one.members({"t3": member(None, "t3", *both(3)), "t4": member(other, "t4", *both(4))})
-    env, apply, seen = one.overlay, one.overlay.balancers.run, []
-    outside = outside_addresses(env, NET)
+    env, apply, seen = one.overlay, one.overlay.nft.run, []
+    outside = gwbridge_addresses(env, NET)
     tasks = {f"{outside.get(it, it)} . {PORT}": f"t{n}" for n in range(1, 5) for it in both(n)}
 
     async def targets(path, table):
-        return (await env.balancers.slots(path, table)).get(f"tcp . {PORT}", {})
+        return (await env.nft.slots(path, table)).get(f"tcp . {PORT}", {})
 
     async def apply_and_read(*transaction):
         await apply(*transaction)
@@ -167,7 +167,7 @@ def test_a_switch_neither_mixes_the_sides_nor_leaves_a_gap(pair, monkeypatch) ->
         seen.append({name for it in here for name in ([tasks[it]] if it in tasks else remote)})
 
     publish(one, "tcp", {})
-    monkeypatch.setattr(env.balancers, "run", apply_and_read)
+    monkeypatch.setattr(env.nft, "run", apply_and_read)
     for old, new in product(({"t1"}, {"t2"}, {"t1", "t2"}), ({"t3"}, {"t4"}, {"t3", "t4"})):
         publish(one, "tcp", dict.fromkeys(old, 1) | dict.fromkeys(new, 0))
         seen.clear()
@@ -245,7 +245,7 @@ def test_task_reaches_published_port_at_own_node_but_not_its_neighbour(
         one.host("sysctl", "-qew", f"net.bridge.bridge-nf-call-{family}={br_netfilter}")
     one.start("t3", *both(3))
     publish(one, "tcp", {"t1": 1})
-    neighbour = outside_addresses(one.overlay, NET)[both(1)[0]]
+    neighbour = gwbridge_addresses(one.overlay, NET)[both(1)[0]]
 
     with answering(one, "t1", PORT):
         answers = [

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from engine.adapters.overlay.sandbox_nft import SandboxNft
-from engine.ports.overlay import Transaction
+from engine.ports.overlay import NftTransaction
 from tests.integration.cluster.lan import run
 
 
@@ -29,7 +29,7 @@ async def test_a_sandbox_that_goes_during_a_change_is_not_taken_for_the_next_one
     """What is kept for a sandbox holds its namespace; a container is started again under its id."""
     balancers = SandboxNft()
     path = f"/run/netns/{name}"
-    order = Transaction("box", path, "add table inet before")
+    order = NftTransaction("box", path, "add table inet before")
     work = balancers.run_all([order]) if together else balancers.run("box", path, order.text)
     changing = asyncio.ensure_future(work)
     await asyncio.sleep(0)

@@ -11,7 +11,7 @@ from typing import Final
 
 from api.types.gateway import Side, TaskProtocol
 from engine.gateway.core.haproxy.slots import Slot
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 
 _KINDS: Final = ("stable", "stable.grpc", "canary", "canary.grpc", "grpc")
 _SERVER_OPTIONS: Final = (
@@ -45,7 +45,7 @@ def task_of(server: str) -> str:
     return server.partition(":")[0]
 
 
-def tasks_of(route: Route, side: Side) -> list[str]:
+def tasks_of(route: ProxyRoute, side: Side) -> list[str]:
     """Return the ids of a route's tasks on one side."""
     canaries = set(route.http.split.canaries if route.http.split else ())
     return [task for task in route.tasks if (task in canaries) == (side is Side.CANARY)]
@@ -82,7 +82,7 @@ def servers_of(slot: Slot) -> dict[str, dict[str, str]]:
     return servers
 
 
-def _server(route: Route, task: str, protocol: str) -> dict[str, str]:
+def _server(route: ProxyRoute, task: str, protocol: str) -> dict[str, str]:
     address, port = ip_address(route.tasks[task]), route.http.port
     settings = f"ipv{address.version}@{address}:{port} proto {protocol} {_SERVER_OPTIONS}"
     return {f"{task}:{address}:{port}:{protocol}": settings}

@@ -49,14 +49,14 @@ done &
 """
 
 
-class Machine(Struct, frozen=True, kw_only=True):
+class HostCapabilities(Struct, frozen=True, kw_only=True):
     """The facts about the node that the configuration depends on."""
 
     threads: int
     has_ipv6: bool
 
 
-def static_files(machine: Machine, pool_size: int) -> tuple[dict[str, str], str]:
+def static_files(machine: HostCapabilities, pool_size: int) -> tuple[dict[str, str], str]:
     """Return the files that no route changes, by name, and the description of a worker on them."""
     files = {
         SCRIPT: _SCRIPT,
@@ -96,7 +96,7 @@ def _latencies() -> str:
     )
 
 
-def _binds(machine: Machine, name: str, ports: object, options: str = "") -> str:
+def _binds(machine: HostCapabilities, name: str, ports: object, options: str = "") -> str:
     lines = [
         f"bind ipv4@0.0.0.0:{ports} {options}",
         f"bind abns@skep-{name} accept-proxy",
@@ -115,7 +115,7 @@ def _successors() -> str:
     )
 
 
-def _config(machine: Machine, pool_size: int) -> str:
+def _config(machine: HostCapabilities, pool_size: int) -> str:
     tls = f"ssl crt-list {CERTIFICATE_LIST} strict-sni alpn h2,http/1.1"
     text = f"""\
 stats socket unix@{ADMIN_SOCKET} mode 600 level admin

@@ -25,7 +25,7 @@ from engine.gateway.core.haproxy.backends import backends_for, tasks_of
 from engine.gateway.core.haproxy.certificates import id_of
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 
 ROUTES: Final = "routes.map"
 HOSTS: Final = "hosts.map"
@@ -94,7 +94,7 @@ def entries_of(slot: Slot) -> dict[EntryKey, str]:
     return entries | {EntryKey(ROUTES, f"https/{name}"): "1" for name in _secure_names(slot, route)}
 
 
-def _secure_names(slot: Slot, route: Route) -> list[str]:
+def _secure_names(slot: Slot, route: ProxyRoute) -> list[str]:
     """Return the names of a route's certificates, and its host names that their wildcards cover."""
     accepted = (given for given in route.http.certificates if id_of(given) in slot.certificates)
     names = [name for certificate in accepted for name in certificate.names]
@@ -102,7 +102,7 @@ def _secure_names(slot: Slot, route: Route) -> list[str]:
     return names + [name for name in hosts if f"*.{name.partition('.')[2]}" in names]
 
 
-def _plan(slot: Slot, route: Route, rule: HostRule | None) -> str:
+def _plan(slot: Slot, route: ProxyRoute, rule: HostRule | None) -> str:
     """Return the plan for a host rule, or without one for the route's port."""
     trust = str(slot.serial) if route.http.trusted_proxies else "nobody"
     if route.is_inside and rule is None:
@@ -143,7 +143,7 @@ def _destination(slot: Slot, side: Side, key: str) -> str:
     return "~".join(("", *backends_for(slot, side), key, ""))
 
 
-def _limit(route: Route, split: Split) -> int:
+def _limit(route: ProxyRoute, split: Split) -> int:
     if split.share and not tasks_of(route, Side.STABLE):
         return DRAWS
     return DRAWS * split.share // 100

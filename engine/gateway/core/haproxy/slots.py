@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 
 FIRST_PORT: Final = 20000
 FIRST_POOL_SIZE: Final = 128
@@ -27,7 +27,7 @@ class Slot(Struct, frozen=True, kw_only=True):
     number: int
     serial: int = 0
     key: str = ""
-    route: Route | None = None
+    route: ProxyRoute | None = None
     certificates: frozenset[str] = frozenset()
     speaks_http1: dict[str, bool] = {}
 
@@ -36,7 +36,7 @@ class Slot(Struct, frozen=True, kw_only=True):
         """Return the port on which the slot accepts connections."""
         return FIRST_PORT + self.number
 
-    def with_route(self, route: Route, certificates: frozenset[str]) -> Slot:
+    def with_route(self, route: ProxyRoute, certificates: frozenset[str]) -> Slot:
         """Return the slot with a new version of its route, and the probes that still hold."""
         known = self.speaks_http1 if self.route and self.route.http.port == route.http.port else {}
         # The results of tasks that have left stay as a guide until a present task has one.

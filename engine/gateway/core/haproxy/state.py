@@ -18,14 +18,14 @@ _MAINTENANCE: Final = 0x01
 
 
 @dataclass
-class Scope:
+class ChangeScope:
     """The entries and backends that may differ. Entries are in the order in which to add them."""
 
     entries: dict[EntryKey, None] = field(default_factory=dict)
     backends: set[str] = field(default_factory=set)
 
 
-class WantedState:
+class DesiredState:
     """The entries, servers and certificates of all slots. Several slots may want one entry."""
 
     def __init__(self) -> None:
@@ -34,7 +34,7 @@ class WantedState:
         self.split_services: Counter[str] = Counter()
         self._entries: dict[EntryKey, dict[int, str]] = {}
 
-    def replace(self, old: Slot, new: Slot, scope: Scope) -> None:
+    def replace(self, old: Slot, new: Slot, scope: ChangeScope) -> None:
         """Replace a slot's part of the state, and add that part to the scope."""
         old_entries, new_entries = entries_of(old), entries_of(new)
         for key in old_entries:
@@ -60,9 +60,9 @@ class WantedState:
         names = (name for other in backends for name in self.servers.get(other, ()))
         return task_of(server) in map(task_of, names)
 
-    def whole_scope(self, loaded: LoadedState) -> Scope:
+    def whole_scope(self, loaded: LoadedState) -> ChangeScope:
         """Return the scope of everything that is wanted or loaded."""
-        return Scope(
+        return ChangeScope(
             dict.fromkeys([*self._entries, *loaded.entries]), {*self.servers, *loaded.enabled}
         )
 
@@ -79,7 +79,7 @@ class LoadedState:
     enabled: dict[str, set[str]] = field(default_factory=dict)
     retired: dict[tuple[str, str], float] = field(default_factory=dict)
 
-    def advance(self, wanted: WantedState, scope: Scope, now_s: float) -> list[str]:
+    def advance(self, wanted: DesiredState, scope: ChangeScope, now_s: float) -> list[str]:
         """Return the commands that lead to the wanted state, and take them as done.
 
         No request meets an empty backend: new servers come first, and a backend loses its last
@@ -111,7 +111,7 @@ class LoadedState:
             self.retired[backend, name] = now_s
             yield f"disable server {backend}/{name}"
 
-    def _set_entries(self, wanted: WantedState, keys: Iterable[EntryKey]) -> list[str]:
+    def _set_entries(self, wanted: DesiredState, keys: Iterable[EntryKey]) -> list[str]:
         puts, deletions = [], []
         for key in keys:
             old, new = self.entries.get(key), wanted.value(key)

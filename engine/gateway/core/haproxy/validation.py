@@ -8,7 +8,7 @@ from ipaddress import ip_address, ip_network
 from typing import Final
 
 from api.types.gateway import Split
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 
 MAX_MATCHES: Final = 2
 HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_][a-z0-9_.-]{0,252}")
@@ -20,7 +20,7 @@ _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{0,200}")
 _ADDRESS = re.compile(r"[0-9A-Fa-f.:/]+")
 
 
-def check_route(route: Route) -> None:
+def check_route(route: ProxyRoute) -> None:
     """Reject a route that HAProxy cannot serve. Errors: ValueError, with the reason."""
     http = route.http
     if not 0 < http.port <= 65535:

@@ -17,7 +17,7 @@ from aiohttp import ClientSession, DummyCookieJar, TCPConnector, web
 
 from api.types.gateway import HttpRoute, RequestCount, Side
 from engine.adapters.network import netns
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
 from process.clock import SystemClock
@@ -98,8 +98,8 @@ class Bed:
 
     def route(
         self, *tasks: str, service: str = "web", is_inside: bool = False, **http: Any
-    ) -> Route:
-        return Route(
+    ) -> ProxyRoute:
+        return ProxyRoute(
             service_id=service,
             http=HttpRoute(port=TASK_PORT, **http),
             tasks={task: self.address_of(task) for task in tasks},

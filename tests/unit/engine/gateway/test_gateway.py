@@ -25,7 +25,7 @@ from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 from engine.core.networks.bindings import PortInUse
 from engine.gateway.gateway import Gateway
-from engine.gateway.sandbox import attachments, has_sandbox, outside_addresses
+from engine.gateway.sandbox import attachments, gwbridge_addresses, has_sandbox
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import GATEWAY_SANDBOX, HOST, SandboxRequest
 from engine.networks.shut_down import shut_down
@@ -77,7 +77,7 @@ class Node:
 
     async def boot(self):
         self.daemon = Daemon(self.machine)
-        self.env = env = dataclasses.replace(self.daemon.overlay, balancers=self.tables)
+        self.env = env = dataclasses.replace(self.daemon.overlay, nft=self.tables)
         env.networks.drivers.add("overlay", OverlayDriver(env))
 
         async def load():
@@ -108,7 +108,7 @@ class Node:
 
     async def on_host(self):
         elements = await self.tables.elements(HOST, "skep-gateway")
-        outside = "".join(outside_addresses(self.env)[:1]) or "none"
+        outside = "".join(gwbridge_addresses(self.env)[:1]) or "none"
         return {e.replace(outside, "gateway") for e in elements if e.startswith("routes4")}
 
     async def problem(self):

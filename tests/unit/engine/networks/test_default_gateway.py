@@ -75,5 +75,5 @@ def test_the_default_bridge_has_no_names_but_leads_outside() -> None:
     view = view_of(record, {each.id: each for each in (bridge[0], inner[0])})
 
     assert view.networks == (("id-inner", "inner"),)
-    assert view.may_ask_outside
+    assert view.may_forward
     assert set(entries_of(record)) == {"id-inner"}

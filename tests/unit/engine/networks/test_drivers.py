@@ -23,7 +23,7 @@ from engine.networks.open_sandbox import open_sandbox
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.remove import remove
 from engine.networks.sandbox import SandboxRequest
-from engine.ports.network import LinkOrder
+from engine.ports.network import LinkSpec
 from tests.fakes.node import Daemon, Machine
 
 
@@ -48,13 +48,15 @@ class Acme(NetworkDriver):
     def address(self, network: NetworkRecord, asked: EndpointSettings) -> EndpointSettings:
         return with_mac(claim_addresses(self._env.store, network, asked))
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkOrder:
+    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
         return bridge_link(network, endpoint, chosen)
 
     async def join(self, network: NetworkRecord) -> None:
         self._note("join")
 
-    async def left(self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]) -> None:
+    async def after_leave(
+        self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
+    ) -> None:
         if any(each.network_name == "far" for each in endpoints):
             self._note("left")
 

@@ -16,7 +16,7 @@ from api.types.networks import (
 from engine.networks.connect import connect
 from engine.networks.create import create
 from engine.networks.open_sandbox import open_sandbox
-from engine.networks.overlap import SubnetsMeet
+from engine.networks.overlap import SubnetsOverlap
 from engine.networks.record import NetworkRecord
 from engine.networks.sandbox import SandboxRequest
 from engine.networks.subnets import PoolOverlaps
@@ -65,11 +65,11 @@ async def test_no_container_is_on_networks_that_share_addresses(env: OverlayEnv)
     await create(env.networks, bridge("own", "10.0.8.0/24"))
     await put_overlay(env, shop("10.0.0.0/16"))
 
-    with pytest.raises(SubnetsMeet, match=r"10\.0\.8\.0/24 \(network own\)"):
+    with pytest.raises(SubnetsOverlap, match=r"10\.0\.8\.0/24 \(network own\)"):
         await open_sandbox(env.networks, box("own", "shop_net"))
     assert env.networks.store.sandbox("box") is None
     await open_sandbox(env.networks, box("shop_net"))
-    with pytest.raises(SubnetsMeet):
+    with pytest.raises(SubnetsOverlap):
         await connect(env.networks, "box", "own", EndpointSettings())
 
 

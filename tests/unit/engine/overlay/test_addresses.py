@@ -13,7 +13,7 @@ from api.types.containers import ContainerCreateRequest, HostConfig
 from api.types.networks import EndpointSettings
 from engine.containers.create import create
 from engine.containers.start import start
-from engine.networks.connect import connect, know_network
+from engine.networks.connect import connect, ensure_network_known
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import SandboxRequest
 from engine.overlay.addresses import MacFollowsAddress
@@ -97,7 +97,7 @@ async def test_to_know_a_network_keeps_no_place(cluster: Cluster) -> None:
     """A container that does not run gets one when it starts."""
     env = cluster.daemon.env.networks
 
-    await know_network(env, "box", "box", "shop_net")
+    await ensure_network_known(env, "box", "box", "shop_net")
 
     assert env.store.find("shop_net") is not None
     assert 1 == cluster.looks

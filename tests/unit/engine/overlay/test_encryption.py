@@ -64,7 +64,7 @@ async def test_where_the_kernel_cannot_encrypt_nothing_is_opened() -> None:
         with pytest.raises(EncryptionUnavailable, match=r"cannot encrypt: its kernel has no ESP;"):
             await start(env)
 
-        assert await env.spaces.keys() == set()
+        assert await env.namespaces.keys() == set()
         assert kernel.guards == []
 
 

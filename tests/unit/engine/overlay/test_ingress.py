@@ -8,7 +8,7 @@ import pytest
 
 from api.types.cluster_networks import PortConfig
 from api.types.overlay import Member, OverlayService
-from engine.networks.dns_names import OUTSIDE
+from engine.networks.dns_names import GWBRIDGE
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import open_ingress, published_targets, set_published
@@ -74,7 +74,7 @@ async def test_a_kernel_without_ipv6_has_the_other_family(
     box = env.networks.store.sandbox(INGRESS_SANDBOX)
     assert box is not None
     assert {each.settings.GlobalIPv6Address for each in box.endpoints} == {""}
-    assert not env.networks.store.get(OUTSIDE).ipv6
+    assert not env.networks.store.get(GWBRIDGE).ipv6
     assert [each.count(":") for each in led_to(env)] == [0]
 
 

@@ -33,11 +33,11 @@ async def test_a_network_that_is_dropped_while_its_last_container_goes_leaves_no
     closing = asyncio.ensure_future(close_sandbox(env, "box"))
     await asyncio.sleep(0)
 
-    assert {"shop"} == await daemon.overlay.spaces.keys()
+    assert {"shop"} == await daemon.overlay.namespaces.keys()
     assert await drop_overlay(daemon.overlay, "shop")
     await closing
 
-    assert set() == await daemon.overlay.spaces.keys()
+    assert set() == await daemon.overlay.namespaces.keys()
     await daemon.kill()
 
 

@@ -17,10 +17,10 @@ from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayService, TargetsChange
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.env import OverlayEnv
-from engine.overlay.namespace import known_overlay
+from engine.overlay.namespace import network_state
 from engine.overlay.networks import put_overlay
 from engine.overlay.record import BadNetwork, overlay_record
-from engine.overlay.state import KnownOverlay
+from engine.overlay.state import NetworkState
 from engine.overlay.update import apply_update
 from tests.fakes.node import Daemon, Machine
 
@@ -68,9 +68,9 @@ async def env() -> AsyncIterator[OverlayEnv]:
     await daemon.kill()
 
 
-def known(env: OverlayEnv) -> KnownOverlay:
+def known(env: OverlayEnv) -> NetworkState:
     """Return the members and services that the engine knows."""
-    return known_overlay(env, env.networks.store.get("mesh"))
+    return network_state(env, env.networks.store.get("mesh"))
 
 
 async def test_the_whole_of_the_ingress_network_opens_the_nodes_sandbox(env: OverlayEnv) -> None:

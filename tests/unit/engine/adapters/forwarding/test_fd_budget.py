@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from engine.adapters.forwarding.fd_budget import Room
+from engine.adapters.forwarding.fd_budget import FdBudget
 
 
 def test_a_crowd_leaves_descriptors_for_ports() -> None:
     """Connections are refused while the daemon can still hand over a port."""
-    room = Room(1064)
+    room = FdBudget(1064)
 
     assert room.take(750)
     assert not room.take(2)

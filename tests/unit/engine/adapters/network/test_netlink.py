@@ -11,7 +11,7 @@ from pyroute2.netlink.rtnl.rtmsg import rtmsg
 from engine.adapters.network import netlink
 
 
-def decoded(kind: Any, message: netlink.Message) -> Any:
+def decoded(kind: Any, message: netlink.NetlinkMessage) -> Any:
     """Return the message as pyroute2 reads it."""
     packet = kind(netlink._pack(message, 1))
     packet.decode()
@@ -20,7 +20,7 @@ def decoded(kind: Any, message: netlink.Message) -> Any:
 
 def test_a_veth_pair_is_created_with_its_peer_in_the_namespace() -> None:
     """One message makes both ends and plugs ours in."""
-    packet = decoded(ifinfmsg, netlink.make_veth("veth1", 7, "eth0", "02:42:ac:11:00:02", 1400, 9))
+    packet = decoded(ifinfmsg, netlink.add_veth("veth1", 7, "eth0", "02:42:ac:11:00:02", 1400, 9))
     peer = packet.get_nested("IFLA_LINKINFO", "IFLA_INFO_DATA", "VETH_INFO_PEER")
 
     assert packet.get_attr("IFLA_IFNAME") == "veth1"

@@ -59,8 +59,8 @@ def test_what_was_sent_is_the_most_of_our_states() -> None:
         for key, sent in ((IPV4, 7), (IPV6, 1 << 31))
     ]
 
-    assert netlink_xfrm.most_sent(kernel(*bodies)) == 1 << 31
-    assert netlink_xfrm.most_sent(kernel()) == 0
+    assert netlink_xfrm.max_packets_sent(kernel(*bodies)) == 1 << 31
+    assert netlink_xfrm.max_packets_sent(kernel()) == 0
 
 
 def test_a_policy_is_read_as_it_was_made() -> None:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from engine.core.overlay.balance import Balance
+from engine.core.overlay.balance import BalancerTable
 
 VIP = "10.0.7.100"
 
 
 def test_a_task_more_changes_one_slot_and_the_size() -> None:
     """Elements alone: no rule is written once a size was used before."""
-    balance = Balance()
+    balance = BalancerTable()
     balance.rebuild({VIP: {"10.0.7.2": 1}, "10.0.7.101": {"10.0.7.8": 1, "10.0.7.9": 1}})
 
     text = balance.change({VIP: {"10.0.7.2": 1, "10.0.7.3": 1}})
@@ -23,7 +23,7 @@ def test_a_task_more_changes_one_slot_and_the_size() -> None:
 
 def test_what_stays_the_same_costs_nothing() -> None:
     """Most of what managers tell concerns others."""
-    balance = Balance()
+    balance = BalancerTable()
     balance.rebuild({VIP: {"10.0.7.2": 1}})
 
     assert balance.change({VIP: {"10.0.7.2": 1}}, gone=["10.0.7.200"]) == ""
@@ -31,7 +31,7 @@ def test_what_stays_the_same_costs_nothing() -> None:
 
 def test_a_service_that_goes_takes_all_its_elements_along() -> None:
     """Tables never keep an entry for what is gone."""
-    balance = Balance()
+    balance = BalancerTable()
     balance.rebuild({VIP: {"10.0.7.2": 1}})
 
     text = balance.change({}, gone=[VIP])
@@ -46,7 +46,7 @@ def test_a_service_that_goes_takes_all_its_elements_along() -> None:
 
 def test_families_have_maps_of_their_own() -> None:
     """A virtual address of IPv6 leads to addresses of IPv6."""
-    balance = Balance()
+    balance = BalancerTable()
     balance.rebuild({})
 
     text = balance.change({"fd07::100": {"fd07::2": 1}})

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.overlay import Member, OverlayService
-from engine.core.networks.dns import Entry
+from engine.core.networks.dns import DnsEntry
 from engine.core.overlay.discovery import service_entries, targets_by_address
 
 MEMBERS = {
@@ -35,9 +35,9 @@ def test_names_of_a_service_with_and_without_a_virtual_address() -> None:
     in_turn = OverlayService(id="web", names=("web",), targets={"t2": 1})
 
     assert service_entries("s", virtual, MEMBERS) == {
-        "service/s": Entry(("web", "w"), "10.0.7.9"),
-        "service/s/t2": Entry(("tasks.web", "tasks.w"), "10.0.7.3", is_main=False),
+        "service/s": DnsEntry(("web", "w"), "10.0.7.9"),
+        "service/s/t2": DnsEntry(("tasks.web", "tasks.w"), "10.0.7.3", is_main=False),
     }
     assert service_entries("s", in_turn, MEMBERS) == {
-        "service/s/t2": Entry(("tasks.web", "web"), "10.0.7.3", is_main=False)
+        "service/s/t2": DnsEntry(("tasks.web", "web"), "10.0.7.3", is_main=False)
     }

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from api.types.overlay import OverlayKey
 from engine.core.overlay.esp import (
     Associations,
-    Change,
+    AssociationsChange,
     associations,
     difference,
     guard_text,
@@ -31,7 +31,7 @@ def hears(listener: Associations, sender: Associations, source: str, target: str
     return listener.states.get(key) == sender.states[key]
 
 
-def applied(present: Associations, change: Change) -> Associations:
+def applied(present: Associations, change: AssociationsChange) -> Associations:
     """Return what a kernel has after a change."""
     states, policies = dict(present.states), dict(present.policies)
     states.update(change.states)

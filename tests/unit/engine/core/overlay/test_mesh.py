@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from engine.core.overlay.mesh import Mesh
+from engine.core.overlay.mesh import MeshTable
 
 WEB = ("tcp", 8080)
 
 
 def test_a_target_more_is_two_elements() -> None:
     """Whatever the number of ports and targets."""
-    mesh = Mesh("t", is_host=True)
+    mesh = MeshTable("t", is_host=True)
     mesh.rebuild({WEB: {"172.18.0.3 . 80": 1}, ("udp", 53): {"172.18.0.2 . 53": 2}})
 
     text = mesh.change({WEB: {"172.18.0.3 . 80": 1, "172.18.0.2 . 8080": 1}})
@@ -23,7 +23,7 @@ def test_a_target_more_is_two_elements() -> None:
 
 def test_a_port_that_is_published_no_more_leaves_nothing() -> None:
     """Nor does one without a target answer."""
-    mesh = Mesh("t", is_host=False)
+    mesh = MeshTable("t", is_host=False)
     mesh.rebuild({WEB: {"10.0.0.3 . 80": 1}})
 
     assert "delete element inet t ports4 { tcp . 8080 }" in mesh.change({WEB: {}})
@@ -33,7 +33,7 @@ def test_a_port_that_is_published_no_more_leaves_nothing() -> None:
 
 def test_a_table_with_too_few_chains_is_made_anew_with_more() -> None:
     """They cannot be added later, so there are twice as many each time, and slots stay."""
-    mesh = Mesh("t", is_host=True)
+    mesh = MeshTable("t", is_host=True)
     mesh.rebuild({WEB: {f"172.18.0.{number} . 80": 1 for number in range(3, 11)}})
 
     text = mesh.change({WEB: {f"172.18.0.{number} . 80": 1 for number in range(3, 12)}})
@@ -48,7 +48,7 @@ def test_a_table_with_too_few_chains_is_made_anew_with_more() -> None:
 
 def test_each_family_has_the_targets_of_its_own() -> None:
     """Nothing translates from one to the other."""
-    mesh = Mesh("t", is_host=True)
+    mesh = MeshTable("t", is_host=True)
     mesh.rebuild({WEB: {"172.18.0.3 . 80": 1}})
 
     text = mesh.change({WEB: {"172.18.0.3 . 80": 1, "fd00::3 . 80": 1}})
@@ -61,5 +61,5 @@ def test_each_family_has_the_targets_of_its_own() -> None:
 
 def test_clients_addresses_are_hidden_in_the_sandbox_alone() -> None:
     """A task of the node itself sees who asks."""
-    assert "masquerade" in Mesh("t", is_host=False).rebuild({})
-    assert "masquerade" not in Mesh("t", is_host=True).rebuild({})
+    assert "masquerade" in MeshTable("t", is_host=False).rebuild({})
+    assert "masquerade" not in MeshTable("t", is_host=True).rebuild({})

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from engine.core.overlay.source_guard import Source, SourceGuard, link_local_of
+from engine.core.overlay.source_guard import PermittedSource, SourceGuard, link_local_of
 
 MAC = "02:42:0a:00:07:02"
-A = Source(MAC, ("10.0.7.2", "fd07::2"))
+A = PermittedSource(MAC, ("10.0.7.2", "fd07::2"))
 
 
 def test_a_change_costs_what_changed() -> None:
@@ -13,9 +13,9 @@ def test_a_change_costs_what_changed() -> None:
     guard.rebuild({"veth1": A})
 
     assert guard.change({"veth1": A}) == ""
-    assert guard.change({"veth1": A, "veth2": Source("02:42:0a:00:07:03", ("10.0.7.3",))}) == (
-        'add element bridge skep-sources own4 { "veth2" . 02:42:0a:00:07:03 . 10.0.7.3 }'
-    )
+    assert guard.change(
+        {"veth1": A, "veth2": PermittedSource("02:42:0a:00:07:03", ("10.0.7.3",))}
+    ) == ('add element bridge skep-sources own4 { "veth2" . 02:42:0a:00:07:03 . 10.0.7.3 }')
     gone = guard.change({})
     assert gone.count("delete element") == 3
     assert gone.count(MAC) == 3
@@ -24,9 +24,9 @@ def test_a_change_costs_what_changed() -> None:
 
 def test_a_link_that_comes_back_with_another_address_has_the_old_one_no_more() -> None:
     guard = SourceGuard(["10.0.7.0/24"])
-    guard.rebuild({"veth1": Source(MAC, ("10.0.7.2",))})
+    guard.rebuild({"veth1": PermittedSource(MAC, ("10.0.7.2",))})
 
-    text = guard.change({"veth1": Source("02:42:0a:00:07:04", ("10.0.7.4",))})
+    text = guard.change({"veth1": PermittedSource("02:42:0a:00:07:04", ("10.0.7.4",))})
 
     assert text.splitlines() == [
         f'delete element bridge skep-sources own4 {{ "veth1" . {MAC} . 10.0.7.2 }}',
@@ -48,7 +48,7 @@ def test_what_is_of_no_subnet_passes() -> None:
 def test_differences_are_told_as_a_person_reads_them() -> None:
     """However nft spells numbers: it writes small ones in decimals."""
     guard = SourceGuard(["10.0.7.0/24", "fd07::/64"])
-    guard.rebuild({"veth1": Source(MAC, ("fd07::2",))})
+    guard.rebuild({"veth1": PermittedSource(MAC, ("fd07::2",))})
     near = link_local_of(MAC)
 
     assert near == "fe80::42:aff:fe00:702"

@@ -5,9 +5,9 @@ from msgspec.structs import replace
 from api.types.cluster_networks import PortConfig
 from api.types.gateway import HostRule, HttpRoute, Split
 from api.types.overlay import Member, OverlayService
-from engine.gateway.core.plan import Attachment, plans_of
+from engine.gateway.core.plan import GatewayEndpoint, plans_of
 
-INGRESS = Attachment(
+INGRESS = GatewayEndpoint(
     network_id="net",
     node_id="n1",
     is_ingress=True,

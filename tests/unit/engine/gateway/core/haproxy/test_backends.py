@@ -7,12 +7,12 @@ import pytest
 from api.types.gateway import HttpRoute, Split, TaskProtocol
 from engine.gateway.core.haproxy.backends import reads_trailers, servers_of
 from engine.gateway.core.haproxy.slots import Slot
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 
 
 def slot_with(slot: Slot, *tasks: str, **http: object) -> Slot:
     addresses = dict.fromkeys(tasks, "10.0.0.1")
-    route = Route(service_id="web", http=HttpRoute(port=80, **http), tasks=addresses)
+    route = ProxyRoute(service_id="web", http=HttpRoute(port=80, **http), tasks=addresses)
     return slot.with_route(route, frozenset())
 
 

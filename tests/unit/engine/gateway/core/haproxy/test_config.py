@@ -11,7 +11,7 @@ from api.types.gateway import HostRule, HttpRoute, RequestField, Split
 from engine.gateway.core.haproxy.config import parse_slot_file, slot_file
 from engine.gateway.core.haproxy.slots import Slot
 from engine.gateway.core.haproxy.validation import check_route
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 
 GOOD = {
     "key": "key",
@@ -49,7 +49,7 @@ def slot_of(texts: dict[str, str]) -> Slot:
         acme_thumbprint=texts["thumbprint"],
         trusted_proxies=(texts["subnet"],),
     )
-    route = Route(
+    route = ProxyRoute(
         service_id=texts["service"],
         http=http,
         tasks={texts["task"]: texts["address"]},

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from api.types.gateway import HttpRoute
 from engine.gateway.core.haproxy.entries import PROXIES, entries_of
 from engine.gateway.core.haproxy.slots import Slot
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 
 
 @given(st.ip_addresses(), st.integers(0, 128), st.integers(0, 127))
@@ -20,7 +20,7 @@ def test_prefixes_match_exactly_the_addresses_of_a_trusted_subnet(
     bits = address.max_prefixlen
     subnet = ip_network((address, length % (bits + 1)), strict=False)
     client = type(address)(int(address) ^ 1 << flipped_bit % bits)
-    route = Route(service_id="web", http=HttpRoute(port=80, trusted_proxies=(str(subnet),)))
+    route = ProxyRoute(service_id="web", http=HttpRoute(port=80, trusted_proxies=(str(subnet),)))
 
     entries = entries_of(Slot(number=0, serial=1, route=route))
 

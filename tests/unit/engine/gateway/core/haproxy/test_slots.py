@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from api.types.gateway import HttpRoute
 from engine.gateway.core.haproxy.slots import FIRST_POOL_SIZE, MAX_POOL_SIZE, Slot, SlotPool
-from engine.gateway.core.route import Route
+from engine.gateway.core.route import ProxyRoute
 
-ROUTE = Route(service_id="web", http=HttpRoute(port=80))
+ROUTE = ProxyRoute(service_id="web", http=HttpRoute(port=80))
 
 
 def add(pool: SlotPool, key: str) -> Slot:

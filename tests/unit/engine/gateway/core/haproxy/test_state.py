@@ -5,24 +5,24 @@ from __future__ import annotations
 from api.types.gateway import HostRule, HttpRoute, Split, TaskProtocol
 from engine.gateway.core.haproxy.entries import ROUTES, EntryKey
 from engine.gateway.core.haproxy.slots import Slot
-from engine.gateway.core.haproxy.state import LoadedState, Scope, WantedState, parse_state
-from engine.gateway.core.route import Route
+from engine.gateway.core.haproxy.state import ChangeScope, DesiredState, LoadedState, parse_state
+from engine.gateway.core.route import ProxyRoute
 
 
 class Bench:
     """Slots, and a worker that takes every command."""
 
     def __init__(self) -> None:
-        self.wanted, self.loaded = WantedState(), LoadedState()
+        self.wanted, self.loaded = DesiredState(), LoadedState()
         self._slots: dict[int, Slot] = {}
 
     def put(self, number: int, *tasks: str, **http: object) -> list[str]:
-        route = Route(
+        route = ProxyRoute(
             service_id=f"s{number}",
             http=HttpRoute(port=80, protocol=TaskProtocol.HTTP1, **http),
             tasks=dict.fromkeys(tasks, "10.0.0.1"),
         )
-        slot, scope = Slot(number=number, serial=number + 1, route=route), Scope()
+        slot, scope = Slot(number=number, serial=number + 1, route=route), ChangeScope()
         self.wanted.replace(self._slots.get(number, Slot(number=number)), slot, scope)
         self._slots[number] = slot
         return self.loaded.advance(self.wanted, scope, 0)
