@@ -6,7 +6,6 @@ import asyncio
 import threading
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
-from functools import partial
 
 import structlog
 from fastapi import FastAPI
@@ -39,32 +38,12 @@ from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.runtime.runc import Runc
 from engine.adapters.runtime.stats_files import KernelStatsFiles
 from engine.adapters.volume_disk import LocalVolumeDisk
-from engine.builder.build import build as build_images
-from engine.builder.build import release as release_build
-from engine.builder.buildkit.builder import Builder
 from engine.builder.buildkit.deferred import DeferredBuildServer
-from engine.builder.cache.directories import CacheFolders
-from engine.builder.cache.prune import prune as prune_builds
 from engine.builder.cache.restore import restore as restore_builds
-from engine.builder.cache.store import BuildCache
-from engine.builder.cache.usage import usage as build_usage
-from engine.builder.classic.active_builds import NamedBuilds
-from engine.builder.classic.build import ClassicEnv
 from engine.builder.env import BuildEnv
-from engine.builder.executor.cgroups import KernelBuildGroups
-from engine.builder.executor.emulation import platforms_here
-from engine.builder.executor.runc import ForegroundRunner
-from engine.builder.exporters.export import export as export_build
-from engine.builder.fileops.files import BuildFilesOnDisk
-from engine.builder.mounts import DiskStepMounts
 from engine.builder.snapshots.snapshotter import StepSnapshotter
-from engine.builder.solver.running_steps import RunningSteps
-from engine.builder.sources.disk import BuildSourcesOnDisk
-from engine.builder.sources.fetch import Sources
-from engine.builder.sources.uploaded_contexts import UploadedContexts
-from engine.builder.subrequests import answer
+from engine.builder.wiring import create_build_env
 from engine.containers.env import ContainersEnv
-from engine.containers.etc_files import host_gateway
 from engine.containers.in_use import image_uses
 from engine.containers.live import LiveContainers
 from engine.containers.restore import restore as restore_containers
@@ -142,7 +121,6 @@ class Engine:
     containers: ContainersEnv
     overlay: OverlayEnv
     build: BuildEnv
-    classic_build: ClassicEnv
     build_server: DeferredBuildServer
     system: SystemEnv
     resources: AsyncExitStack
@@ -153,7 +131,6 @@ class Engine:
         app.state.images_env = self.containers.images
         app.state.volumes_env = self.containers.volumes
         app.state.build_env = self.build
-        app.state.classic_build_env = self.classic_build
         app.state.build_server = self.build_server
         app.state.system_env = self.system
         for routes in _ROUTES:
@@ -183,9 +160,9 @@ async def start(settings: LiveSettings, cluster: Cluster | None = None) -> Engin
         resources.push_async_callback(shut_down_containers, env)
         await restore_containers(env)
         await adopt_gateway(engine.overlay)
-        await engine.build.groups.sweep()
+        await engine.build.cgroups.sweep()
         await release_unused_layers(env.images)  # trees of interrupted steps held them until now
-        resources.push_async_callback(engine.build.running.close)
+        resources.push_async_callback(engine.build.running_steps.close)
         log.info(
             "engine.ready", containers=len(env.store.all()), images=len(env.images.store.all())
         )
@@ -209,7 +186,7 @@ async def _compose(settings: LiveSettings, resources: AsyncExitStack, cluster: C
     images = _images(settings, resources, records, events, clock, store, await host.machine())
     volumes = _volumes(settings, resources, records, events, clock)
     nouns = _containers(resources, store, images, volumes, networks)
-    builder = _builder(nouns, resources, records)
+    builder = create_build_env(nouns, resources, records)
     system = SystemEnv(
         settings=settings,
         events=events,
@@ -220,8 +197,7 @@ async def _compose(settings: LiveSettings, resources: AsyncExitStack, cluster: C
         usages=usages_of(nouns, builder),
         cluster=cluster,
     )
-    build_services = _build_services(builder, resources)
-    return Engine(nouns, overlay, builder, *build_services, system, resources)
+    return Engine(nouns, overlay, builder, DeferredBuildServer(builder), system, resources)
 
 
 def _images(
@@ -382,69 +358,6 @@ def _containers(
         stats=KernelStatsFiles(),
         trees=ContainerTrees(rootfs),
     )
-
-
-def _builder(containers: ContainersEnv, resources: AsyncExitStack, records: Records) -> BuildEnv:
-    roots = containers.settings.current
-    trees = containers.images.snapshotter
-    assert isinstance(trees, StepSnapshotter)
-    mounts = DiskStepMounts(roots.data_root, roots.id_maps)
-    resources.callback(mounts.close)
-    files = BuildFilesOnDisk(roots.data_root / "build" / "files")
-    resources.callback(files.close)
-    sources = BuildSourcesOnDisk(roots.data_root / "build" / "sources", files, containers.clock)
-    resources.callback(sources.close)
-    return BuildEnv(
-        containers=containers,
-        files=files,
-        sources=sources,
-        trees=trees,
-        runner=ForegroundRunner(containers.settings),
-        groups=KernelBuildGroups(roots.exec_root / "build-groups"),
-        mounts=mounts,
-        cache=BuildCache(records, containers.images.store),
-        folders=CacheFolders(records, mounts, containers.clock),
-        running=RunningSteps(containers.facts.facts().cpus),
-    )
-
-
-def _build_services(
-    env: BuildEnv, resources: AsyncExitStack
-) -> tuple[ClassicEnv, DeferredBuildServer]:
-    """Return the build services for clients with BuildKit, and for those without it."""
-    containers = env.containers
-    root = containers.settings.current.data_root / "build"
-    uploads = UploadedContexts(root / "uploads", containers.trees)
-    resources.callback(uploads.close)
-    server = DeferredBuildServer(
-        Builder(
-            build=partial(build_images, env),
-            answer=partial(answer, env),
-            export=partial(export_build, env),
-            release=partial(release_build, env),
-            sources=partial(Sources, env),
-            usage=partial(build_usage, env),
-            prune=partial(prune_builds, env),
-            lend_copy=env.folders.lend_copy,
-            uploads=uploads,
-            history=root / "history",
-            version=own_version(),
-            platform=containers.images.platform,
-            platforms=partial(platforms_here, containers),
-            gateway=partial(host_gateway, containers),
-        )
-    )
-    classic = ClassicEnv(
-        build=partial(build_images, env),
-        export=partial(export_build, env),
-        release=partial(release_build, env),
-        uploads=uploads,
-        sessions=server,
-        running=NamedBuilds(),
-        clock=containers.clock,
-        platform=containers.images.platform,
-    )
-    return classic, server
 
 
 def _counts(env: ContainersEnv) -> Counts:

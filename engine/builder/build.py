@@ -37,7 +37,7 @@ async def build(
     follows.
     Errors:  DockerfileError, StepFailed, and what client, registry and disk raise.
     """
-    now_ns = env.containers.clock.now_ns
+    now_ns = env.clock.now_ns
     begun_ns, sources = now_ns(), Sources(env, client, journal)
     try:
         client = await with_context(request, client, sources)
@@ -45,7 +45,7 @@ async def build(
         images = await _build(env, request, client, journal, definition, sources, begun_ns)
     finally:
         sources.close()
-        env.containers.live.spawn(collect(env), f"build:{request.ref}")
+        env.live.spawn(collect(env), f"build:{request.ref}")
     cache_to = tuple(each for each in request.cache_to if each.kind != INLINE)
     return Built(
         dockerfile=definition.dockerfile,
@@ -67,7 +67,7 @@ async def _build(
     begun_ns: int,
 ) -> tuple[BuiltImage, ...]:
     """Return an image for each platform, followed by the stages that the build exports."""
-    dockerfile, now_ns = definition.dockerfile, env.containers.clock.now_ns
+    dockerfile, now_ns = definition.dockerfile, env.clock.now_ns
     images = BaseImages(env, request, client, journal)
     folders = ClientFolders(client, journal, now_ns)
 
@@ -89,7 +89,7 @@ async def _build(
         await imported.load(request.cache_from)
         async with under_way(env, request.options, client, journal, directory, imported) as course:
             trees = await solve(course, plan.steps)
-            await env.cache.note_use(course.used, now_ns())
+            await env.cache.note_use(course.used_layers, now_ns())
             recipe = recipe_of(request, definition, plan, images, sources, begun_ns)
             built = tuple(
                 BuiltImage(

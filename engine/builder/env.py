@@ -1,35 +1,70 @@
-"""The environment of the builder's verbs."""
+"""The environment of the builder's operations."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from pathlib import Path
 
 from engine.builder.cache.directories import CacheFolders
 from engine.builder.cache.store import BuildCache
-from engine.builder.ports.cgroups import BuildGroups
+from engine.builder.classic.active_builds import NamedBuilds
+from engine.builder.executor.cgroups import BuildCgroups
+from engine.builder.executor.runc import ForegroundRunner
+from engine.builder.mounts import StepMounts
 from engine.builder.ports.files import BuildFiles
 from engine.builder.ports.sources import BuildSources
-from engine.builder.ports.step_mounts import StepMounts
-from engine.builder.ports.step_runner import StepRunner
-from engine.builder.ports.step_trees import StepTrees
+from engine.builder.ports.uploads import BuildUploads
+from engine.builder.snapshots.snapshotter import StepSnapshotter
 from engine.builder.solver.running_steps import RunningSteps
 from engine.containers.env import ContainersEnv
+from engine.containers.etc_files import host_gateway
+from engine.containers.live import LiveContainers
+from engine.containers.user_namespace import packed_ids
+from engine.core.runtime.id_maps import IdMaps
+from engine.events.bus import EventBus
+from engine.images.env import ImagesEnv
+from engine.ports.archiver import Trees
+from engine.ports.pinned_paths import PinnedPaths
+from engine.settings import LiveSettings
+from process.clock import Clock
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class BuildEnv:
-    """The ports of the builder.
+    """The stores and adapters that the builder's operations use.
 
-    `containers` has those that steps share with containers: images, networks, the runtime.
+    Only the executor reads `containers`: it passes it to the functions that configure a container,
+    so that a RUN step gets the same defaults and checks as `docker run`.
     """
 
+    settings: LiveSettings
+    version: str
+    clock: Clock
+    events: EventBus
+    live: LiveContainers  # runs background tasks until the daemon stops
+    images: ImagesEnv
     containers: ContainersEnv
+    pins: PinnedPaths  # provides temporary mount points
+    archiver: Trees
     files: BuildFiles
     sources: BuildSources
-    trees: StepTrees
-    runner: StepRunner
-    groups: BuildGroups
+    uploads: BuildUploads
+    snapshotter: StepSnapshotter
+    runner: ForegroundRunner
+    cgroups: BuildCgroups
     mounts: StepMounts
     cache: BuildCache
-    folders: CacheFolders
-    running: RunningSteps
+    cache_dirs: CacheFolders
+    running_steps: RunningSteps
+    active_builds: NamedBuilds
+    history_dir: Path
+
+    @property
+    def packed_ids(self) -> IdMaps | None:
+        """The ID maps that translate file owners on disk to owners in an archive."""
+        return packed_ids(self.containers)
+
+    @property
+    def host_gateway(self) -> str:
+        """The address that `host-gateway` resolves to, or "" if there is none."""
+        return host_gateway(self.containers)

@@ -10,6 +10,7 @@ import errno
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
@@ -18,7 +19,6 @@ from api.errors import Internal, SkepError
 from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.mounts import mount
 from engine.adapters.trash import Trash
-from engine.builder.ports.step_mounts import Access, Exchange
 from engine.core.runtime.id_maps import IdMaps
 from process.streams import send
 from process.tasks import finish_in_thread
@@ -31,7 +31,20 @@ _SOCKET = "agent"
 _Answer = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
-class DiskStepMounts:
+Exchange = Callable[[AsyncIterator[bytes]], Awaitable[AsyncIterator[bytes]]]
+"""Handles one socket connection: takes the received bytes, and returns the bytes to send."""
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """Owner and permission bits, with ids as inside containers."""
+
+    uid: int = 0
+    gid: int = 0
+    mode: int = 0o755
+
+
+class StepMounts:
     """Fulfils `StepMounts`."""
 
     def __init__(self, data_root: Path, ids: IdMaps | None = None) -> None:

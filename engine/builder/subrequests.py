@@ -48,7 +48,7 @@ async def answer(
     sources = Sources(env, client, journal)
     try:
         client = await with_context(request, client, sources)
-        now_ns = env.containers.clock.now_ns
+        now_ns = env.clock.now_ns
         definition = await read_definition(request, client, journal, now_ns)
     finally:
         sources.close()

@@ -14,7 +14,7 @@ from engine.builder.classic.build import ClassicOrder, FilesFrom, build_classic
 from engine.builder.ports.client import Login
 from engine.core.images.auth import MalformedAuth, auths_from_header
 from engine.routes.build_query import build_exports, build_request, files_from, prune_rule
-from engine.routes.envs import Builds, ClassicBuilds
+from engine.routes.envs import BuildKit, Builds
 from engine.routes.progress import ProgressFeed, streamed
 
 log = structlog.get_logger(__name__)
@@ -25,15 +25,15 @@ _UPLOAD = f"{FilesFrom.OTHER_REQUEST.value}:"
 
 
 @router.post("/build")
-async def build_image(request: Request, env: ClassicBuilds, query: Query) -> Response:
+async def build_image(request: Request, env: Builds, server: BuildKit, query: Query) -> Response:
     """Build an image, or receive the context for a build that another request started."""
     build_id = query.text("buildid")
     if build_id.startswith(_UPLOAD):
         name = build_id.removeprefix(_UPLOAD)
-        await while_connected(request, env.running.bring(name, request.stream()))
+        await while_connected(request, env.active_builds.bring(name, request.stream()))
         return Empty(200)
     order = ClassicOrder(
-        request=build_request(query, env.platform),
+        request=build_request(query, env.images.platform),
         exports=build_exports(query),
         logins=_logins(request.headers.get("x-registry-config", "")),
         build_id=build_id,
@@ -44,7 +44,7 @@ async def build_image(request: Request, env: ClassicBuilds, query: Query) -> Res
     )
 
     async def make(feed: ProgressFeed) -> None:
-        await build_classic(env, order, request.stream(), feed)
+        await build_classic(env, server, order, request.stream(), feed)
 
     return StreamAnswer(await while_connected(request, streamed(env.clock, make)))
 
@@ -52,14 +52,14 @@ async def build_image(request: Request, env: ClassicBuilds, query: Query) -> Res
 @router.post("/build/prune")
 async def prune_cache(env: Builds, query: Query) -> Answer:
     """Prune the build cache."""
-    gone = await prune(env, prune_rule(query, env.containers.clock.now_ns()))
+    gone = await prune(env, prune_rule(query, env.clock.now_ns()))
     return Answer(BuildPruneReport([each.id for each in gone] or None, reclaimed_bytes(gone)))
 
 
 @router.post("/build/cancel")
-async def cancel_build(env: ClassicBuilds, query: Query) -> Empty:
+async def cancel_build(env: Builds, query: Query) -> Empty:
     """Cancel a build, by the id that its client chose."""
-    env.running.cancel(query.text("id"))
+    env.active_builds.cancel(query.text("id"))
     return Empty(200)
 
 

@@ -7,9 +7,8 @@ from typing import Annotated, Any
 
 from fastapi import Depends, Request
 
-from engine.builder.classic.build import ClassicEnv
+from engine.builder.buildkit.deferred import DeferredBuildServer
 from engine.builder.env import BuildEnv
-from engine.builder.ports.server import BuildServer
 from engine.containers.env import ContainersEnv
 from engine.images.env import ImagesEnv
 from engine.system.env import SystemEnv
@@ -25,9 +24,8 @@ def _from_app(name: str) -> Callable[[Request], Awaitable[Any]]:
 
 
 Builds = Annotated[BuildEnv, Depends(_from_app("build_env"))]
-ClassicBuilds = Annotated[ClassicEnv, Depends(_from_app("classic_build_env"))]
 Containers = Annotated[ContainersEnv, Depends(_from_app("containers_env"))]
 Images = Annotated[ImagesEnv, Depends(_from_app("images_env"))]
 Volumes = Annotated[VolumesEnv, Depends(_from_app("volumes_env"))]
 System = Annotated[SystemEnv, Depends(_from_app("system_env"))]
-BuildKit = Annotated[BuildServer, Depends(_from_app("build_server"))]
+BuildKit = Annotated[DeferredBuildServer, Depends(_from_app("build_server"))]

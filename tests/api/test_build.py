@@ -13,6 +13,7 @@ import tarfile
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlencode
 
@@ -21,13 +22,14 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument, NotFound
 from api.http.app import Api
+from engine.builder.buildkit.deferred import Trace
+from engine.builder.classic import build as classic_build
 from engine.builder.classic.active_builds import NamedBuilds
-from engine.builder.classic.build import ClassicEnv
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.parse import parse_dockerfile
+from engine.builder.env import BuildEnv
 from engine.builder.plan.options import StepLimits
 from engine.builder.ports.client import BuildClient, FilesWanted, Login
-from engine.builder.ports.sessions import Trace
 from engine.builder.progress.events import LogNews, StatusNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.requests import BuildRequest, Built, Export
@@ -97,7 +99,9 @@ class Builder:
         self.sleeping = asyncio.Event()
         self.ended = asyncio.Event()
 
-    async def build(self, request: BuildRequest, client: BuildClient, journal: Journal) -> Built:
+    async def build(
+        self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: Journal
+    ) -> Built:
         self.requests.append(request)
         self.logins.append(await client.login("docker.io"))
         self.secrets.append(await client.secret("s"))
@@ -135,13 +139,18 @@ class Builder:
         journal.add(replace(step, started_ns=1, completed_ns=2))
 
     async def export(
-        self, built: Built, exports: Sequence[Export], client: BuildClient, journal: Journal
+        self,
+        env: BuildEnv,
+        built: Built,
+        exports: Sequence[Export],
+        client: BuildClient,
+        journal: Journal,
     ) -> dict[str, str]:
         self.exports += exports
         names = ",".join(each.attributes["name"] for each in exports)
         return {"containerimage.config.digest": IMAGE, "image.name": names}
 
-    def release(self, built: Built) -> None:
+    def release(self, env: BuildEnv, built: Built) -> None:
         self.released += 1
 
 
@@ -151,18 +160,19 @@ async def builder() -> Builder:
 
 
 @pytest.fixture
-async def client(builder: Builder, tmp_path: Path) -> AsyncIterator[Client]:
+async def client(
+    builder: Builder, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Client]:
     """Return a client of the build routes."""
+    for operation in ("build", "export", "release"):
+        monkeypatch.setattr(classic_build, operation, getattr(builder, operation))
     app = Api()
-    app.state.classic_build_env = ClassicEnv(
-        build=builder.build,
-        export=builder.export,
-        release=builder.release,
+    app.state.build_server = Sessions(tmp_path)
+    app.state.build_env = SimpleNamespace(
         uploads=Uploads(tmp_path),
-        sessions=Sessions(tmp_path),
-        running=NamedBuilds(),
+        active_builds=NamedBuilds(),
         clock=FakeClock(),
-        platform=Platform(os="linux", architecture="amd64"),
+        images=SimpleNamespace(platform=Platform(os="linux", architecture="amd64")),
     )
     app.include_router(build.router)
     async with serve(app, tmp_path / "api.sock") as connected:

@@ -12,7 +12,6 @@ import pytest
 
 from api.errors import InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
 from api.http.app import Api
-from engine.builder.buildkit.deferred import DeferredBuildServer
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.client import Client
 from engine.builder.buildkit.http2.server import Handler
@@ -47,10 +46,10 @@ class Bed:
 
 
 @pytest.fixture
-async def bed(tmp_path: Path) -> AsyncIterator[Bed]:
+async def bed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bed]:
     """Lend the routes."""
     builder, app = FakeBuilder(tmp_path), Api()
-    app.state.build_server = DeferredBuildServer(builder.verbs())
+    app.state.build_server = builder.create_server(monkeypatch)
     app.include_router(buildkit.router)
     context = tmp_path / "context"
     context.mkdir()

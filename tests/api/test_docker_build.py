@@ -17,7 +17,6 @@ from starlette.responses import Response
 
 from api.http.app import Api
 from api.http.bodies import Whole
-from engine.builder.buildkit.deferred import DeferredBuildServer
 from engine.builder.requests import Export
 from engine.routes import buildkit
 from tests.api.served import Client, serve
@@ -68,10 +67,12 @@ class Bed:
 
 
 @pytest.fixture(params=CONFIGS, ids=lambda path: path.name)
-async def bed(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bed]:
+async def bed(
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Bed]:
     """Lend the routes, for each version of the client."""
     builder, app = FakeBuilder(tmp_path / "folders"), Api()
-    app.state.build_server = DeferredBuildServer(builder.verbs())
+    app.state.build_server = builder.create_server(monkeypatch)
     app.include_router(buildkit.router)
     app.add_route("/_ping", _ping, methods=["GET", "HEAD"])
     app.add_route("/version", _version)

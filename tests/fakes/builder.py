@@ -8,18 +8,22 @@ import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
 
 from api.errors import NotFound, Unsupported
-from engine.builder.buildkit.builder import Builder
+from engine.builder.buildkit import control_service, server, solver, worker
+from engine.builder.buildkit.deferred import DeferredBuildServer
 from engine.builder.cache.core.usage import CacheUsage, PruneRule
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import Dockerfile, Lines
+from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import Target
 from engine.builder.ports.client import BuildClient, FilesWanted, Login
 from engine.builder.progress.events import CANCELED, LogNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.requests import BuildRequest, Built, BuiltImage, Export
-from engine.builder.sources.fetch import Sources
 from engine.core.images.image_config import ImageConfigFile
 from engine.core.images.manifest import Platform
 
@@ -35,7 +39,7 @@ class FakeFolders:
         self._busy: set[Path] = set()
 
     @asynccontextmanager
-    async def lend(self, key: str) -> AsyncIterator[Path]:
+    async def lend_copy(self, key: str) -> AsyncIterator[Path]:
         """Fulfil `Builder.lend_copy`."""
         name = hashlib.sha256(key.encode()).hexdigest()[:16]
         path = next(
@@ -83,34 +87,35 @@ class FakeBuilder:
         self.was_cancelled = asyncio.Event()
         self.was_released = asyncio.Event()
 
-    def verbs(self) -> Builder:
-        """Return the verbs as BuildKit's services want them."""
-        return Builder(
-            build=self.build,
-            answer=self.answer,
-            export=self.export,
-            release=lambda _: self.was_released.set(),
-            sources=self.sources,
-            usage=self.usage,
-            prune=self.prune,
-            lend_copy=self.folders.lend,
-            uploads=NoUploads(),
-            history=self.root / "history",
+    def create_server(self, monkeypatch: pytest.MonkeyPatch) -> DeferredBuildServer:
+        """Return a BuildKit server that calls this fake instead of the builder's operations."""
+        monkeypatch.setattr(solver, "run_build", self.build)
+        monkeypatch.setattr(solver, "export", self.export)
+        monkeypatch.setattr(server, "release", self.release)
+        monkeypatch.setattr(control_service, "usage", self.usage)
+        monkeypatch.setattr(control_service, "prune", self.prune)
+        monkeypatch.setattr(worker, "platforms_here", self.platforms)
+        env = SimpleNamespace(
             version="0.0",
-            platform=MACHINE,
-            platforms=self.platforms,
-            gateway=lambda: "172.17.0.1",
+            images=SimpleNamespace(platform=MACHINE),
+            cache_dirs=self.folders,
+            uploads=NoUploads(),
+            history_dir=self.root / "history",
+            host_gateway="172.17.0.1",
         )
+        return DeferredBuildServer(env)
 
-    async def platforms(self) -> list[Platform]:
-        """Fulfil `Builder.platforms`."""
+    async def platforms(self, env: BuildEnv) -> list[Platform]:
+        """Return the native platform only."""
         return [MACHINE]
 
-    def sources(self, client: BuildClient, journal: Journal) -> Sources:
-        """Fulfil `Builder.sources`."""
-        raise Unsupported("nothing is fetched here")
+    def release(self, env: BuildEnv, built: Built) -> None:
+        """Record that a result was released."""
+        self.was_released.set()
 
-    async def build(self, request: BuildRequest, client: BuildClient, journal: Journal) -> Built:
+    async def build(
+        self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: Journal
+    ) -> Built:
         """Fulfil `Builder.build`."""
         self.requests.append(request)
         read = await client.read(request.dockerfile_folder, [request.dockerfile])
@@ -123,24 +128,23 @@ class FakeBuilder:
         file = Dockerfile(filename=request.dockerfile, source=source)
         return Built(dockerfile=file, images=(BuiltImage(target=target, tree=()),))
 
-    async def answer(
-        self, request: BuildRequest, client: BuildClient, journal: Journal, question: str
-    ) -> dict[str, bytes]:
-        """Fulfil `Builder.answer`."""
-        raise Unsupported(f"unsupported request {question}")
-
     async def export(
-        self, built: Built, exports: Sequence[Export], client: BuildClient, journal: Journal
+        self,
+        env: BuildEnv,
+        built: Built,
+        exports: Sequence[Export],
+        client: BuildClient,
+        journal: Journal,
     ) -> dict[str, str]:
         """Fulfil `Builder.export`."""
         self.exports += exports
         return dict.fromkeys(("containerimage.config.digest", "containerimage.digest"), DIGEST)
 
-    async def usage(self) -> list[CacheUsage]:
+    async def usage(self, env: BuildEnv) -> list[CacheUsage]:
         """Fulfil `Builder.usage`."""
         return self.cache
 
-    async def prune(self, rule: PruneRule) -> list[CacheUsage]:
+    async def prune(self, env: BuildEnv, rule: PruneRule) -> list[CacheUsage]:
         """Fulfil `Builder.prune`."""
         gone, self.cache = self.cache, []
         return gone

@@ -64,7 +64,7 @@ async def attestations_of(
         found += await asyncio.to_thread(read_lists, lists)
     options = built.attestations.provenance
     if options and image.recipe and (is_inline or not options.is_inline_only):
-        now_ns = env.containers.clock.now_ns()
+        now_ns = env.clock.now_ns()
         told = provenance(image.recipe, image.target, options, now_ns, layers)
         kind, content = predicate_type(options), msgspec.json.encode(told)
         found.append(Attestation(_PROVENANCE, kind, content))
@@ -99,18 +99,18 @@ async def attested_view(
     )
     tree_id = new_id()
     try:
-        root = await env.trees.begin(tree_id, env.cache.places(image.tree))
+        root = await env.snapshotter.begin(tree_id, env.cache.places(image.tree))
         await _write(env, documents, root_layer=NewLayer(root))
         yield FileTree(root)
     finally:
-        await run_to_completion(env.trees.discard(tree_id))
+        await run_to_completion(env.snapshotter.discard(tree_id))
 
 
 async def _write(env: BuildEnv, documents: InlineFiles, root_layer: NewLayer) -> None:
     lent = await env.sources.inline(documents)
     try:
         copy = CopyFiles(parts=(CopyPart(source=documents),), destination="/")
-        ids = env.containers.settings.current.id_maps
+        ids = env.settings.current.id_maps
         await env.files.copy([FileTree(lent.tree.root)], copy, root_layer, ids)
     finally:
         lent.give_back()

@@ -74,7 +74,7 @@ class Attester:
             return document, media_type
 
     async def _push(self, target: Target, document: bytes, media_type: str) -> tuple[bytes, str]:
-        registry, place = self._env.containers.images.registry, target.reference.bare()
+        registry, place = self._env.images.registry, target.reference.bare()
         plain = read_manifest(document)
         assert isinstance(plain, Manifest)
         manifest = in_oci_form(plain)
@@ -98,7 +98,7 @@ class Attester:
 
         Errors:  InvalidArgument, NoSpaceLeft, Internal.
         """
-        images = self._env.containers.images
+        images = self._env.images
         described, document = manifest_of(images, image)
         manifest = read_manifest(document)
         assert isinstance(manifest, Manifest)

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from api.errors import InvalidArgument, NotFound, Unsupported
-from engine.builder.buildkit.builder import Builder
 from engine.builder.buildkit.builds import Builds, ClientBuild
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.methods import one
@@ -16,6 +15,7 @@ from engine.builder.buildkit.llb_sources import read_remote
 from engine.builder.buildkit.readable_refs import LookedInto
 from engine.builder.buildkit.solver import Solver
 from engine.builder.buildkit.worker import worker
+from engine.builder.env import BuildEnv
 from protos.buildkit import gateway_pb2 as wire
 
 _BUILD_HEADER = "buildkit-controlapi-buildid"
@@ -58,8 +58,8 @@ _GRAPH_FEATURES = (
 class Bridge:
     """Answers the service's methods."""
 
-    def __init__(self, builder: Builder, solver: Solver, builds: Builds) -> None:
-        self._builder = builder
+    def __init__(self, env: BuildEnv, solver: Solver, builds: Builds) -> None:
+        self._env = env
         self._solver = solver
         self._builds = builds
 
@@ -85,7 +85,7 @@ class Bridge:
             for names in (_FEATURES, _GRAPH_FEATURES)
         )
         return wire.PongResponse(
-            FrontendAPICaps=features, LLBCaps=graph_features, Workers=[await worker(self._builder)]
+            FrontendAPICaps=features, LLBCaps=graph_features, Workers=[await worker(self._env)]
         )
 
     async def _solve(self, request: wire.SolveRequest, call: Call) -> wire.SolveResponse:

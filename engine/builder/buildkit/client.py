@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from api.errors import InvalidArgument, NotFound, SkepError, Unsupported
-from engine.builder.buildkit.builder import LendCopy
 from engine.builder.buildkit.headers import encoded
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.receive_directory import receive_folder
@@ -18,6 +17,7 @@ from engine.builder.buildkit.session_auth import find_login
 from engine.builder.buildkit.session_content_store import ClientStore
 from engine.builder.buildkit.sessions import Session
 from engine.builder.buildkit.small_files import read_files
+from engine.builder.cache.directories import CacheFolders
 from engine.builder.plan.options import CONTEXT
 from engine.builder.ports.client import BuildClient, FilesWanted, Login
 from engine.ports.registry import Registry
@@ -45,7 +45,7 @@ class SessionClient:
     """
 
     session: Session
-    lend_copy: LendCopy
+    cache_dirs: CacheFolders
     uploaded: BuildClient | None = None
     others: Mapping[str, Session] = field(default_factory=dict)
     hints: Mapping[str, str] = field(default_factory=dict)
@@ -71,7 +71,7 @@ class SessionClient:
         shared_key = self._session_of(wanted.name).shared_key
         names = (wanted.name, self.hints.get(wanted.name, ""), shared_key, *sorted(wanted.follow))
         key = "\0".join(names)
-        async with self.lend_copy(key) as root:
+        async with self.cache_dirs.lend_copy(key) as root:
             async with self._files(wanted) as call:
                 await receive_folder(call, root, progress)
             yield root

@@ -6,7 +6,6 @@ import time
 from collections.abc import AsyncGenerator, Mapping
 
 from api.errors import SkepError, Unsupported
-from engine.builder.buildkit.builder import Builder
 from engine.builder.buildkit.builds import Builds, ClientBuild
 from engine.builder.buildkit.errors import Returned, to_status
 from engine.builder.buildkit.history import BuildHistory
@@ -21,6 +20,9 @@ from engine.builder.buildkit.tunnel import Tunnel
 from engine.builder.buildkit.usage import to_filters, to_record, to_rule
 from engine.builder.buildkit.worker import builder_version, worker
 from engine.builder.cache.core.usage import fits
+from engine.builder.cache.prune import prune
+from engine.builder.cache.usage import usage
+from engine.builder.env import BuildEnv
 from engine.builder.plan.export_options import check_exporter
 from engine.builder.progress.events import CANCELED
 from process.tasks import run_to_completion
@@ -32,9 +34,9 @@ class Control:
     """Answers the service's methods."""
 
     def __init__(
-        self, builder: Builder, solver: Solver, builds: Builds, history: BuildHistory
+        self, env: BuildEnv, solver: Solver, builds: Builds, history: BuildHistory
     ) -> None:
-        self._builder = builder
+        self._env = env
         self._solver = solver
         self._builds = builds
         self._history = history
@@ -55,10 +57,10 @@ class Control:
         return {f"/moby.buildkit.v1.Control/{name}": each for name, each in methods.items()}
 
     async def _list_workers(self, _: wire.ListWorkersRequest, __: Call) -> wire.ListWorkersResponse:
-        return wire.ListWorkersResponse(record=[await worker(self._builder)])
+        return wire.ListWorkersResponse(record=[await worker(self._env)])
 
     async def _info(self, _: wire.InfoRequest, __: Call) -> wire.InfoResponse:
-        return wire.InfoResponse(buildkitVersion=builder_version(self._builder))
+        return wire.InfoResponse(buildkitVersion=builder_version(self._env))
 
     async def _solve(self, request: wire.SolveRequest, _: Call) -> wire.SolveResponse:
         """Run a build to its end; a client that resets the call cancels it."""
@@ -121,13 +123,13 @@ class Control:
 
     async def _disk_usage(self, request: wire.DiskUsageRequest, _: Call) -> wire.DiskUsageResponse:
         filters = to_filters(request.filter)
-        found = [each for each in await self._builder.usage() if fits(each, filters)]
+        found = [each for each in await usage(self._env) if fits(each, filters)]
         return wire.DiskUsageResponse(record=map(to_record, found))
 
     async def _prune(
         self, request: wire.PruneRequest, _: Call
     ) -> AsyncGenerator[wire.UsageRecord, None]:
-        for entry in await self._builder.prune(to_rule(request)):
+        for entry in await prune(self._env, to_rule(request)):
             yield to_record(entry)
 
     def _listen(

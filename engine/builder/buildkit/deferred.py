@@ -4,23 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import importlib
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, cast
 
 from api.http.hijack import Duplex
-from engine.builder.buildkit.builder import Builder
+from engine.builder.env import BuildEnv
 from engine.builder.ports.client import BuildClient
-from engine.builder.ports.sessions import Trace
+from engine.builder.progress.events import News
 
 if TYPE_CHECKING:
     from engine.builder.buildkit.server import BuildKitServer
 
 
+Trace = Callable[[Sequence[News]], Iterable[bytes]]
+"""Encodes progress events as serialized `StatusResponse` messages."""
+
+
 class DeferredBuildServer:
     """Fulfils `BuildServer` and `BuildSessions` by a server that is made at the first call."""
 
-    def __init__(self, builder: Builder) -> None:
-        self._builder = builder
+    def __init__(self, env: BuildEnv) -> None:
+        self._env = env
         self._made: BuildKitServer | None = None
 
     async def serve(self, client: Duplex) -> None:
@@ -44,5 +48,5 @@ class DeferredBuildServer:
             name = "engine.builder.buildkit.server"
             module = await asyncio.to_thread(importlib.import_module, name)
             if self._made is None:
-                self._made = cast("BuildKitServer", module.BuildKitServer(self._builder))
+                self._made = cast("BuildKitServer", module.BuildKitServer(self._env))
         return self._made

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from api.http.hijack import Duplex
+from engine.builder.build import release
 from engine.builder.buildkit.bridge_service import Bridge
-from engine.builder.buildkit.builder import Builder
 from engine.builder.buildkit.builds import Builds
 from engine.builder.buildkit.client import SessionClient
 from engine.builder.buildkit.control_service import Control
+from engine.builder.buildkit.deferred import Trace
 from engine.builder.buildkit.errors import describe
 from engine.builder.buildkit.history import BuildHistory
 from engine.builder.buildkit.history_content import PastContent
@@ -16,23 +19,23 @@ from engine.builder.buildkit.http2.server import Server
 from engine.builder.buildkit.progress import trace
 from engine.builder.buildkit.sessions import Sessions
 from engine.builder.buildkit.solver import Solver
+from engine.builder.env import BuildEnv
 from engine.builder.ports.client import BuildClient
-from engine.builder.ports.sessions import Trace
 
 
 class BuildKitServer:
     """Fulfils `BuildServer`, and `BuildSessions` for builds that come another way."""
 
-    def __init__(self, builder: Builder) -> None:
-        self._lend_copy = builder.lend_copy
+    def __init__(self, env: BuildEnv) -> None:
+        self._cache_dirs = env.cache_dirs
         self._sessions = Sessions()
-        self._builds = Builds(builder.release)
-        solver = Solver(builder=builder, builds=self._builds, sessions=self._sessions)
-        history = BuildHistory(builder.history)
+        self._builds = Builds(partial(release, env))
+        solver = Solver(env=env, builds=self._builds, sessions=self._sessions)
+        history = BuildHistory(env.history_dir)
         self._handlers = {
-            **Control(builder, solver, self._builds, history).handlers(),
+            **Control(env, solver, self._builds, history).handlers(),
             **PastContent(history).handlers(),
-            **Bridge(builder, solver, self._builds).handlers(),
+            **Bridge(env, solver, self._builds).handlers(),
         }
 
     async def serve(self, client: Duplex) -> None:
@@ -43,7 +46,7 @@ class BuildKitServer:
     async def client(self, session_id: str) -> BuildClient:
         """Fulfil `BuildSessions.client`."""
         session = await self._sessions.find(session_id)
-        return SessionClient(session=session, lend_copy=self._lend_copy)
+        return SessionClient(session=session, cache_dirs=self._cache_dirs)
 
     async def tracer(self) -> Trace:
         """Fulfil `BuildSessions.tracer`."""

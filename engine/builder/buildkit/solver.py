@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from api.errors import InvalidArgument
-from engine.builder.buildkit.builder import Builder
+from engine.builder.build import build as run_build
 from engine.builder.buildkit.builds import Builds, ClientBuild
 from engine.builder.buildkit.client import SessionClient
 from engine.builder.buildkit.frontend_attributes import Asked, read_attributes
@@ -17,10 +17,14 @@ from engine.builder.buildkit.llb_results import result_of, to_reference
 from engine.builder.buildkit.llb_sources import RemoteFiles, read_remote, with_remote
 from engine.builder.buildkit.readable_refs import LookedInto
 from engine.builder.buildkit.sessions import Sessions
+from engine.builder.env import BuildEnv
+from engine.builder.exporters.export import export
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import RemoteFile
 from engine.builder.ports.client import BuildClient
 from engine.builder.requests import Built, CacheEntry, Export
+from engine.builder.sources.fetch import Sources
+from engine.builder.subrequests import answer
 from engine.core.images.platform import write_platform
 from protos.buildkit.control_pb2 import CacheOptions, SolveRequest
 from protos.buildkit.gateway_pb2 import RefMap, Result
@@ -33,7 +37,7 @@ _CONFIG = "containerimage.config"
 class Solver:
     """Runs the builds of clients."""
 
-    builder: Builder
+    env: BuildEnv
     builds: Builds
     sessions: Sessions
 
@@ -56,7 +60,7 @@ class Solver:
             frontend,
             with_remote(attributes, remote),
             build.request.Entitlements,
-            self.builder.platform,
+            self.env.images.platform,
         )
         images = {key: self.builds.result(result)[1] for key, result in results.items() if result}
         request = replace(
@@ -67,15 +71,15 @@ class Solver:
         )
         async with self._client(build, asked) as client:
             if asked.question:
-                answer = self.builder.answer(request, client, build.journal, asked.question)
-                return Result(metadata=await build.work(answer))
-            built = await build.work(self.builder.build(request, client, build.journal))
+                pending = answer(self.env, request, client, build.journal, asked.question)
+                return Result(metadata=await build.work(pending))
+            built = await build.work(run_build(self.env, request, client, build.journal))
         return _named(build, built, is_list=asked.is_list or built.is_list)
 
     async def fetch(self, build: ClientBuild, wanted: RemoteFiles) -> Result:
         """Fetch files for the client to read, until the build ends. Errors: those of `Sources`."""
         async with self._client(build) as client:
-            sources = self.builder.sources(client, build.journal)
+            sources = Sources(self.env, client, build.journal)
             build.lent.callback(sources.close)
             fetching = (
                 sources.tree(RemoteFile(wanted.address, wanted.checksum))
@@ -103,7 +107,7 @@ class Solver:
             found[0][0], images=tuple(image for _, image in found), is_list=bool(result.refs.refs)
         )
         async with self._client(build) as client:
-            return await build.work(self.builder.export(built, exports, client, build.journal))
+            return await build.work(export(self.env, built, exports, client, build.journal))
 
     @asynccontextmanager
     async def _client(
@@ -113,20 +117,20 @@ class Solver:
         if not build.request.Session:
             if asked and (asked.upload or asked.request.dockerfile_folder != CONTEXT):
                 raise InvalidArgument("could not access local files without session")
-            async with self.builder.uploads.receive(None, {}) as without_files:
+            async with self.env.uploads.receive(None, {}) as without_files:
                 yield without_files
             return
         sessions = asked.sessions if asked else {}
         client = SessionClient(
             session=await self.sessions.find(build.request.Session),
-            lend_copy=self.builder.lend_copy,
+            cache_dirs=self.env.cache_dirs,
             others={folder: await self.sessions.find(each) for folder, each in sessions.items()},
             hints=asked.hints if asked else {},
         )
         if asked is None or not asked.upload:
             yield client
             return
-        async with self.builder.uploads.receive(client.upload(asked.upload), {}) as uploaded:
+        async with self.env.uploads.receive(client.upload(asked.upload), {}) as uploaded:
             yield replace(client, uploaded=uploaded)
 
 

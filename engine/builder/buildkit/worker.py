@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from engine.builder.buildkit.builder import Builder
+from engine.builder.env import BuildEnv
+from engine.builder.executor.emulation import platforms_here
 from protos.buildkit.control_pb2 import BuildkitVersion, WorkerRecord
 from protos.buildkit.operations_pb2 import Platform
 
@@ -11,26 +12,24 @@ _DOCKERFILE = "1.26"
 _LABELS = "org.mobyproject.buildkit.worker."
 
 
-async def worker(builder: Builder) -> WorkerRecord:
+async def worker(env: BuildEnv) -> WorkerRecord:
     """Return the one worker, as clients list it.
 
     By the label `snapshotter` clients know that image archives and the cache can be exported, and
     that this daemon pushes by itself.
     """
     labels = {f"{_LABELS}executor": "runc", f"{_LABELS}snapshotter": "overlayfs"}
-    if gateway := builder.gateway():
+    if gateway := env.host_gateway:
         labels[f"{_LABELS}moby.host-gateway-ip"] = gateway
     platforms = [
         Platform(Architecture=each.architecture, OS=each.os, Variant=each.variant)
-        for each in await builder.platforms()
+        for each in await platforms_here(env)
     ]
     return WorkerRecord(
-        ID="skep", Labels=labels, platforms=platforms, BuildkitVersion=builder_version(builder)
+        ID="skep", Labels=labels, platforms=platforms, BuildkitVersion=builder_version(env)
     )
 
 
-def builder_version(builder: Builder) -> BuildkitVersion:
+def builder_version(env: BuildEnv) -> BuildkitVersion:
     """Return which builder this is."""
-    return BuildkitVersion(
-        package="skep", version=f"v{builder.version}", dockerfileVersion=_DOCKERFILE
-    )
+    return BuildkitVersion(package="skep", version=f"v{env.version}", dockerfileVersion=_DOCKERFILE)

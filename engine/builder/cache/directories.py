@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from engine.builder.cache.record import COPY_OF, CacheFolderRecord
-from engine.builder.ports.step_mounts import Access, StepMounts
+from engine.builder.mounts import Access, StepMounts
 from engine.ports.records import Change, Records
 from process.clock import Clock
 from process.tasks import run_to_completion

@@ -16,7 +16,6 @@ from engine.builder.cache.core.usage import (
 )
 from engine.builder.cache.usage import usage
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.layers import remove_doubles
 from engine.images.release import release
 
 # Cache directories may hold many files: after builds they are counted now and then.
@@ -31,7 +30,7 @@ async def prune(env: BuildEnv, rule: PruneRule) -> list[CacheUsage]:
     check_filters(rule.filters)
     gone = await _prune(env, rule)
     reclaimed = str(reclaimed_bytes(gone))
-    env.containers.events.publish("builder", "prune", "", {"reclaimed": reclaimed})
+    env.events.publish("builder", "prune", "", {"reclaimed": reclaimed})
     return gone
 
 
@@ -41,22 +40,22 @@ async def collect(env: BuildEnv) -> None:
     A build that took everything from the cache is no occasion.
     """
     await remove_doubles(env)
-    if not env.cache.has_grown and not env.folders.has_changed:
+    if not env.cache.has_grown and not env.cache_dirs.has_changed:
         return
     env.cache.has_grown = False
-    rules = env.containers.settings.current.builder.rules
+    rules = env.settings.current.builder.rules
     if rules is None:
-        rules = (default_rule((await env.trees.space()).total_bytes),)
+        rules = (default_rule((await env.snapshotter.space()).total_bytes),)
     for rule in rules:
         await _prune(env, rule, _SIZES_NS)
 
 
 async def _prune(env: BuildEnv, rule: PruneRule, age_ns: int = 0) -> list[CacheUsage]:
     entries = await usage(env, age_ns)
-    now_ns = env.containers.clock.now_ns()
-    gone = plan_prune(entries, rule, now_ns, (await env.trees.space()).free_bytes)
+    now_ns = env.clock.now_ns()
+    gone = plan_prune(entries, rule, now_ns, (await env.snapshotter.space()).free_bytes)
     await drop(env, [each.id for each in gone if each.kind == REGULAR])
-    await env.folders.drop([each.id for each in gone if each.kind in FOLDERS])
+    await env.cache_dirs.drop([each.id for each in gone if each.kind in FOLDERS])
     env.sources.remove([each.id for each in gone if each.kind not in {REGULAR, *FOLDERS}])
     return gone
 
@@ -67,4 +66,11 @@ async def drop(env: BuildEnv, layer_ids: Sequence[str]) -> None:
         records = [env.cache.get(each) for each in layer_ids]
         freed = await env.cache.drop(layer_ids)
         blobs = [each.blob for each in records if each and each.blob]
-        await release(env.containers.images, blobs, freed)
+        await release(env.images, blobs, freed)
+
+
+async def remove_doubles(env: BuildEnv) -> None:
+    """Delete layers that are on disk under another name as well, but those that trees stand on."""
+    for layer_id in list(env.cache.doubles):
+        if await env.images.snapshotter.remove_layer(layer_id):
+            env.cache.doubles.discard(layer_id)

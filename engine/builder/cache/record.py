@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+Tree = tuple[str, ...]
+"""A stack of layers, base first: chain IDs for image layers, cache record IDs for built ones."""
+
 
 class StepRecord(Struct, frozen=True, kw_only=True):
     """The layer that a step made, and the cache keys by which later builds find it.

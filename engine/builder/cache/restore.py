@@ -18,7 +18,7 @@ async def restore(env: BuildEnv) -> None:
     Call after `BuildCache.load` and after images were restored, which deletes half-made layers.
     Errors:  Internal.
     """
-    snapshotter = env.containers.images.snapshotter
+    snapshotter = env.images.snapshotter
     for record in env.cache.all():
         if record.chain_id:
             await _settle(env, record)
@@ -30,16 +30,16 @@ async def restore(env: BuildEnv) -> None:
     if lost:
         log.warning("build.layers_lost", count=len(lost))
     await drop(env, lost)
-    await env.folders.load()
+    await env.cache_dirs.load()
 
 
 async def _settle(env: BuildEnv, record: StepRecord) -> None:
     """See to it that a layer is where its record says: the record was written first."""
-    images = env.containers.images
+    images = env.images
     if record.id != record.place and images.snapshotter.has_layer(record.id):
         if images.snapshotter.has_layer(record.chain_id):
             await images.snapshotter.remove_layer(record.id)
         else:
-            await env.trees.rename_layer(record.id, record.chain_id)
+            await env.snapshotter.rename_layer(record.id, record.chain_id)
     if images.store.layer(record.chain_id) is None:
         images.store.note(LayerRecord(record.diff_id, record.chain_id, max(record.size, 0)))

@@ -12,7 +12,7 @@ async def usage(env: BuildEnv, age_ns: int = 0) -> list[CacheUsage]:
 
     Sizes of cache directories may be as old as `age_ns`.
     """
-    in_images = env.containers.images.store.chains_in_use()
+    in_images = env.images.store.chains_in_use()
     steps = env.cache.all()
     known = {each.id for each in steps}
     first = {each.place: each.id for each in reversed(steps)}
@@ -39,9 +39,9 @@ async def usage(env: BuildEnv, age_ns: int = 0) -> list[CacheUsage]:
             created_ns=each.created_ns,
             used_ns=each.used_ns,
             uses=each.uses,
-            is_in_use=env.folders.is_used(each.folder),
+            is_in_use=env.cache_dirs.is_used(each.folder),
         )
-        for each in await env.folders.measured(age_ns)
+        for each in await env.cache_dirs.measured(age_ns)
     ]
     kept = [
         CacheUsage(

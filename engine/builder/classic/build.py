@@ -4,49 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from typing import Any
 
 from api.errors import InvalidArgument, SkepError
-from engine.builder.classic.active_builds import NamedBuilds
-from engine.builder.classic.clients import FilesAndSession
+from engine.builder.build import build, release
+from engine.builder.classic.clients import BuildSessions, FilesAndSession
 from engine.builder.classic.output import ClassicOutput
 from engine.builder.classic.progress import Answers, Teller, teller_of
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import Dockerfile
+from engine.builder.env import BuildEnv
+from engine.builder.exporters.export import export
 from engine.builder.ports.client import BuildClient, Login
-from engine.builder.ports.sessions import BuildSessions
-from engine.builder.ports.uploads import BuildUploads
 from engine.builder.progress.journal import Journal
-from engine.builder.requests import BuildRequest, Built, Export
+from engine.builder.requests import BuildRequest, Export
 from engine.builder.sources.read_dockerfile import dockerfile_names, parse_for
-from engine.core.images.manifest import Platform
-from process.clock import Clock
 
 _COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
 _NEWS_PER_TURN = 500  # of the event loop
-
-
-@dataclass(frozen=True, slots=True)
-class ClassicEnv:
-    """The builder's verbs with their environment, and what this way to build needs beside them.
-
-    `platform` is the machine's own.
-    """
-
-    build: Callable[[BuildRequest, BuildClient, Journal], Coroutine[Any, Any, Built]]
-    export: Callable[
-        [Built, Sequence[Export], BuildClient, Journal], Coroutine[Any, Any, dict[str, str]]
-    ]
-    release: Callable[[Built], None]
-    uploads: BuildUploads
-    sessions: BuildSessions
-    running: NamedBuilds
-    clock: Clock
-    platform: Platform
 
 
 class FilesFrom(Enum):
@@ -77,15 +55,19 @@ class ClassicOrder:
 
 
 async def build_classic(
-    env: ClassicEnv, order: ClassicOrder, chunks: AsyncIterator[bytes], answers: Answers
+    env: BuildEnv,
+    sessions: BuildSessions,
+    order: ClassicOrder,
+    chunks: AsyncIterator[bytes],
+    answers: Answers,
 ) -> None:
     """Build from a context that arrives, and tell the client what happens.
 
     Errors:  InvalidArgument (no proper tar, no Dockerfile), and all of `build` and `export`.
     """
-    with env.running.under(order.build_id):
-        async with _client(env, order, chunks) as client:
-            trace = await env.sessions.tracer() if order.wants_trace else None
+    with env.active_builds.under(order.build_id):
+        async with _client(env, sessions, order, chunks) as client:
+            trace = await sessions.tracer() if order.wants_trace else None
             dockerfile = None if trace else await _dockerfile(client, order.request)
             order = replace(order, request=replace(order.request, parsed=dockerfile))
             options = order.request.options
@@ -104,17 +86,17 @@ async def build_classic(
 
 @asynccontextmanager
 async def _client(
-    env: ClassicEnv, order: ClassicOrder, chunks: AsyncIterator[bytes]
+    env: BuildEnv, sessions: BuildSessions, order: ClassicOrder, chunks: AsyncIterator[bytes]
 ) -> AsyncIterator[BuildClient]:
     """Lend the client, its files received. Errors: InvalidArgument, NotFound (its session)."""
     async with AsyncExitStack() as lent:
-        session = await env.sessions.client(order.session) if order.session else None
+        session = await sessions.client(order.session) if order.session else None
         if session is not None and order.files is FilesFrom.SESSION:
             yield session
             return
         content: AsyncIterator[bytes] | None = None if order.request.context else chunks
         if order.files is FilesFrom.OTHER_REQUEST:
-            content = await lent.enter_async_context(env.running.brought(order.build_id))
+            content = await lent.enter_async_context(env.active_builds.brought(order.build_id))
         files = await lent.enter_async_context(
             env.uploads.receive(content, order.logins, is_classic=not order.wants_trace)
         )
@@ -137,13 +119,13 @@ async def _dockerfile(client: BuildClient, request: BuildRequest) -> Dockerfile 
 
 
 async def _make(
-    env: ClassicEnv, order: ClassicOrder, client: BuildClient, journal: Journal
+    env: BuildEnv, order: ClassicOrder, client: BuildClient, journal: Journal
 ) -> dict[str, str]:
-    built = await env.build(order.request, client, journal)
+    built = await build(env, order.request, client, journal)
     try:
-        return await env.export(built, order.exports, client, journal)
+        return await export(env, built, order.exports, client, journal)
     finally:
-        env.release(built)
+        release(env, built)
 
 
 @asynccontextmanager

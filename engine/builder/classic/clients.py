@@ -6,9 +6,21 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Protocol
 
+from engine.builder.buildkit.deferred import Trace
 from engine.builder.ports.client import BuildClient, FilesWanted, Login
 from engine.ports.registry import Registry
+
+
+class BuildSessions(Protocol):
+    """Finds clients by session, and encodes progress for them."""
+
+    async def client(self, session_id: str) -> BuildClient:
+        """Return the client of a session; waits a moment for a late one. Errors: NotFound."""
+
+    async def tracer(self) -> Trace:
+        """Return an encoder of build progress in BuildKit's format."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from api.references import parse_normalized
+from engine.builder.buildkit.deferred import Trace
 from engine.builder.classic.output import ClassicOutput
-from engine.builder.ports.sessions import Trace
 from engine.builder.progress.events import News, StatusNews
 from engine.builder.requests import STAGE_IDS
 

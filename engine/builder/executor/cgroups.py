@@ -17,7 +17,7 @@ from process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 
-class KernelBuildGroups:
+class BuildCgroups:
     """Fulfils `BuildGroups`.
 
     A link in the folder `notes` names each group before it exists. Other daemons may have groups

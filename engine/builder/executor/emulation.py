@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from api.errors import Unsupported
-from engine.builder.ports.step_runner import Output
+from engine.builder.env import BuildEnv
+from engine.builder.executor.runc import Output
 from engine.containers.env import ContainersEnv
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import fits, write_platform
@@ -48,9 +49,9 @@ class Heard:
         return _NOT_BEGUN.search(self._errors) is not None
 
 
-async def platforms_here(env: ContainersEnv) -> list[Platform]:
+async def platforms_here(env: BuildEnv) -> list[Platform]:
     """Return the platforms whose commands run here, this machine's own first."""
-    handlers = read_handlers(await env.facts.handlers())
+    handlers = read_handlers(await env.containers.facts.handlers())
     own = env.images.platform
     return [own, *(each for each in emulated(handlers) if not fits(each, own))]
 

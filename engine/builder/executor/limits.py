@@ -22,19 +22,19 @@ async def in_own_group(env: BuildEnv, host: HostConfig) -> AsyncIterator[HostCon
 
     A build without limits needs no group. Errors: Internal.
     """
-    limits = env.containers.settings.current.builder.build_limits
+    limits = env.settings.current.builder.build_limits
     if limits == GroupLimits():
         yield host
         return
     path = cgroup_of(env.containers, host, f"build-{secrets.token_hex(16)}")
-    async with env.groups.lend(path, limits):
+    async with env.cgroups.lend(path, limits):
         yield replace(host, CgroupParent=path)
 
 
 @asynccontextmanager
 async def in_time(env: BuildEnv) -> AsyncIterator[None]:
     """Cancel the block when the build's time is over. Errors: Expired."""
-    limit_s = env.containers.settings.current.builder.build_timeout_s or None
+    limit_s = env.settings.current.builder.build_timeout_s or None
     try:
         async with asyncio.timeout(limit_s) as timeout:
             yield

@@ -9,11 +9,12 @@ from pathlib import Path
 
 from api.errors import InvalidArgument
 from api.ids import new_id
+from engine.builder.cache.record import Tree
+from engine.builder.executor.executor import Executor
+from engine.builder.mounts import Access
 from engine.builder.plan.steps import CopyFiles, CopyPart, Mount, Source, StepFiles
 from engine.builder.ports.files import FileTree, NewLayer
-from engine.builder.ports.step_mounts import Access
-from engine.builder.ports.step_trees import Place
-from engine.builder.solver.job import Course, Tree
+from engine.builder.snapshots.mount_points import Place
 from engine.core.runtime.oci_mounts import SpecMount
 
 _AGENT = "SSH_AUTH_SOCK"
@@ -38,17 +39,17 @@ class _Making:
 
     def __init__(
         self,
-        course: Course,
+        executor: Executor,
         key: str,
         trees: Mapping[str, Tree],
         undo: AsyncExitStack,
         *,
         is_anew: bool,
     ) -> None:
-        self._course = course
+        self._executor = executor
         self._is_anew = is_anew
-        self._env = course.env
-        self._pins = course.env.containers.volumes.pins
+        self._env = executor.env
+        self._pins = executor.env.pins
         self._key = key
         self._trees = trees
         self._undo = undo
@@ -87,18 +88,18 @@ class _Making:
         if isinstance(source, StepFiles):
             base = await self._tree(self._trees[source.step], writable=writable)
         else:
-            base = (await self._course.directory(source)).root
+            base = (await self._executor.open_source(source)).root
             if writable:
-                base = await self._env.trees.begin_over(self._scratch(), base)
+                base = await self._env.snapshotter.begin_over(self._scratch(), base)
         if path.strip("/") in {"", "."}:
             return base
         return await self._pins.pin(self._key, self._number(), base, path, is_root=True)
 
     async def _tree(self, tree: Tree, *, writable: bool) -> Path:
         if writable:
-            return await self._env.trees.begin(self._scratch(), self._env.cache.places(tree))
+            return await self._env.snapshotter.begin(self._scratch(), self._env.cache.places(tree))
         view = await self._pins.place(self._key, self._number())
-        reading = self._env.trees.reading(self._env.cache.places(tree), view)
+        reading = self._env.snapshotter.reading(self._env.cache.places(tree), view)
         await self._undo.enter_async_context(reading)
         return view
 
@@ -106,20 +107,20 @@ class _Making:
         cache_id = mount.id or mount.target
         if "\0" in cache_id:
             raise InvalidArgument("invalid id of a cache mount: it has a zero byte")
-        if self._is_anew and cache_id not in self._course.emptied:
-            self._course.emptied.add(cache_id)
-            await self._env.folders.retire(cache_id)
+        if self._is_anew and cache_id not in self._executor.reset_cache_ids:
+            self._executor.reset_cache_ids.add(cache_id)
+            await self._env.cache_dirs.retire(cache_id)
 
         async def fill(folder: Path) -> None:
             assert mount.source is not None
             files = FileTree(await self._inside(mount.source, "/", writable=False))
             content = CopyPart(source=mount.source, paths=(f"{mount.source_path.rstrip('/')}/",))
             copy = CopyFiles(parts=(content,), destination="/")
-            ids = self._env.containers.settings.current.id_maps
+            ids = self._env.settings.current.id_maps
             await self._env.files.copy([files], copy, NewLayer(folder), ids)
 
         access = Access(mount.uid, mount.gid, mount.mode)
-        lent = self._env.folders.lend(
+        lent = self._env.cache_dirs.lend(
             cache_id, mount.sharing, access, fill if mount.source is not None else None
         )
         folder = await self._undo.enter_async_context(lent)
@@ -127,7 +128,7 @@ class _Making:
         self.shown.add(spec, is_file=False)
 
     async def _secret(self, mount: Mount) -> None:
-        content = await self._course.client.secret(mount.id)
+        content = await self._executor.client.secret(mount.id)
         if content is None:
             if mount.is_required:
                 raise InvalidArgument(f"secret {mount.id}: not found")
@@ -144,13 +145,13 @@ class _Making:
 
     async def _agent(self, mount: Mount) -> None:
         agent_id = mount.id or "default"
-        if not await self._course.client.has_agent(agent_id):
+        if not await self._executor.client.has_agent(agent_id):
             if mount.is_required:
                 raise InvalidArgument(f"unset ssh forward key {agent_id}")
             return
 
         async def exchange(sent: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-            return await self._course.client.agent(agent_id, sent)
+            return await self._executor.client.agent(agent_id, sent)
 
         place = await self._pins.place(self._key, self._number())
         access = Access(mount.uid, mount.gid, mount.mode)
@@ -168,12 +169,12 @@ class _Making:
     def _scratch(self) -> str:
         """Return the name of a writable tree that goes with the command."""
         name = new_id()
-        self._undo.push_async_callback(self._env.trees.discard, name)
+        self._undo.push_async_callback(self._env.snapshotter.discard, name)
         return name
 
 
 async def show(
-    course: Course,
+    executor: Executor,
     key: str,
     mounts: Sequence[Mount],
     trees: Mapping[str, Tree],
@@ -187,9 +188,9 @@ async def show(
     Secrets are asked for now, not earlier.
     Errors:  InvalidArgument (a secret or agent that is required), NotFound (a source), Internal.
     """
-    making = _Making(course, key, trees, undo, is_anew=is_anew)
+    making = _Making(executor, key, trees, undo, is_anew=is_anew)
     if mounts:
-        undo.push_async_callback(course.env.containers.volumes.pins.release, key)
+        undo.push_async_callback(executor.env.pins.release, key)
     for mount in mounts:
         await making.add(mount)
     return making.shown

@@ -11,14 +11,15 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from api.errors import Expired
+from engine.builder.cache.record import Tree
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.executor.emulation import Heard, explain
+from engine.builder.executor.executor import Executor
 from engine.builder.executor.run_mounts import Shown, show
+from engine.builder.executor.runc import Output, StepOrder
 from engine.builder.executor.step_container import container_of, etc_files, spec_of
 from engine.builder.plan.steps import RunCommand
-from engine.builder.ports.step_runner import Output, StepOrder
-from engine.builder.ports.step_trees import Place
-from engine.builder.solver.job import Course, Tree
+from engine.builder.snapshots.mount_points import Place
 from engine.containers.oci_spec import Rooted, find_user
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
@@ -34,7 +35,7 @@ _PLACES = tuple(Place(f"/etc/{name}", is_file=True) for name in _ETC)
 
 
 async def run_command(
-    course: Course,
+    executor: Executor,
     tree_id: str,
     below: Tree,
     command: RunCommand,
@@ -51,19 +52,19 @@ async def run_command(
              (one for another processor), Expired (the operator's limit), and what mounts and
              networks raise.
     """
-    containers = course.env.containers
-    container = container_of(containers, tree_id, command, course.host_config, course.options)
+    containers = executor.env.containers
+    container = container_of(containers, tree_id, command, executor.host_config, executor.options)
     async with AsyncExitStack() as undo:
-        shown = await show(course, tree_id, command.mounts, trees, undo, is_anew=is_anew)
+        shown = await show(executor, tree_id, command.mounts, trees, undo, is_anew=is_anew)
         # Not before: a cache directory may have to be waited for.
-        await undo.enter_async_context(course.env.running.slots)
-        sandbox = await undo.enter_async_context(course.sandboxes.lend(container))
-        layers = course.env.cache.places(below)
-        root = await course.env.trees.begin(tree_id, layers, [*_PLACES, *shown.places])
-        rooted = Rooted(root, await _user(course, container, root))
+        await undo.enter_async_context(executor.env.running_steps.slots)
+        sandbox = await undo.enter_async_context(executor.sandboxes.lend(container))
+        layers = executor.env.cache.places(below)
+        root = await executor.env.snapshotter.begin(tree_id, layers, [*_PLACES, *shown.places])
+        rooted = Rooted(root, await _user(executor, container, root))
         heard = Heard(output)
         try:
-            code = await _run(course, container, rooted, sandbox, shown, command, heard)
+            code = await _run(executor, container, rooted, sandbox, shown, command, heard)
         except RuntimeFailed:
             await explain(containers, root, command.arguments, command.environment)
             raise
@@ -74,15 +75,15 @@ async def run_command(
         raise StepFailed(f"process {words} did not complete successfully: exit code: {code}", code)
 
 
-async def _user(course: Course, container: ContainerRecord, root: Path) -> User:
+async def _user(executor: Executor, container: ContainerRecord, root: Path) -> User:
     """Return who runs the command; without a word it is root, whatever the tree's files say."""
     if not container.config.User:
         return User()
-    return await find_user(course.env.containers, root, container.config.User, None)
+    return await find_user(executor.env.containers, root, container.config.User, None)
 
 
 async def _run(
-    course: Course,
+    executor: Executor,
     container: ContainerRecord,
     rooted: Rooted,
     sandbox: Sandbox | None,
@@ -90,7 +91,7 @@ async def _run(
     command: RunCommand,
     output: Output,
 ) -> int:
-    env = course.env
+    env = executor.env
     config = container.config
     variables = [*(config.Env or []), *shown.variables]
     container = replace(container, config=replace(config, Env=variables))
@@ -110,16 +111,16 @@ async def _run(
     )
     try:
         await env.containers.bundles.write(container.id, spec)
-        limit_s = env.containers.settings.current.builder.step_timeout_s or None
+        limit_s = env.settings.current.builder.step_timeout_s or None
         async with asyncio.timeout(limit_s):
             return await env.runner.run(order, output)
     except TimeoutError as error:
         raise Expired(f"the command ran longer than {limit_s} seconds, the limit here") from error
     finally:
-        await run_to_completion(_clean(course, order))
+        await run_to_completion(_clean(executor, order))
 
 
-async def _clean(course: Course, order: StepOrder) -> None:
-    containers = course.env.containers
+async def _clean(executor: Executor, order: StepOrder) -> None:
+    containers = executor.env.containers
     await containers.runtime.delete(order.runtime, order.container_id)
     await containers.bundles.remove(order.container_id)

@@ -7,7 +7,8 @@ import contextlib
 import os
 import signal
 import subprocess
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import structlog
@@ -16,10 +17,9 @@ from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import QuickMoves
 from engine.adapters.runtime.runtime_command import global_arguments, name_of, program, state_root
-from engine.builder.ports.step_runner import Output, StepOrder
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.runtime_errors import exit_code_of, last_error
-from engine.settings import LiveSettings
+from engine.settings import LiveSettings, RuntimeBinary
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -29,6 +29,20 @@ _LOOK_S = 0.01
 _PATIENCE_S = 5.0
 _LOG = "runtime.log"
 _PID = "pid"
+
+
+Output = Callable[[int, bytes], None]
+"""Receives a stream number (1 for stdout, 2 for stderr) and the bytes written to it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StepOrder:
+    """A command: `bundle` holds its config.json, and gets `files`, which are texts by name."""
+
+    container_id: str
+    bundle: Path
+    runtime: RuntimeBinary
+    files: Mapping[str, str] = field(default_factory=dict)
 
 
 class ForegroundRunner:

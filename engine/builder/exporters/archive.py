@@ -49,7 +49,7 @@ async def export_archive(
     packing = packing_of(asked.attributes)
     if asked.kind == "docker" and len(built.images) > 1:
         raise Unsupported("docker exporter does not currently support exporting manifest lists")
-    images = env.containers.images
+    images = env.images
     made: list[str] = []
     try:
         with ExitStack() as held:
@@ -90,7 +90,7 @@ async def _image(
     layers = [blob for _, blob in await image_layers(env, built.tree, held)]
     config = await write_config(env, built, layers, held)
     made.append(config)
-    if not packing and layers_to_decompress(env.containers.images, layers):
+    if not packing and layers_to_decompress(env.images, layers):
         packing = GZIP  # readers of archives take all layers to have one form
     forms = [await packed(env, each.digest, packing, held) for each in layers]
     made += [digest for each in forms for digest in each]

@@ -27,7 +27,7 @@ def packing_of(attributes: Mapping[str, str]) -> str:
 
 async def packed(env: BuildEnv, digest: str, packing: str, held: ExitStack) -> list[str]:
     """Return the digests of what had to be made of a layer's blob, that in the wanted form last."""
-    images = env.containers.images
+    images = env.images
     known = compression(images.blobs.head(digest, _HEAD_BYTES))
     found = [digest]
     if packing and known and known != packing:

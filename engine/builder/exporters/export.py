@@ -125,7 +125,7 @@ async def _to_store(
     for name in names if is_pushed else ():
         lines.say(f"pushing {name}")
         auth = await registry_login(client, name)
-        [pushed] = await push(env.containers.images, str(name), "", None, auth, accompany=accompany)
+        [pushed] = await push(env.images, str(name), "", None, auth, accompany=accompany)
         response["containerimage.digest"] = pushed.digest
     return response | ({STAGE_IDS: ",".join(each.id for each in stages)} if stages else {})
 
@@ -156,7 +156,7 @@ def _rewrite_manifest(
 @contextmanager
 def _step(env: BuildEnv, journal: Journal, asked: Export, name: str) -> Iterator[Lines]:
     """Tell of an export as a step of the build, with lines below it."""
-    now_ns = env.containers.clock.now_ns
+    now_ns = env.clock.now_ns
     step = step_id(f"{name} {asked.index}")
     lines = Lines(journal, now_ns, step)
     with telling(journal, now_ns, StepNews(id=step, name=name)):

@@ -76,7 +76,7 @@ def _check_folders(entries: Sequence[CacheEntry]) -> None:
 
 
 async def _place(env: BuildEnv, entry: CacheEntry, client: BuildClient) -> BlobPlace:
-    images = env.containers.images
+    images = env.images
     match entry.kind:
         case "registry":
             reference = parse_normalized(entry.attributes.get("ref", "")).with_default_tag()
@@ -125,7 +125,7 @@ async def _send(
                 sent.append(await _send_layer(env, place, blob, packing))
             cache = _cache(env, steps, [each.digest for each in sent])
     finally:
-        await release(env.containers.images, [each.digest for each in layers.found.values()], [])
+        await release(env.images, [each.digest for each in layers.found.values()], [])
     return await _send_manifest(place, msgspec.json.encode(cache), sent, lines)
 
 

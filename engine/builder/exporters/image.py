@@ -37,7 +37,7 @@ async def export_image(
     Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal; no image, blob
              or name is left then.
     """
-    images = env.containers.images
+    images = env.images
     say("exporting layers")
     known = _known_diff_ids(env, built.tree)
     image = None
@@ -58,7 +58,7 @@ async def export_image(
 
 
 async def _register(env: BuildEnv, built: BuiltImage) -> ImageRecord:
-    images = env.containers.images
+    images = env.images
     blobs: list[str] = []
     chains: list[str] = []
     try:
@@ -80,7 +80,7 @@ async def write_config(
     env: BuildEnv, built: BuiltImage, layers: Sequence[LayerBlob], held: ExitStack
 ) -> str:
     """Store the configuration of an image with these layers; return its digest."""
-    images = env.containers.images
+    images = env.images
     document = await _document(env, built, [blob.diff_id for blob in layers])
     digest, _ = await images.blobs.ingest(once(document))
     held.enter_context(images.store.holding([digest]))
@@ -92,7 +92,7 @@ def _known_diff_ids(env: BuildEnv, tree: Sequence[str]) -> list[str] | None:
     found = []
     for layer_id in tree:
         record = env.cache.get(layer_id)
-        known = env.containers.images.store.layer(layer_id)
+        known = env.images.store.layer(layer_id)
         diff_id = record.diff_id if record else known.diff_id if known else ""
         if not diff_id:
             return None

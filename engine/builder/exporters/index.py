@@ -40,7 +40,7 @@ async def export_index(
     An index says what layers are like in a registry, so that they are compressed now.
     Errors:  as `export_image`, and InvalidArgument (attestations); nothing new is left then.
     """
-    images = env.containers.images
+    images = env.images
     async with all_or_none(images):
         with ExitStack() as held:
             known, listed = _known_forms(images), []
@@ -80,7 +80,7 @@ async def index_of(
         if attested:
             spoken.append(await Attester(env, built, each, names).entry(image, held))
         parts.append(Part(image=image, platform=each.target.platform, attestations=spoken))
-    images = env.containers.images
+    images = env.images
     own = next((each for each in parts if fits(each.platform, images.platform)), parts[0])
     order = IndexOrder(image=own.image.id, parts=parts, annotations=index_annotations(attributes))
     return await make_index(images, order, held)
@@ -100,7 +100,7 @@ async def _as_sent(
     env: BuildEnv, image: ImageRecord, known: Mapping[str, str], held: ExitStack
 ) -> ImageRecord:
     """Return an image with compressed layers. `known` are such layers by their diff ids."""
-    images, layers = env.containers.images, []
+    images, layers = env.images, []
     for digest, diff_id in zip(image.layer_digests, image.diff_ids, strict=True):
         here = known.get(diff_id)
         forms = [here] if here else await packed(env, digest, GZIP, held)

@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import secrets
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, ExitStack
 
 from msgspec.structs import replace
 
 from api.errors import Conflict
+from engine.builder.cache.prune import remove_doubles
 from engine.builder.cache.record import StepRecord
 from engine.builder.env import BuildEnv
-from engine.builder.plan.steps import CopyFiles
-from engine.builder.solver.cache_lookup import Wanted
-from engine.builder.solver.job import Course
-from engine.containers.user_namespace import packed_ids
 from engine.core.images.chain import chain_ids
 from engine.images.record import LayerRecord
 from engine.images.register import LayerBlob, unpack_layer
@@ -26,40 +22,6 @@ from process.tasks import run_to_completion
 _PACKED_AT_ONCE = 8  # each has all layers below it open
 
 
-async def keep(course: Course, tree_id: str, asked: Wanted) -> StepRecord:
-    """Make a layer of a step's tree and remember it; `write_records` follows, beside other steps.
-
-    Errors:  NoSpaceLeft, Internal.
-    """
-    layer_id = f"sha256:{secrets.token_hex(32)}"
-    await course.env.trees.finish(tree_id, layer_id)
-    action, now = asked.step.action, course.now_ns()
-    stands_alone = isinstance(action, CopyFiles) and action.is_link
-    record = StepRecord(
-        id=layer_id,
-        name=asked.step.name,
-        keys=asked.keys,
-        below=[] if stands_alone else list(asked.below),
-        sources=[list(tree) for tree in asked.sources],
-        size=-1,
-        created_ns=now,
-        used_ns=now,
-    )
-    course.env.cache.add(record)
-    return record
-
-
-async def write_records(env: BuildEnv) -> None:
-    """Write what was remembered, with the sizes of new layers. Errors: Internal."""
-    for layer_id in [each.id for each in env.cache.unwritten()]:
-        if (record := env.cache.get(layer_id)) is not None and record.size < 0:
-            with env.cache.using([layer_id]):
-                size = await env.trees.layer_usage(record.place)
-            if (now := env.cache.get(layer_id)) is not None:
-                env.cache.add(replace(now, size=size))
-    await env.cache.write()
-
-
 async def image_layers(
     env: BuildEnv, tree: Sequence[str], held: ExitStack
 ) -> list[tuple[Layer, LayerBlob]]:
@@ -68,7 +30,7 @@ async def image_layers(
     A layer that no image had before is packed now. `held` keeps all of it from being removed.
     Errors:  Conflict (the base image was removed meanwhile), NoSpaceLeft, Internal.
     """
-    images = env.containers.images
+    images = env.images
     turns = asyncio.Semaphore(_PACKED_AT_ONCE)
 
     async def blob_of(layer_id: str) -> LayerBlob:
@@ -87,7 +49,7 @@ async def image_layers(
 
 async def _blob(env: BuildEnv, layer_id: str, held: ExitStack) -> LayerBlob:
     """Return the blob of a layer, packed if there is none."""
-    images, record = env.containers.images, env.cache.get(layer_id)
+    images, record = env.images, env.cache.get(layer_id)
     chain = record.chain_id if record else layer_id
     known = images.store.layer(chain)
     for image in (*images.store.all(), *env.cache.bases) if known else ():
@@ -104,14 +66,14 @@ async def _blob(env: BuildEnv, layer_id: str, held: ExitStack) -> LayerBlob:
 
 
 async def _pack(env: BuildEnv, record: StepRecord, held: ExitStack) -> LayerBlob:
-    images = env.containers.images
-    async with env.trees.reading(env.cache.places([*record.below, record.id])) as layers:
+    images = env.images
+    async with env.snapshotter.reading(env.cache.places([*record.below, record.id])) as layers:
         upper, *lowers = reversed(layers)
-        paths = LayerPaths(upper, lowers, (), packed_ids(env.containers))
+        paths = LayerPaths(upper, lowers, (), env.packed_ids)
         digest = ""
         while not digest or not images.blobs.has(digest):  # removed with an image before we held it
             digest, _ = await images.blobs.ingest_written(
-                lambda file: env.containers.trees.write_changes(paths, file)
+                lambda file: env.archiver.write_changes(paths, file)
             )
             held.enter_context(images.store.holding([digest]))
     return LayerBlob(digest, digest)
@@ -124,7 +86,7 @@ async def _name(
 
     It is written first, so that the start after a crash can finish it.
     """
-    images = env.containers.images
+    images = env.images
     async with AsyncExitStack() as locks:
         # A linked copy has another chain id in each image, so its own id needs a lock as well.
         unnamed = {each for each in tree if (it := env.cache.get(each)) and not it.chain_id}
@@ -140,16 +102,9 @@ async def _name(
             if images.snapshotter.has_layer(record.chain_id):
                 env.cache.doubles.add(record.id)
             else:
-                await env.trees.rename_layer(record.id, record.chain_id)
+                await env.snapshotter.rename_layer(record.id, record.chain_id)
             if images.store.layer(record.chain_id) is None:
                 size = max(record.size, 0)
                 images.store.note(LayerRecord(record.diff_id, record.chain_id, size))
             env.cache.adopt(record)
     await remove_doubles(env)
-
-
-async def remove_doubles(env: BuildEnv) -> None:
-    """Delete layers that are on disk under another name as well, but those that trees stand on."""
-    for layer_id in list(env.cache.doubles):
-        if await env.containers.images.snapshotter.remove_layer(layer_id):
-            env.cache.doubles.discard(layer_id)

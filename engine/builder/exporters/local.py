@@ -12,7 +12,6 @@ from engine.builder.plan.export_options import read_flag
 from engine.builder.ports.client import BuildClient
 from engine.builder.requests import Built, BuiltImage, Export
 from engine.builder.snapshots.views import viewing
-from engine.containers.user_namespace import packed_ids
 from engine.core.images.platform import write_platform
 from engine.ports.archiver import StillTree
 
@@ -37,9 +36,9 @@ async def export_tar(env: BuildEnv, built: Built, asked: Export, client: BuildCl
 async def _tar(
     env: BuildEnv, built: Built, asked: Export, image: BuiltImage, folder: str
 ) -> AsyncGenerator[bytes, None]:
-    trees = env.containers.trees
+    trees = env.archiver
     async with attested_view(env, built, image, asked.attributes) as files:
-        tree = StillTree(files.root, ids=packed_ids(env.containers))
+        tree = StillTree(files.root, ids=env.packed_ids)
         if folder:
             _, chunks = await trees.pack(tree, "/", folder)
         else:

@@ -11,15 +11,23 @@ import errno
 import os
 import stat
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from engine.adapters.openat2 import open_in_root
 from engine.adapters.tree_copy import dress
-from engine.builder.ports.step_trees import Place
 
 _LINKS = 40
 _MODE = 0o755
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A path in a tree that will be a mount point."""
+
+    path: str
+    is_file: bool = False
 
 
 def make_places(root: Path, places: Path, wanted: Sequence[Place], owner: tuple[int, int]) -> bool:

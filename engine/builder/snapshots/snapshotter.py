@@ -11,6 +11,7 @@ import os
 import secrets
 from collections.abc import AsyncIterator, Sequence
 from contextlib import ExitStack, asynccontextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 from api.errors import InvalidArgument
@@ -18,12 +19,19 @@ from engine.adapters.images.overlayfs import OverlaySnapshotter, staging_in
 from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.mounts import detach, mount
 from engine.builder.ports.files import NewLayer
-from engine.builder.ports.step_trees import Place, Space
-from engine.builder.snapshots.mount_points import make_places
+from engine.builder.snapshots.mount_points import Place, make_places
 from engine.core.images.manifest import MAX_LAYERS
 from process.tasks import run_to_completion
 
 _VOLATILE = ",volatile"
+
+
+@dataclass(frozen=True, slots=True)
+class Space:
+    """A disk's total and free bytes."""
+
+    total_bytes: int
+    free_bytes: int
 
 
 class StepSnapshotter(OverlaySnapshotter):

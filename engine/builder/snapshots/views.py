@@ -13,10 +13,10 @@ from engine.builder.ports.files import FileTree
 @asynccontextmanager
 async def viewing(env: BuildEnv, tree: Sequence[str]) -> AsyncIterator[FileTree]:
     """Lend a read-only mount of a tree. Errors: NotFound (a layer), Internal."""
-    containers, key = env.containers, new_id()
-    view = await containers.volumes.pins.place(key, 0)
+    key = new_id()
+    view = await env.pins.place(key, 0)
     try:
-        async with env.trees.reading(env.cache.places(tree), view) as layers:
+        async with env.snapshotter.reading(env.cache.places(tree), view) as layers:
             yield FileTree(view, tuple(reversed(layers)))
     finally:
-        await containers.volumes.pins.release(key)
+        await env.pins.release(key)

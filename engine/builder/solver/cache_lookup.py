@@ -14,12 +14,12 @@ from engine.builder.cache.core.keys import (
     reads_of,
     tree_word,
 )
-from engine.builder.cache.record import StepRecord
+from engine.builder.cache.record import StepRecord, Tree
 from engine.builder.plan.options import CONTEXT, ContextKind
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles, LocalFiles, Step, StepFiles
 from engine.builder.ports.files import FileTree
 from engine.builder.snapshots.views import viewing
-from engine.builder.solver.job import Course, Tree
+from engine.builder.solver.job import Course
 
 # Stands in a key for the tree of another step, whatever that is.
 _ANY_TREE = "any tree"
@@ -81,11 +81,11 @@ async def find(course: Course, asked: Wanted) -> StepRecord | None:
 
 async def _imported(course: Course, asked: Wanted) -> StepRecord | None:
     """Return the layer from another machine's cache, None where none has it."""
-    if course.imported is None:
+    if course.imported_cache is None:
         return None
     action = asked.step.action
     below = () if isinstance(action, CopyFiles) and action.is_link else asked.below
-    return await course.imported.take(asked.keys[0], asked.step.name, below)
+    return await course.imported_cache.take(asked.keys[0], asked.step.name, below)
 
 
 async def _word(course: Course, step: Step, part: CopyPart, trees: Mapping[str, Tree]) -> str:
@@ -95,7 +95,7 @@ async def _word(course: Course, step: Step, part: CopyPart, trees: Mapping[str, 
         case InlineFiles():
             return inline_word(part.source)
         case _:
-            files = await course.directory(part.source)
+            files = await course.open_source(part.source)
             is_archive = course.options.context_kind is ContextKind.ARCHIVE
             has_owners = is_archive and part.source == LocalFiles(CONTEXT)
             return await _content(course, step, part, files, with_owners=has_owners)
@@ -122,7 +122,7 @@ async def _content(
 def _are_here(course: Course, record: StepRecord) -> bool:
     """Tell whether the trees that a step once read still are."""
     layers = [layer for tree in record.sources for layer in tree]
-    has = course.env.containers.images.snapshotter.has_layer
+    has = course.env.images.snapshotter.has_layer
     return all(map(has, course.env.cache.places(layers)))
 
 

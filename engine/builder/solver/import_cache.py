@@ -45,7 +45,7 @@ class ImportedCache:
 
     def __init__(self, env: BuildEnv, client: BuildClient, journal: Journal) -> None:
         self._env = env
-        self._images = env.containers.images
+        self._images = env.images
         self._client = client
         self._journal = journal
         self._offers: dict[str, _Offer] = {}

@@ -1,4 +1,4 @@
-"""One build on its way: what its steps share."""
+"""The state that the steps of one running build share."""
 
 from __future__ import annotations
 
@@ -6,46 +6,33 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from api.types.containers import HostConfig
 from engine.builder.env import BuildEnv
-from engine.builder.executor.limits import in_own_group, in_time
-from engine.builder.executor.sandboxes import Sandboxes
-from engine.builder.executor.step_container import host_config_of
+from engine.builder.executor.executor import Executor, start_executor
+from engine.builder.executor.limits import in_time
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import Source
 from engine.builder.ports.client import BuildClient
 from engine.builder.ports.files import FileTree
 from engine.builder.progress.journal import Journal
 from engine.builder.solver.import_cache import ImportedCache
-from process.tasks import run_to_completion
-
-Tree = tuple[str, ...]
-"""Layers, base first: chain ids of images, and ids of the build cache's records."""
 
 
 @dataclass(frozen=True, slots=True)
 class Course:
-    """A build. `directory` lends the files of a source that is no step's until the build ends.
+    """One running build.
 
-    `host_config` is what all its commands have of the host. `emptied` are the ids of the cache
-    directories that it began anew, `used` the layers that it keeps from being removed. `imported`
-    is what others offer.
+    `open_source` returns the files of a source other than a step; they stay valid until the build
+    ends. `imported_cache` holds the caches of `--cache-from`. `used_layers` are protected from
+    pruning until the job ends.
     """
 
     env: BuildEnv
     options: BuildOptions
-    client: BuildClient
     journal: Journal
-    host_config: HostConfig
-    sandboxes: Sandboxes
-    directory: Callable[[Source], Awaitable[FileTree]]
-    imported: ImportedCache | None = None
-    emptied: set[str] = field(default_factory=set)
-    used: list[str] = field(default_factory=list)
-
-    def now_ns(self) -> int:
-        """Return the present time, since the epoch."""
-        return self.env.containers.clock.now_ns()
+    executor: Executor
+    open_source: Callable[[Source], Awaitable[FileTree]]
+    imported_cache: ImportedCache | None = None
+    used_layers: list[str] = field(default_factory=list)
 
 
 @asynccontextmanager
@@ -54,22 +41,19 @@ async def under_way(
     options: BuildOptions,
     client: BuildClient,
     journal: Journal,
-    directory: Callable[[Source], Awaitable[FileTree]],
-    imported: ImportedCache | None = None,
+    open_source: Callable[[Source], Awaitable[FileTree]],
+    imported_cache: ImportedCache | None = None,
 ) -> AsyncIterator[Course]:
-    """Yield a new build; in the end its sandboxes are closed, and its layers free for others.
+    """Yield a new job, then release its layers and stop its executor.
 
-    Errors:  InvalidArgument (limits, hosts), Forbidden (rights that the client did not allow),
-             Expired (the operator's limit).
+    Errors:  InvalidArgument (limits, extra hosts), Forbidden (a missing entitlement),
+             Expired (the build timeout).
     """
-    sandboxes = Sandboxes(env.containers)
-    asked = host_config_of(env.containers, options)
-    with env.running.counting():
-        async with in_own_group(env, asked) as host:
-            course = Course(env, options, client, journal, host, sandboxes, directory, imported)
+    with env.running_steps.counting():
+        async with start_executor(env, options, client, open_source) as executor:
+            course = Course(env, options, journal, executor, open_source, imported_cache)
             try:
                 async with in_time(env):
                     yield course
             finally:
-                env.cache.end_use(course.used)
-                await run_to_completion(sandboxes.close())
+                env.cache.end_use(course.used_layers)

@@ -10,7 +10,7 @@ from typing import Any
 
 from engine.builder.cache.record import StepRecord
 from engine.builder.dockerfile.errors import StepFailed
-from engine.builder.ports.step_runner import Output
+from engine.builder.executor.runc import Output
 
 _SHOWN_BYTES = 2 << 20
 _LEAST_SLOTS = 4

@@ -10,15 +10,16 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from engine.builder.cache.core.keys import reads_of
+from engine.builder.cache.record import Tree
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.exporters.layers import write_records
+from engine.builder.executor.runc import Output
 from engine.builder.plan.steps import Step, StepFiles, UseImage
-from engine.builder.ports.step_runner import Output
 from engine.builder.progress.events import LogNews, StepNews
 from engine.builder.progress.report import telling
 from engine.builder.solver.cache_lookup import find, wanted
+from engine.builder.solver.commit import write_records
 from engine.builder.solver.execute import make_step
-from engine.builder.solver.job import Course, Tree
+from engine.builder.solver.job import Course
 from process.error_groups import single
 from process.tasks import run_to_completion
 
@@ -83,22 +84,22 @@ async def _tree(solving: _Solving, step: Step) -> Tree:
     course, below = solving.course, solving.trees[step.base] if step.base else ()
     news = _news(step)
     if isinstance(step.action, UseImage):
-        with telling(course.journal, course.now_ns, news):
+        with telling(course.journal, course.env.clock.now_ns, news):
             return step.action.chain_ids
     asked = await wanted(course, step, below, solving.trees)
     made = None if step.ignores_cache else await find(course, asked)
     if made is not None:
-        now = course.now_ns()
+        now = course.env.clock.now_ns()
         course.journal.add(replace(news, is_cached=True, started_ns=now, completed_ns=now))
     else:
-        with telling(course.journal, course.now_ns, news):
-            made = await course.env.running.share(
+        with telling(course.journal, course.env.clock.now_ns, news):
+            made = await course.env.running_steps.share(
                 asked.keys[0],
                 lambda output: make_step(course, asked, solving.trees, output),
                 _logging(course, step),
             )
     course.env.cache.use([made.id])
-    course.used.append(made.id)
+    course.used_layers.append(made.id)
     return *below, made.id
 
 
@@ -116,7 +117,7 @@ def _news(step: Step) -> StepNews:
 
 def _logging(course: Course, step: Step) -> Output:
     def log(stream: int, content: bytes) -> None:
-        now = course.now_ns()
+        now = course.env.clock.now_ns()
         course.journal.add(LogNews(step=step.id, stream=stream, data=content, at_ns=now))
 
     return log

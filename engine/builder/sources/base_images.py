@@ -37,7 +37,7 @@ class BaseImages:
         self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: Journal
     ) -> None:
         self._build = env
-        self._env = env.containers.images
+        self._env = env.images
         self._request = request
         self._client = client
         self._journal = journal
@@ -110,12 +110,12 @@ class BaseImages:
 def end_use_of_base(env: BuildEnv, image: ImageRecord) -> None:
     """Let an image be removed; delete what is left of it if it was removed meanwhile."""
     env.cache.end_use_of_base(image)
-    if image not in env.cache.bases and env.containers.images.store.find(image.id) is None:
-        env.containers.live.spawn(_delete_rest(env, image), f"base:{image.id}")
+    if image not in env.cache.bases and env.images.store.find(image.id) is None:
+        env.live.spawn(_delete_rest(env, image), f"base:{image.id}")
 
 
 async def _delete_rest(env: BuildEnv, image: ImageRecord) -> None:
-    await release(env.containers.images, image.blobs, image.chain_ids[::-1])
+    await release(env.images, image.blobs, image.chain_ids[::-1])
 
 
 class LayerTransfers:

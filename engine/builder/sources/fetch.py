@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 from api.errors import InvalidArgument
 from api.ids import new_id
 from engine.builder.env import BuildEnv
+from engine.builder.mounts import Access
 from engine.builder.plan.git_url import (
     GitAddress,
     is_download,
@@ -23,7 +24,6 @@ from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
 from engine.builder.ports.client import BuildClient
 from engine.builder.ports.files import FileTree
 from engine.builder.ports.sources import BuildSources, GitAccess, LentFiles, Progress
-from engine.builder.ports.step_mounts import Access
 from engine.builder.progress.events import StatusNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.progress.report import telling
@@ -45,7 +45,7 @@ class Sources:
         self._env = env
         self._client = client
         self._journal = journal
-        self._now_ns = env.containers.clock.now_ns
+        self._now_ns = env.clock.now_ns
         self._lent: dict[Elsewhere | str, LentFiles] = {}
         self._locks: dict[Elsewhere | str, asyncio.Lock] = {}
         self.digests: dict[str, str] = {}
@@ -177,7 +177,7 @@ class Sources:
 
     async def _agent(self, undo: AsyncExitStack) -> Path:
         """Return a socket behind which the client's ssh agent is."""
-        pins, key = self._env.containers.volumes.pins, new_id()
+        pins, key = self._env.pins, new_id()
         undo.push_async_callback(pins.release, key)
         place = await pins.place(key, 0)
 

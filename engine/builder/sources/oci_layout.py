@@ -29,7 +29,7 @@ async def find_in_layout(
     They belong to the build cache, so that the image has no name here and goes with the cache.
     Errors:  InvalidArgument, NoMatchingManifest, and those of `BlobPlace`.
     """
-    images = env.containers.images
+    images = env.images
     store, at, digest = wanted.reference.removeprefix(LAYOUT).partition("@")
     if not at:
         raise InvalidArgument(f"{wanted.reference[:200]} names no digest")
@@ -55,7 +55,7 @@ async def _fetch(
     env: BuildEnv, place: BlobPlace, plans: Sequence[LayerPlan], name: str, progress: Progress
 ) -> None:
     """Fetch the layers that the cache does not have."""
-    images, cache = env.containers.images, env.cache
+    images, cache = env.images, env.cache
     chains = [plan.chain_id for plan in plans]
     missing = [plan for plan in plans if not _is_here(env, plan.chain_id)]
     with images.store.holding([plan.blob.digest for plan in missing]):
@@ -78,4 +78,4 @@ async def _fetch(
 
 def _is_here(env: BuildEnv, chain_id: str) -> bool:
     record = env.cache.get(chain_id)
-    return record is not None and env.containers.images.blobs.has(record.blob)
+    return record is not None and env.images.blobs.has(record.blob)

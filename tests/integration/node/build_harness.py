@@ -98,7 +98,7 @@ class Bed:
 
     async def load_busybox(self) -> None:
         """Load the busybox image."""
-        async for _ in load(self.env.containers.images, pieces(busybox_archive())):
+        async for _ in load(self.env.images, pieces(busybox_archive())):
             pass
 
     async def stop(self) -> None:
@@ -121,7 +121,7 @@ class Bed:
 
     def chain(self, stage: str = "") -> Chain:
         """Return a stage on busybox."""
-        image = self.env.containers.images.store.resolve("busybox")
+        image = self.env.images.store.resolve("busybox")
         return Chain(tuple(image.chain_ids), stage)
 
     @asynccontextmanager
@@ -165,7 +165,7 @@ class Bed:
         asked = Export(kind="moby", attributes={"name": name} if name else {})
         async with self.built(dockerfile, **options) as built:
             said = await export(self.env, built, [asked], self.client, self.journal)
-        return self.env.containers.images.store.resolve(said["containerimage.digest"])
+        return self.env.images.store.resolve(said["containerimage.digest"])
 
     def output(self) -> str:
         """Return what the commands of the last build printed."""
@@ -184,7 +184,7 @@ class Bed:
     def layer(self, tree: tuple[str, ...]) -> Path:
         """Return where the files of a tree's last layer are."""
         (name,) = self.env.cache.places(tree[-1:])
-        return self.env.trees.layer_path(name)
+        return self.env.snapshotter.layer_path(name)
 
     def files(self, tree: tuple[str, ...]) -> list[str]:
         """Return what a tree's last layer holds."""

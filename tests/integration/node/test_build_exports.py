@@ -52,23 +52,23 @@ def documents(archive: bytes) -> dict[str, Any]:
 
 @pytest.mark.parametrize("kind", ["docker", "oci"])
 async def test_archive_can_be_loaded_and_leaves_nothing_here(bed: Bed, kind: str) -> None:
-    blobs = bed.env.containers.images.blobs.digests()
-    images = bed.env.containers.images.store.all()
+    blobs = bed.env.images.blobs.digests()
+    images = bed.env.images.store.all()
 
     response = await sent(bed, kind, name="some:1,other", dest="x.tar")
 
-    assert images == bed.env.containers.images.store.all()
-    assert blobs == bed.env.containers.images.blobs.digests()
+    assert images == bed.env.images.store.all()
+    assert blobs == bed.env.images.blobs.digests()
     archive = bed.client.tars[3]
     [item] = documents(archive)["manifest.json"]
     assert ["some:1", "other:latest"] == item["RepoTags"]
-    async for _ in load(bed.env.containers.images, pieces(archive)):
+    async for _ in load(bed.env.images, pieces(archive)):
         pass
-    image = bed.env.containers.images.store.resolve("some:1")
+    image = bed.env.images.store.resolve("some:1")
     assert response["containerimage.config.digest"] == image.id
     assert ["B=c"] == [each for each in image.config.Env or [] if each.startswith("B=")]
     for name in ("some:1", "other"):
-        await remove(bed.env.containers.images, name)
+        await remove(bed.env.images, name)
 
 
 async def test_layers_are_packed_as_asked_for(bed: Bed) -> None:

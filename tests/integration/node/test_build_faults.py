@@ -85,7 +85,7 @@ async def test_a_killed_builder_loses_no_image_and_leaves_nothing(
         for number, image_id in images.items():
             again = await bed.build(DOCKERFILE.format(f"{root.name}-{number}"))
             assert (image_id, True) == (again.id, all(bed.cached()))
-        store = bed.env.containers.images
+        store = bed.env.images
         assert store.snapshotter.layers() <= store.store.chains_in_use() | store.store.held()
     finally:
         await bed.destroy()
@@ -95,14 +95,14 @@ async def test_an_unrecorded_layer_goes_with_the_interrupted_step_above_it(root:
     """A step begins before the record of the previous step is on disk."""
     layer = f"sha256:{'a' * 64}"
     bed = await open_bed(settings_in(root))
-    await bed.env.trees.begin("first", [])
-    await bed.env.trees.finish("first", layer)
-    await bed.env.trees.begin("second", [layer])
+    await bed.env.snapshotter.begin("first", [])
+    await bed.env.snapshotter.finish("first", layer)
+    await bed.env.snapshotter.begin("second", [layer])
     await bed.stop()
 
     bed = await open_bed(settings_in(root))
     try:
-        assert ({}, set()) == (left_by(bed), bed.env.containers.images.snapshotter.layers())
+        assert ({}, set()) == (left_by(bed), bed.env.images.snapshotter.layers())
     finally:
         await bed.destroy()
 
@@ -205,6 +205,6 @@ async def test_files_belong_to_the_user_namespaces_own_users(tmp_path: Path) -> 
         image = await bed.build(f"FROM busybox\n{lines}\nUSER www\nWORKDIR /w\nRUN id -u")
 
         assert "/f 0:0\n/g 33:33\n/h 7:8\n33\n" == bed.output()
-        layer = bed.env.trees.layer_path(image.chain_ids[3])
+        layer = bed.env.snapshotter.layer_path(image.chain_ids[3])
         assert 400_007 == (layer / "h").stat().st_uid
         assert {} == left_by(bed)

@@ -61,7 +61,7 @@ async def test_an_image_is_made_tagged_and_told(bed: Bed, tmp_path: Path) -> Non
         'FROM busybox\nENV A=b\nCOPY f /f\nRUN echo $A > /g\nLABEL l=m\nCMD ["/f"]', "a:1,b"
     )
 
-    store = bed.env.containers.images.store
+    store = bed.env.images.store
     assert ["docker.io/library/a:1", "docker.io/library/b:latest"] == store.references(image.id)
     assert (["/f"], {"l": "m"}, 3) == (image.config.Cmd, image.config.Labels, len(image.diff_ids))
 
@@ -92,7 +92,7 @@ async def test_an_image_is_the_same_after_it_was_removed_and_the_daemon_started_
     """Its tars are packed anew then, and must have the same bytes."""
     (tmp_path / "f").write_text("again")
     first = await bed.build(DOCKERFILE)
-    await remove(bed.env.containers.images, first.id)
+    await remove(bed.env.images, first.id)
     await bed.restart()
 
     again = await bed.build(DOCKERFILE)
@@ -104,7 +104,7 @@ async def test_an_image_is_the_same_after_it_was_removed_and_the_daemon_started_
 async def test_a_base_image_that_was_removed_and_loaded_again_keeps_the_cache(bed: Bed) -> None:
     dockerfile = "FROM busybox\nRUN date +%N > /base-time"
     await bed.build(dockerfile)
-    await remove(bed.env.containers.images, "busybox", force=True)
+    await remove(bed.env.images, "busybox", force=True)
     await bed.load_busybox()
 
     await bed.build(dockerfile)
@@ -114,7 +114,7 @@ async def test_a_base_image_that_was_removed_and_loaded_again_keeps_the_cache(be
 
 async def test_a_base_image_may_be_removed_between_build_and_export(bed: Bed) -> None:
     """Its layers are those of the new image then; without an export nothing is left of it."""
-    images = bed.env.containers.images
+    images = bed.env.images
     asked = [Export(kind="moby", attributes={"name": "stands:1"})]
     for exports in (asked, []):
         layer = make_layer([ImageFile("once", bytes([len(exports)]))])
@@ -125,7 +125,7 @@ async def test_a_base_image_may_be_removed_between_build_and_export(bed: Bed) ->
         async with bed.built("FROM removed:1\nENV alone=1") as built:
             await remove(images, "removed:1")
             await export(bed.env, built, exports, bed.client, bed.journal)
-        await bed.env.containers.live.drain("base:", 10)
+        await bed.env.live.drain("base:", 10)
 
         assert bool(exports) == images.blobs.has(base.layer_digests[0])
         assert bool(exports) == images.snapshotter.has_layer(base.chain_ids[0])
@@ -205,7 +205,7 @@ async def test_layers_of_a_clients_folder_stay_for_later_builds(bed: Bed, tmp_pa
     contexts = {"base": f"oci-layout://folder:latest@{store.add_image(*layers)}"}
     dockerfile = "FROM base\nRUN date +%N > /time"
     first = await bed.build(dockerfile, "first", named_contexts=contexts)
-    await remove(bed.env.containers.images, "first")
+    await remove(bed.env.images, "first")
     await bed.restart()
     for blob in first.layer_digests[:2]:
         (tmp_path / blob_member(blob)).unlink()
@@ -213,22 +213,22 @@ async def test_layers_of_a_clients_folder_stay_for_later_builds(bed: Bed, tmp_pa
     again = await bed.build(dockerfile, "again", named_contexts=contexts)
 
     assert (first.id, first.layer_digests) == (again.id, again.layer_digests)
-    await remove(bed.env.containers.images, "again")
+    await remove(bed.env.images, "again")
     await prune(bed.env, PruneRule(all=True))
-    assert not any(map(bed.env.containers.images.blobs.has, again.layer_digests))
+    assert not any(map(bed.env.images.blobs.has, again.layer_digests))
 
 
 async def test_prune_empties_the_cache_and_leaves_images_whole(bed: Bed) -> None:
     image = await bed.build("FROM busybox\nRUN echo kept > /kept", "kept:1")
     await bed.build("FROM busybox\nRUN --mount=type=cache,target=/c echo c > /c/f", "gone:1")
-    await remove(bed.env.containers.images, "gone:1")
+    await remove(bed.env.images, "gone:1")
 
     gone = await prune(bed.env, PruneRule(all=True))
 
     assert reclaimed_bytes(gone) > 0
     assert [] == await usage(bed.env)
     assert "kept\n" == (bed.layer(tuple(image.chain_ids)) / "kept").read_text()
-    images = bed.env.containers.images
+    images = bed.env.images
     assert images.store.chains_in_use() == images.snapshotter.layers()
 
 
@@ -289,7 +289,7 @@ async def test_a_here_document_is_copied(bed: Bed) -> None:
 
 async def test_disk_usage_tells_of_the_cache(bed: Bed) -> None:
     image = await bed.build("FROM busybox\nRUN --mount=type=cache,target=/c echo 1234 > /c/f")
-    await remove(bed.env.containers.images, image.id)
+    await remove(bed.env.images, image.id)
 
     found = await bed.engine.system.usages["build-cache"]((1, 51))
 

@@ -55,7 +55,7 @@ async def test_a_client_gets_no_more_processors_than_the_build_has() -> None:
         await bed.solve(bed.chain().run("true"), limits=StepLimits(cpu_quota_us=200_000))
 
         async with bed.course() as course:
-            group = course.host_config.CgroupParent.lstrip("/")
+            group = course.executor.host_config.CgroupParent.lstrip("/")
             files = [*groups(f"{group}/cpu.max"), *groups(f"{group}/cpu.cfs_quota_us")]
             assert {"50000"} == {file.read_text().split()[0] for file in files}
 

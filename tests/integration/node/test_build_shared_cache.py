@@ -70,7 +70,7 @@ async def built(
 
 async def forget(bed: Bed, name: str) -> None:
     """Be a machine that never built this."""
-    await remove(bed.env.containers.images, name)
+    await remove(bed.env.images, name)
     await prune(bed.env, PruneRule(all=True))
 
 
@@ -105,7 +105,7 @@ async def test_cache_of_all_stages_comes_back_from_the_registry(
 async def test_image_carries_the_cache_of_its_layers(bed: Bed, registry: RegistryServer) -> None:
     name = f"{registry.host}/image:1"
     await built(bed, name, cache_to=(CacheEntry(kind="inline"),))
-    await push(bed.env.containers.images, name, "", None, None)
+    await push(bed.env.images, name, "", None, None)
     await forget(bed, name)
 
     await built(bed, "one", (CacheEntry(kind="registry", attributes={"ref": name}),))

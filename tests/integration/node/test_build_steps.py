@@ -276,7 +276,7 @@ async def test_a_command_talks_to_the_clients_agent(bed: Bed, tmp_path: Path) ->
     writer.write(b"which keys?")
     answer = await reader.read(100)
     writer.close()
-    (folder,) = [each.folder for each in bed.env.folders.all() if each.cache_id == "signs"]
+    (folder,) = [each.folder for each in bed.env.cache_dirs.all() if each.cache_id == "signs"]
     (bed.env.mounts.folder(folder) / "end").touch()
     await building
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from engine.builder.cache.directories import CacheFolders
-from engine.builder.ports.step_mounts import Access
+from engine.builder.mounts import Access
 from tests.fakes.clock import FakeClock
 from tests.fakes.records import FakeRecords
 

@@ -9,7 +9,7 @@ import pytest
 from api.errors import InvalidArgument
 from engine.builder.cache.record import StepRecord
 from engine.builder.dockerfile.errors import StepFailed
-from engine.builder.ports.step_runner import Output
+from engine.builder.executor.runc import Output
 from engine.builder.solver.running_steps import RunningSteps
 
 

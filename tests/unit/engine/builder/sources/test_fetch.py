@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
+from engine.builder.mounts import Access
 from engine.builder.plan.git_url import GitAddress
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
 from engine.builder.ports.files import FileTree
-from engine.builder.ports.step_mounts import Access
 from engine.builder.progress.events import StatusNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.sources.fetch import Sources

@@ -1,0 +1,54 @@
+"""The state that the RUN steps of one build share."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+from api.types.containers import HostConfig
+from engine.builder.env import BuildEnv
+from engine.builder.executor.limits import in_own_group
+from engine.builder.executor.sandboxes import Sandboxes
+from engine.builder.executor.step_container import host_config_of
+from engine.builder.plan.options import BuildOptions
+from engine.builder.plan.steps import Source
+from engine.builder.ports.client import BuildClient
+from engine.builder.ports.files import FileTree
+from process.tasks import run_to_completion
+
+
+@dataclass(frozen=True, slots=True)
+class Executor:
+    """The host configuration, network sandboxes and inputs of one build's RUN steps.
+
+    `open_source` returns the files of a source other than a step; they stay valid until the build
+    ends. `reset_cache_ids` lists the cache mounts that `--no-cache` has emptied in this build.
+    """
+
+    env: BuildEnv
+    options: BuildOptions
+    client: BuildClient
+    open_source: Callable[[Source], Awaitable[FileTree]]
+    host_config: HostConfig
+    sandboxes: Sandboxes
+    reset_cache_ids: set[str] = field(default_factory=set)
+
+
+@asynccontextmanager
+async def start_executor(
+    env: BuildEnv,
+    options: BuildOptions,
+    client: BuildClient,
+    open_source: Callable[[Source], Awaitable[FileTree]],
+) -> AsyncIterator[Executor]:
+    """Yield an executor for one build, then close its sandboxes and remove its cgroup.
+
+    Errors:  InvalidArgument (limits, extra hosts), Forbidden (a missing entitlement), Internal.
+    """
+    sandboxes = Sandboxes(env.containers)
+    async with in_own_group(env, host_config_of(env.containers, options)) as host_config:
+        try:
+            yield Executor(env, options, client, open_source, host_config, sandboxes)
+        finally:
+            await run_to_completion(sandboxes.close())

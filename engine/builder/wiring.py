@@ -1,0 +1,63 @@
+"""The builder's wiring: creates its adapters and its environment."""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack
+
+from engine.builder.cache.directories import CacheFolders
+from engine.builder.cache.store import BuildCache
+from engine.builder.classic.active_builds import NamedBuilds
+from engine.builder.env import BuildEnv
+from engine.builder.executor.cgroups import BuildCgroups
+from engine.builder.executor.runc import ForegroundRunner
+from engine.builder.fileops.files import BuildFilesOnDisk
+from engine.builder.mounts import StepMounts
+from engine.builder.snapshots.snapshotter import StepSnapshotter
+from engine.builder.solver.running_steps import RunningSteps
+from engine.builder.sources.disk import BuildSourcesOnDisk
+from engine.builder.sources.uploaded_contexts import UploadedContexts
+from engine.containers.env import ContainersEnv
+from engine.ports.records import Records
+from process.version import own_version
+
+
+def create_build_env(
+    containers: ContainersEnv, resources: AsyncExitStack, records: Records
+) -> BuildEnv:
+    """Create the builder's environment. Its adapters close when `resources` does."""
+    settings = containers.settings.current
+    root, clock = settings.data_root / "build", containers.clock
+    # Images and builds share one snapshotter, so that a step's layer becomes an image's by rename.
+    snapshotter = containers.images.snapshotter
+    assert isinstance(snapshotter, StepSnapshotter)
+    mounts = StepMounts(settings.data_root, settings.id_maps)
+    resources.callback(mounts.close)
+    files = BuildFilesOnDisk(root / "files")
+    resources.callback(files.close)
+    sources = BuildSourcesOnDisk(root / "sources", files, clock)
+    resources.callback(sources.close)
+    uploads = UploadedContexts(root / "uploads", containers.trees)
+    resources.callback(uploads.close)
+    return BuildEnv(
+        settings=containers.settings,
+        version=own_version(),
+        clock=clock,
+        events=containers.events,
+        live=containers.live,
+        images=containers.images,
+        containers=containers,
+        pins=containers.volumes.pins,
+        archiver=containers.trees,
+        files=files,
+        sources=sources,
+        uploads=uploads,
+        snapshotter=snapshotter,
+        runner=ForegroundRunner(containers.settings),
+        cgroups=BuildCgroups(settings.exec_root / "build-groups"),
+        mounts=mounts,
+        cache=BuildCache(records, containers.images.store),
+        cache_dirs=CacheFolders(records, mounts, clock),
+        running_steps=RunningSteps(containers.facts.facts().cpus),
+        active_builds=NamedBuilds(),
+        history_dir=root / "history",
+    )
