@@ -43,7 +43,7 @@ from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.overlays import OverlayLoop
-from manager.rpc.overlay import messages
+from manager.rpc.overlay import split_update
 from process.clock import SystemClock
 from protos.overlay import from_wire
 from protos.skep.v1 import overlay_pb2 as wire
@@ -148,7 +148,7 @@ class _Run:
     async def _tell(self, told: AsyncIterator[Any], targets: int) -> None:
         """Bring news to the node, over the wire's format, until the service has so many targets."""
         while len(self._targets) != targets:
-            for message in messages(await anext(told)):
+            for message in split_update(await anext(told)):
                 heard = wire.OverlayMessage.FromString(message.SerializeToString())
                 news = from_wire(heard)
                 await asyncio.to_thread(self._take_over, news)

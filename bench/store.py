@@ -36,8 +36,8 @@ from manager.core.store.entry import Change
 from manager.core.store.tables import NODES, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.startup.gc_tuning import spared
-from manager.store.replicated_store import Store
+from manager.startup.gc_tuning import tuned_gc
+from manager.store.replicated_store import ReplicatedStore
 from process.times import to_api_time
 from tests.fakes.proposer import FakeProposer
 
@@ -63,12 +63,12 @@ class Cluster:
     """A store, and a log that commits at once."""
 
     def __init__(self) -> None:
-        self.store = Store(time.time_ns)
+        self.store = ReplicatedStore(time.time_ns)
         self.log = FakeProposer(self.store.apply)
         self.log.keep = False
         self._running = asyncio.create_task(self.store.run(self.log))
         self._around = ExitStack()
-        self._around.enter_context(spared(lambda: self.store.changes))
+        self._around.enter_context(tuned_gc(lambda: self.store.changes))
 
     def stop(self) -> None:
         """Commit no more."""
@@ -221,7 +221,7 @@ async def _measure_changes(report: Report, cluster: Cluster, ids: Sequence[str])
     rate = count / (time.process_time() - start)
     report.add("task changes, 1,000 + 300 watchers", rate, "per CPU s", 20_000, least=True)
     report.add("longest stall meanwhile", stall_s * 1e3, "ms", 100, least=False)
-    heard = sum(len(events) for sub in narrow for events in iter(sub.take, []))
+    heard = sum(len(events) for sub in narrow for events in iter(sub.poll, []))
     assert heard == count / 2, heard
     for subscription in (*narrow, *broad):
         subscription.close()
@@ -229,14 +229,14 @@ async def _measure_changes(report: Report, cluster: Cluster, ids: Sequence[str])
 
 async def _measure_dump(report: Report, cluster: Cluster) -> None:
     start = time.perf_counter()
-    dumping = asyncio.to_thread(lambda: b"".join(cluster.store.dump()))
+    dumping = asyncio.to_thread(lambda: b"".join(cluster.store.snapshot()))
     stall_s = await _stall_during(dumping)
     report.add("dump in a thread", (time.perf_counter() - start) * 1e3, "ms", 5_000, least=False)
     report.add("longest stall meanwhile", stall_s * 1e3, "ms", 100, least=False)
-    data = b"".join(cluster.store.dump())
+    data = b"".join(cluster.store.snapshot())
     report.add("its size", len(data) / 1e6, "MB", 50, least=False)
     start = time.perf_counter()
-    Store(time.time_ns).load([data])(cluster.log.index)
+    ReplicatedStore(time.time_ns).load([data])(cluster.log.index)
     report.add("restore", time.perf_counter() - start, "s", 5, least=False)
 
 

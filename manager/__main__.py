@@ -21,7 +21,7 @@ import structlog
 import uvloop
 
 from api.errors import SkepError
-from manager.startup.options import InitOrders, Options, parse, read_orders
+from manager.startup.options import InitConfig, ManagerOptions, parse, parse_init_config
 from process.error_groups import single
 from process.gc_tuning import lasting_imports
 from process.logs import set_up_logs
@@ -46,7 +46,7 @@ def main() -> int:
     teller = _Announcer()
     root = _root()
     try:
-        orders = read_orders(sys.stdin.buffer.read()) if options.init else InitOrders()
+        orders = parse_init_config(sys.stdin.buffer.read()) if options.init else InitConfig()
         uvloop.run(_run(root, options, orders, teller))
     except Exception as error:
         cause = single(error)
@@ -65,7 +65,9 @@ def _root() -> ModuleType:
     return wiring
 
 
-async def _run(root: ModuleType, options: Options, orders: InitOrders, teller: _Announcer) -> None:
+async def _run(
+    root: ModuleType, options: ManagerOptions, orders: InitConfig, teller: _Announcer
+) -> None:
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):

@@ -20,17 +20,17 @@ from api.errors import Conflict, SkepError
 from api.http.listeners import Access, listen
 from manager.adapters.backup_file import BackupFiles
 from manager.adapters.external_issuer import CfsslIssuer
-from manager.adapters.host_probe import answers
-from manager.adapters.http_metrics_provider import HttpMeasurements
-from manager.adapters.instrumented import MeasuredLog, MeasuredProposer
+from manager.adapters.host_probe import is_host_up
+from manager.adapters.http_metrics_provider import HttpMetricsProvider
+from manager.adapters.instrumented import InstrumentedProposer, InstrumentedStorage
 from manager.adapters.issuer import LocalIssuer
 from manager.adapters.keys import Keys
-from manager.adapters.leader_ca import GrpcLeaderAuthority
+from manager.adapters.leader_ca import GrpcLeaderCA
 from manager.adapters.leader_logs import LeaderLogs
 from manager.adapters.manager_client import ManagerClient
 from manager.adapters.membership_client import MembershipClient
 from manager.adapters.prometheus import PrometheusMetrics
-from manager.adapters.raft_transport import GrpcPeers
+from manager.adapters.raft_transport import GrpcRaftTransport
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.consensus.consensus import Consensus
@@ -38,12 +38,12 @@ from manager.core.network_keys import SECRET_BYTES
 from manager.core.rollout.results import CheckBoard
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import Match
-from manager.gateway.acme_session import connect_authority
+from manager.gateway.acme_session import connect_acme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
-from manager.leader.run_loops import Term, lead
-from manager.leader.service_loops import services_loops
+from manager.leader.run_loops import Term, run_leader_loops
+from manager.leader.service_loops import create_service_loops
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.loops.log_broker import LogBroker
@@ -51,7 +51,7 @@ from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
 from manager.loops.raise_schema import SchemaLoop
 from manager.loops.roles import RoleLoop
-from manager.loops.rotate_ca import RotationLoop
+from manager.loops.rotate_ca import RootRotationLoop
 from manager.ports.issuer import Issuer
 from manager.routes import (
     cluster,
@@ -67,39 +67,39 @@ from manager.routes import (
     tasks,
     traefik,
 )
-from manager.routes.app import ManagerApi
+from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded, serve_own
-from manager.rpc.ca import Authority
-from manager.rpc.control import Control
-from manager.rpc.dispatcher import Dispatcher
-from manager.rpc.logs import Logs
+from manager.rpc.ca import CAService
+from manager.rpc.control import ManagerControlService
+from manager.rpc.dispatcher import DispatcherService
+from manager.rpc.logs import LogsService
 from manager.rpc.membership import MembershipService
-from manager.rpc.overlay import Overlays
+from manager.rpc.overlay import OverlayRpcService
 from manager.rpc.raft import RaftService
 from manager.server.listeners import (
-    Services,
-    Switch,
-    health_port,
-    own_socket,
+    GrpcServices,
+    SwitchableApp,
+    listen_on_health_port,
+    listen_on_socket,
     serve_grpc,
     serve_http,
 )
-from manager.server.metrics import gauges
-from manager.server.raft_status import ManagerView
-from manager.server.tls_identity import Standing
-from manager.standalone.api import DockerFront, HealthFront, beginning_app
-from manager.standalone.bootstrap import choose, first_orders
-from manager.standalone.removal import let_next_start_join
-from manager.standalone.run import stand_in
+from manager.server.metrics import collect_gauges
+from manager.server.raft_status import RaftStatusView
+from manager.server.tls_identity import TlsState
+from manager.standalone.api import DockerApiApp, HealthOnlyApp, bootstrap_app
+from manager.standalone.bootstrap import choose_start_mode, load_init_config
+from manager.standalone.removal import schedule_rejoin
+from manager.standalone.run import run_standalone_tasks
 from manager.standalone.unlock import unlock_by_file
-from manager.startup.autolock import Lock, LockFollower
-from manager.startup.bootstrap import Beginning, begin
-from manager.startup.gc_tuning import spared
+from manager.startup.autolock import AutolockWatcher, Unlocker
+from manager.startup.bootstrap import BootstrapResult, bootstrap
+from manager.startup.gc_tuning import tuned_gc
 from manager.startup.join import join_cluster
-from manager.startup.options import InitOrders, Options
-from manager.startup.state_directory import State
-from manager.store.log_retention import follow_raft_spec
-from manager.store.replicated_store import Store
+from manager.startup.options import InitConfig, ManagerOptions
+from manager.startup.state_directory import StateDirectory
+from manager.store.log_retention import watch_raft_config
+from manager.store.replicated_store import ReplicatedStore
 from pki.channels import Credentials
 from process.clock import Clock, SystemClock
 from process.malloc import share_heaps
@@ -152,7 +152,7 @@ Show = Callable[[ASGIApp], Awaitable[None]]
 
 
 async def run(
-    options: Options, orders: InitOrders, announce: Announce, stop: asyncio.Event
+    options: ManagerOptions, orders: InitConfig, announce: Announce, stop: asyncio.Event
 ) -> None:
     """Run a manager until `stop` is set; call `announce` once its socket serves.
 
@@ -161,13 +161,13 @@ async def run(
     """
     share_heaps()
     clock = SystemClock()
-    state = State(options.state_dir, Keys(options.state_dir, clock.now_s))
-    lock = Lock(state.keys)
-    switch = Switch(beginning_app() if options.health else lock.app)
+    state = StateDirectory(options.state_dir, Keys(options.state_dir, clock.now_s))
+    lock = Unlocker(state.keys)
+    switch = SwitchableApp(bootstrap_app() if options.health else lock.app)
     async with AsyncExitStack() as stack:
         stack.callback(state.unmake)
         if options.health:
-            health_server = serve_http(HealthFront(switch), health_port(options.health))
+            health_server = serve_http(HealthOnlyApp(switch), listen_on_health_port(options.health))
             await stack.enter_async_context(health_server)
         if options.peers:
             begun = await wait_first(_begin_alone(options, state, clock), _stopped(stop))
@@ -178,9 +178,9 @@ async def run(
 
         async def serve(node_id: str) -> None:
             state.keep()
-            await stack.enter_async_context(serve_http(switch, own_socket(options.socket)))
+            await stack.enter_async_context(serve_http(switch, listen_on_socket(options.socket)))
             if options.hosts:
-                front = DockerFront(switch, lambda: switch.app is lock.app)
+                front = DockerApiApp(switch, lambda: switch.app is lock.app)
                 listeners = listen(options.hosts, Access(tls=options.tls))
                 await stack.enter_async_context(serve_http(front, listeners))
             announce(Ready(node_id, is_locked))
@@ -198,22 +198,22 @@ async def run(
             if not is_locked:
                 await serve(manager.identity.node_id)
 
-        with spared(manager.changes):
+        with tuned_gc(manager.changes):
             await manager.run(show, stop)
 
 
 async def _begin_alone(
-    options: Options, state: State, clock: Clock
-) -> tuple[Options, InitOrders] | None:
-    chosen = await choose(options, state, clock)
-    return chosen, await first_orders(options) if chosen.init else InitOrders()
+    options: ManagerOptions, state: StateDirectory, clock: Clock
+) -> tuple[ManagerOptions, InitConfig] | None:
+    chosen = await choose_start_mode(options, state, clock)
+    return chosen, await load_init_config(options) if chosen.init else InitConfig()
 
 
 async def _stopped(stop: asyncio.Event) -> None:
     await stop.wait()
 
 
-async def _unlocked(lock: Lock, options: Options, clock: Clock) -> bool:
+async def _unlocked(lock: Unlocker, options: ManagerOptions, clock: Clock) -> bool:
     """Wait until a client's request, or the key in a file, opens the keys."""
     if options.unlock_key_file is not None:
         await wait_first(
@@ -222,9 +222,11 @@ async def _unlocked(lock: Lock, options: Options, clock: Clock) -> bool:
     return await lock.opened.wait()
 
 
-async def _open(state: State, options: Options, orders: InitOrders, clock: Clock) -> Manager:
+async def _open(
+    state: StateDirectory, options: ManagerOptions, orders: InitConfig, clock: Clock
+) -> Manager:
     issuer = LocalIssuer()
-    beginning = await begin(state, options, orders, issuer, clock)
+    beginning = await bootstrap(state, options, orders, issuer, clock)
     try:
         return Manager(state, options, beginning, await state.credentials(), issuer, clock)
     except BaseException:
@@ -237,9 +239,9 @@ class Manager:
 
     def __init__(
         self,
-        state: State,
-        options: Options,
-        beginning: Beginning,
+        state: StateDirectory,
+        options: ManagerOptions,
+        beginning: BootstrapResult,
         credentials: Credentials,
         issuer: Issuer,
         clock: Clock,
@@ -249,24 +251,26 @@ class Manager:
         self._beginning = beginning
         self._state = state
         self._clock = clock
-        self._store = Store(time.time_ns)
-        self._metrics = PrometheusMetrics(lambda: gauges(self._consensus, self._store))
+        self._store = ReplicatedStore(time.time_ns)
+        self._metrics = PrometheusMetrics(lambda: collect_gauges(self._consensus, self._store))
         self._client = ManagerClient(self._open_channel)
-        self._standing = Standing(
+        self._standing = TlsState(
             self.identity, credentials, state, self._store, self._client.reset
         )
-        self._log = MeasuredLog(beginning.log.log, self._metrics.wrote)
+        self._log = InstrumentedStorage(beginning.log.log, self._metrics.observe_write)
         self._consensus = Consensus(
-            seat=beginning.log.seat,
+            local_member=beginning.log.local_member,
             log=self._log,
             stored=beginning.log.stored,
-            peers=GrpcPeers(beginning.log.stored.raft_id, options.advertise, self._open_channel),
+            transport=GrpcRaftTransport(
+                beginning.log.stored.raft_id, options.advertise, self._open_channel
+            ),
             machine=self._store,
             clock=clock,
             random_below=random.SystemRandom().randrange,
         )
-        self._lock = LockFollower(state.keys, self._store, self._consensus, clock)
-        self._view = ManagerView(self.identity.node_id, self._consensus, self._client)
+        self._lock = AutolockWatcher(state.keys, self._store, self._consensus, clock)
+        self._view = RaftStatusView(self.identity.node_id, self._consensus, self._client)
         self._sessions: AgentSessions | None = None
         self._dispatch: DispatchLoop | None = None
         self._broker: LogBroker | None = None
@@ -282,7 +286,7 @@ class Manager:
             logs=LeaderLogs(
                 lambda: self._broker, lambda: self._consensus.leader_address, self._open_channel
             ),
-            note_key_shown=self._lock.note_shown,
+            on_unlock_key_shown=self._lock.note_shown,
             rollout_monitor=lambda: self._monitor,
         )
         self.app = self._make_app()
@@ -296,14 +300,14 @@ class Manager:
         try:
             async with asyncio.TaskGroup() as group:
                 running = [group.create_task(self._consensus.run())]
-                await self._consensus.running()
-                proposer = MeasuredProposer(self._consensus, self._metrics.proposed)
+                await self._consensus.wait_started()
+                proposer = InstrumentedProposer(self._consensus, self._metrics.observe_proposal)
                 running += [
                     group.create_task(self._store.run(proposer)),
-                    group.create_task(self._standing.follow()),
+                    group.create_task(self._standing.run()),
                     group.create_task(self._lock.run()),
-                    group.create_task(follow_raft_spec(self._store, self._consensus)),
-                    group.create_task(lead(self._view, self._begin_term, self._clock)),
+                    group.create_task(watch_raft_config(self._store, self._consensus)),
+                    group.create_task(run_leader_loops(self._view, self._begin_term, self._clock)),
                     group.create_task(self._end_if_removed()),
                 ]
                 async with serve_grpc(self._services(), self._options.listen, self._standing):
@@ -322,7 +326,7 @@ class Manager:
 
     async def _end_if_removed(self) -> None:
         await self._consensus.removed.wait()
-        may_return = self._options.peers and await let_next_start_join(self._options, self._state)
+        may_return = self._options.peers and await schedule_rejoin(self._options, self._state)
         await self._clock.sleep(_BEFORE_RETURN_S if may_return else _LAST_ANSWERS_S)
         raise RemovedFromCluster
 
@@ -333,11 +337,11 @@ class Manager:
                 MembershipClient(self._open_channel),
                 self._options.join,
                 self._beginning.log.stored.raft_id,
-                self._beginning.log.seat,
+                self._beginning.log.local_member,
                 self._clock,
             )
         if self._beginning.first_change is not None:
-            await self._view.gained()
+            await self._view.wait_elected()
             await self._store.update(self._beginning.first_change)
         # Without an agent, a restarted manager also has addresses to join, and must serve without a
         # quorum.
@@ -346,7 +350,7 @@ class Manager:
             await self._until_known()
 
     async def _stand_in(self) -> None:
-        await stand_in(
+        await run_standalone_tasks(
             self._options,
             self.identity.node_id,
             self._state,
@@ -372,10 +376,10 @@ class Manager:
         """Create the objects of one term of leadership."""
         node_id = self.identity.node_id
         self._sessions = sessions = AgentSessions(
-            node_id, self._store, self._clock, self._view.silent_managers, answers
+            node_id, self._store, self._clock, self._view.silent_managers, is_host_up
         )
         roles = RoleLoop(node_id, self._store, self._view)
-        rotation = RotationLoop(self._store, self._env.issuer)
+        rotation = RootRotationLoop(self._store, self._env.issuer)
         schema = SchemaLoop(self._store, self._view, self._view, self._clock)
         self._keys = keys = NetworkKeyLoop(
             self._store, self._clock, self._store.now_ns, partial(token_bytes, SECRET_BYTES)
@@ -388,8 +392,8 @@ class Manager:
             self._store,
             self._clock,
             self._store.now_ns,
-            connect_authority,
-            overlays.until_confirmed,
+            connect_acme,
+            overlays.wait_confirmed,
         )
 
         def close() -> None:
@@ -408,18 +412,18 @@ class Manager:
             "overlays": overlays.run,
             "network keys": keys.run,
             "certificates": certificates.run,
-            **services_loops(
+            **create_service_loops(
                 self._store,
                 self._clock,
                 self._store.now_ns,
-                HttpMeasurements(),
+                HttpMetricsProvider(),
                 self._monitor,
             ),
         }
         return Term(loops, close)
 
-    def _make_app(self) -> ManagerApi:
-        app = ManagerApi(self._consensus, self._client, self._store)
+    def _make_app(self) -> ManagerHttpApi:
+        app = ManagerHttpApi(self._consensus, self._client, self._store)
         app.state.cluster_env = self._env
         app.state.manager_env = ManagerEnv(
             leadership=self._consensus,
@@ -435,27 +439,29 @@ class Manager:
         app.prepare()
         return app
 
-    def _services(self) -> Services:
-        return Services(
+    def _services(self) -> GrpcServices:
+        return GrpcServices(
             raft=RaftService(self._consensus.inbound),
             membership=MembershipService(
                 self._consensus.membership, lambda: self._store.view().schema
             ),
-            control=Control(partial(serve_forwarded, self.app), self._view.own),
-            dispatcher=Dispatcher(
+            control=ManagerControlService(
+                partial(serve_forwarded, self.app), self._view.local_status
+            ),
+            dispatcher=DispatcherService(
                 lambda: self._sessions, lambda: self._dispatch, self._view.leader
             ),
-            overlays=Overlays(
+            overlays=OverlayRpcService(
                 lambda: self._overlays,
                 lambda: self._keys,
                 lambda: self._monitor.reports if self._monitor else None,
                 self._store,
                 self._clock,
             ),
-            authority=Authority(
-                self._env, self._consensus, GrpcLeaderAuthority(lambda: self._standing.credentials)
+            authority=CAService(
+                self._env, self._consensus, GrpcLeaderCA(lambda: self._standing.credentials)
             ),
-            logs=Logs(lambda: self._broker),
+            logs=LogsService(lambda: self._broker),
         )
 
     def _open_channel(self, address: str) -> grpc.aio.Channel:

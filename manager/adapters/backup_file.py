@@ -21,7 +21,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from api.errors import InvalidArgument
-from manager.ports.backups import BackupAbout
+from manager.ports.backups import BackupHeader
 
 PIECE_BYTES = 4 << 20
 _MAGIC = b"skep-backup 1 "
@@ -50,7 +50,7 @@ class BackupFiles:
     """Fulfils `Backups`."""
 
     def seal(
-        self, about: BackupAbout, pieces: Iterable[bytes], known: str = ""
+        self, about: BackupHeader, pieces: Iterable[bytes], known: str = ""
     ) -> tuple[str, Iterator[bytes]]:
         """Return the key in the form for operators, and the bytes of the backup.
 
@@ -58,7 +58,7 @@ class BackupFiles:
         Errors:  BadBackupKey.
         """
         key = parse_key(known) if known else new_key()
-        return key_text(key), seal(about, pieces, key)
+        return format_key(key), seal(about, pieces, key)
 
     def open(self, path: Path, key: str) -> Iterator[bytes]:
         """Yield the pieces of a backup. Errors: BadBackup, BadBackupKey."""
@@ -70,7 +70,7 @@ def new_key() -> bytes:
     return AESGCM.generate_key(bit_length=256)
 
 
-def key_text(key: bytes) -> str:
+def format_key(key: bytes) -> str:
     """Return a backup key in the form for operators."""
     return _KEY_FORM + base64.urlsafe_b64encode(key).rstrip(b"=").decode()
 
@@ -87,7 +87,7 @@ def parse_key(text: str) -> bytes:
     return key
 
 
-def seal(about: BackupAbout, pieces: Iterable[bytes], key: bytes) -> Iterator[bytes]:
+def seal(about: BackupHeader, pieces: Iterable[bytes], key: bytes) -> Iterator[bytes]:
     """Yield the bytes of a backup of the pieces, none larger than `PIECE_BYTES`."""
     prefix = os.urandom(_PREFIX_BYTES)
     about = msgspec.structs.replace(about, NoncePrefix=prefix.hex())
@@ -98,12 +98,6 @@ def seal(about: BackupAbout, pieces: Iterable[bytes], key: bytes) -> Iterator[by
         assert len(piece) <= PIECE_BYTES
         sealed = cipher.encrypt(_nonce(prefix, number, is_last=is_last), piece, head)
         yield struct.pack(">I", len(sealed)) + sealed
-
-
-def read_about(path: Path) -> BackupAbout:
-    """Return a backup's readable header. Errors: BadBackup."""
-    with _open(path) as file:
-        return _read_head(file)[1]
 
 
 def unseal(path: Path, key: bytes) -> Iterator[bytes]:
@@ -129,12 +123,12 @@ def _open(path: Path) -> BinaryIO:
         raise BadBackup(f"{path}: {error.strerror}") from error
 
 
-def _read_head(file: BinaryIO) -> tuple[bytes, BackupAbout]:
+def _read_head(file: BinaryIO) -> tuple[bytes, BackupHeader]:
     head = file.readline(_HEAD_LIMIT)
     if not head.startswith(_MAGIC):
         raise BadBackup("the file is no backup of this format")
     try:
-        about = msgspec.json.decode(head.removeprefix(_MAGIC), type=BackupAbout)
+        about = msgspec.json.decode(head.removeprefix(_MAGIC), type=BackupHeader)
         prefix = bytes.fromhex(about.NoncePrefix)
     except (msgspec.MsgspecError, ValueError) as error:
         raise BadBackup("its first line is damaged") from error

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from manager.ports.cipher import CannotOpen
+from manager.ports.cipher import DecryptionFailed
 from pki.keyring import Keyring
 
 _VERSION = 1
@@ -42,30 +42,30 @@ class RingCipher:
         return head + nonce + self._cipher(number).encrypt(nonce, plain, head + associated)
 
     def open(self, sealed: bytes, associated: bytes) -> bytes:
-        """Return the decrypted bytes. Errors: CannotOpen."""
+        """Return the decrypted bytes. Errors: DecryptionFailed."""
         head, nonce = sealed[: _HEAD.size], sealed[_HEAD.size : _HEAD.size + _NONCE_BYTES]
         try:
             return self._cipher(key_number(sealed)).decrypt(
                 nonce, sealed[_HEAD.size + _NONCE_BYTES :], head + associated
             )
         except InvalidTag:
-            raise CannotOpen from None
+            raise DecryptionFailed from None
 
     def _cipher(self, number: int) -> AESGCM:
         found = self._ciphers.get(number)
         if found is None:
             key = self._ring().data.get(number)
             if key is None:
-                raise CannotOpen
+                raise DecryptionFailed
             found = self._ciphers[number] = AESGCM(key)
         return found
 
 
 def key_number(sealed: bytes) -> int:
-    """Return the number of the data key that encrypted this. Errors: CannotOpen."""
+    """Return the number of the data key that encrypted this. Errors: DecryptionFailed."""
     if len(sealed) < OVERHEAD_BYTES:
-        raise CannotOpen
+        raise DecryptionFailed
     version, number = _HEAD.unpack_from(sealed)
     if version != _VERSION:
-        raise CannotOpen
+        raise DecryptionFailed
     return int(number)

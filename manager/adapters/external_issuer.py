@@ -114,7 +114,7 @@ class CfsslIssuer:
             status, content = await http.request(
                 "POST", url, order, self._timeout_s, self._context()
             )
-        except http.Failed as failure:
+        except http.HttpRequestFailed as failure:
             raise _Refused(str(failure)) from failure
         return _certificate_of(status, content)
 

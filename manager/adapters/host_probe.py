@@ -9,7 +9,7 @@ _PORT = 2377
 _TIMEOUT_S = 1.0
 
 
-async def answers(address: str) -> bool:
+async def is_host_up(address: str) -> bool:
     """Return whether a machine accepts or refuses a connection; a dead one does neither."""
     try:
         async with asyncio.timeout(_TIMEOUT_S):

@@ -17,7 +17,7 @@ from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
 _ANSWER_LIMIT_BYTES = 1 << 20
 
 
-class Failed(Exception):
+class HttpRequestFailed(Exception):
     """There was no valid answer. The message never contains credentials or a path."""
 
 
@@ -56,12 +56,12 @@ async def request(
         ):
             return response.status, await _content(response)
     except TimeoutError as error:
-        raise Failed("no answer in time") from error
+        raise HttpRequestFailed("no answer in time") from error
     except aiohttp.ClientConnectorError as error:
-        raise Failed(str(error)) from error  # names only host and port
+        raise HttpRequestFailed(str(error)) from error  # names only host and port
     except (aiohttp.ClientError, OSError, ValueError) as error:
         # The text of these errors may contain the whole address.
-        raise Failed(_describe(error)) from None
+        raise HttpRequestFailed(_describe(error)) from None
 
 
 def _describe(error: Exception) -> str:
@@ -83,5 +83,5 @@ async def _content(response: aiohttp.ClientResponse) -> bytes:
     async for piece in response.content.iter_any():
         content += piece
         if len(content) > _ANSWER_LIMIT_BYTES:
-            raise Failed(f"its answer is larger than {_ANSWER_LIMIT_BYTES} bytes")
+            raise HttpRequestFailed(f"its answer is larger than {_ANSWER_LIMIT_BYTES} bytes")
     return bytes(content)

@@ -45,10 +45,10 @@ class _Answer(Struct, rename="camel"):
     is_partial: bool = False
 
 
-class HttpMeasurements:
+class HttpMetricsProvider:
     """Fulfils `Measurements`."""
 
-    async def value(
+    async def query(
         self, server: str, query: str, credentials: HttpCredentials = NO_CREDENTIALS
     ) -> float | None:
         """Return the present value of a query."""
@@ -153,6 +153,6 @@ async def _request(
         status, content = await http.request(
             method, url, body, _LIMIT_S, form=form, credentials=credentials
         )
-    except http.Failed as error:
+    except http.HttpRequestFailed as error:
         raise Unavailable(f"{_host(url)}: {error}") from error
     return status, content

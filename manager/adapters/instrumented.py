@@ -6,29 +6,29 @@ import time
 from collections.abc import Callable
 
 from manager.core.raft.messages import EntryId
-from manager.ports.log import Batch, Log, StoredSnapshot
+from manager.ports.log import RaftStorage, StoredSnapshot, WriteBatch
 from manager.ports.outcomes import OutcomeUnknown
 from manager.ports.proposer import Proposer
 
 Observe = Callable[[float], None]
 
 
-class MeasuredLog:
-    """Wraps a `Log`; calls `observe` with the duration of each durable write."""
+class InstrumentedStorage:
+    """Wraps a `RaftStorage`; calls `observe` with the duration of each durable write."""
 
-    def __init__(self, log: Log, observe: Observe) -> None:
+    def __init__(self, log: RaftStorage, observe: Observe) -> None:
         self._log = log
         self._observe = observe
 
-    async def write(self, batch: Batch) -> None:
+    async def write(self, batch: WriteBatch) -> None:
         """Write a batch atomically."""
         began_s = time.perf_counter()
         await self._log.write(batch)
         self._observe(time.perf_counter() - began_s)
 
-    async def stage(self) -> int:
+    async def stage_snapshot(self) -> int:
         """Return a handle for new pieces."""
-        return await self._log.stage()
+        return await self._log.stage_snapshot()
 
     async def write_piece(self, handle: int, number: int, piece: bytes) -> None:
         """Store a piece."""
@@ -38,9 +38,9 @@ class MeasuredLog:
         """Delete the pieces of a handle."""
         await self._log.drop(handle)
 
-    async def keep(self, snapshot: StoredSnapshot) -> bool:
+    async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         """Make staged pieces the snapshot, unless a received one is newer."""
-        return await self._log.keep(snapshot)
+        return await self._log.save_snapshot(snapshot)
 
     async def compact(self, start: EntryId) -> None:
         """Delete the entries up to `start`."""
@@ -59,7 +59,7 @@ class MeasuredLog:
         await self._log.close()
 
 
-class MeasuredProposer:
+class InstrumentedProposer:
     """Wraps a `Proposer`; calls `observe` with each proposal's outcome and duration."""
 
     def __init__(self, proposer: Proposer, observe: Callable[[str, float], None]) -> None:

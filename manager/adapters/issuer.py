@@ -13,7 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from api.cluster_errors import InvalidSpec
 from manager.core.ca.signer import Signer
-from manager.ports.issuer import Root
+from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
     Identity,
     Role,
@@ -47,16 +47,16 @@ class LocalIssuer:
     def __init__(self, now: Callable[[], datetime] = _now) -> None:
         self._now = now
 
-    def new_root(self) -> Root:
+    def new_root(self) -> RootKeyPair:
         """Return a new root, valid for 20 years."""
         key = new_key()
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, ROOT_NAME)])
         now = self._now()
         builder = _authority(name, key.public_key(), now - _BACKDATE, now + _ROOT_LIFE)
         certificate = builder.issuer_name(name).sign(key, hashes.SHA256())
-        return Root(to_pem(certificate).decode(), key_to_pem(key).decode())
+        return RootKeyPair(to_pem(certificate).decode(), key_to_pem(key).decode())
 
-    def checked_root(self, certificate: str, key: str) -> Root:
+    def validate_root(self, certificate: str, key: str) -> RootKeyPair:
         """Return a user's root in normalised form. Errors: InvalidSpec."""
         try:
             found = load_chain(certificate.encode())
@@ -71,9 +71,9 @@ class LocalIssuer:
             raise InvalidSpec("CA certificate expires too soon: it must last for a year at least")
         if key and _signing_key(key).public_key() != root.public_key():
             raise InvalidSpec("the signing CA key is not that of the signing CA certificate")
-        return Root(to_pem(root).decode(), key)
+        return RootKeyPair(to_pem(root).decode(), key)
 
-    def cross_sign(self, new: str, old: Root) -> str:
+    def cross_sign(self, new: str, old: RootKeyPair) -> str:
         """Return a certificate for the new root's name and key, signed by the old root."""
         certificate, signer = (
             load_certificate(new.encode()),
@@ -169,7 +169,7 @@ def _key_identifier(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
         found = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
     except x509.ExtensionNotFound:
         return x509.AuthorityKeyIdentifier.from_issuer_public_key(
-            issuer.public_key()  # type: ignore[arg-type]  # a key that `checked_root` let in
+            issuer.public_key()  # type: ignore[arg-type]  # a key that `validate_root` let in
         )
     return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(found.value)
 

@@ -91,7 +91,7 @@ class Keys:
             raise
         self._rate = FIRST_TRY
 
-    def follow(self, unlock_key: bytes | None) -> bool:
+    def set_unlock_key(self, unlock_key: bytes | None) -> bool:
         """Lock with this key from now on, or not at all (None); return whether this is a change.
 
         A former unlock key must be useless afterwards, so this also creates a new data key. When
@@ -103,11 +103,7 @@ class Keys:
         self._write(self.ring.with_new_key(), unlock_key or new_key(), is_locked=is_locked)
         return True
 
-    def rotate_data_key(self) -> None:
-        """Encrypt with a new data key from now on."""
-        self._write(self.ring.with_new_key(), self._kek, is_locked=self._is_autolocked)
-
-    def forget_before(self, number: int) -> None:
+    def delete_keys_before(self, number: int) -> None:
         """Delete data keys older than this one, which no record on disk uses any more."""
         ring = self.ring.without_before(number)
         if len(ring.data) < len(self.ring.data):

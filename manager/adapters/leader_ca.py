@@ -12,7 +12,7 @@ from protos.skep.v1.ca_pb2_grpc import CAStub
 _TIMEOUT_S = 12.0  # below the nodes' own limit, so that they receive the reason
 
 
-class GrpcLeaderAuthority:
+class GrpcLeaderCA:
     """Fulfils `LeaderAuthority`. Requests are rare, so each opens its own connection."""
 
     def __init__(self, credentials: Callable[[], Credentials]) -> None:

@@ -13,7 +13,7 @@ from api.frames import Stream, pack_frame
 from api.swarm_errors import NoLeader
 from api.types.logs import LogOptions, LogPosition
 from manager.core.logs.selection import Selection
-from manager.loops.log_broker import LogBroker, Passage
+from manager.loops.log_broker import LogBroker, LogChunk
 from process.backoff import Backoff
 from protos.errors import raised_here
 from protos.log_options import positions_from_wire, positions_to_wire, to_wire
@@ -76,7 +76,7 @@ class LeaderLogs:
 
     async def _of_leader(
         self, selection: Selection, options: LogOptions, positions: Mapping[str, LogPosition]
-    ) -> AsyncGenerator[Passage, None]:
+    ) -> AsyncGenerator[LogChunk, None]:
         """Yield the output of the present leader's broker. Errors: NoLeader, Unavailable."""
         broker = self._broker()
         if broker is not None:
@@ -96,4 +96,4 @@ class LeaderLogs:
         async with self._open_channel(address) as channel:
             with raised_here():
                 async for piece in LogsStub(channel).Read(request):
-                    yield Passage(piece.data, positions_from_wire(piece.positions))
+                    yield LogChunk(piece.data, positions_from_wire(piece.positions))

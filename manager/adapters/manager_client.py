@@ -11,8 +11,8 @@ import grpc.aio
 
 from manager.core.member import Member
 from manager.core.store.state import FIRST_SCHEMA
-from manager.ports.leadership import Reply, Request
-from manager.ports.manager_status import OwnStatus
+from manager.ports.leadership import ApiRequest, ApiResponse
+from manager.ports.manager_status import LocalStatus
 from manager.ports.outcomes import NotDone, OutcomeUnknown, Unreachable
 from manager.rpc.membership import from_wire
 from protos.errors import from_status
@@ -47,7 +47,7 @@ class ManagerClient:
             except TimeoutError as error:
                 raise Unreachable(address) from error
 
-    async def forward(self, address: str, request: Request) -> Reply:
+    async def forward(self, address: str, request: ApiRequest) -> ApiResponse:
         """Have the manager at this address serve the request.
 
         Errors:  NotLeader, Unreachable: nothing was done; OutcomeUnknown if the connection broke
@@ -59,9 +59,9 @@ class ManagerClient:
             except grpc.aio.AioRpcError as error:
                 raise _failure(address, error) from error
         headers = tuple((each.name.encode(), each.value.encode()) for each in answer.headers)
-        return Reply(answer.status, headers, answer.body)
+        return ApiResponse(answer.status, headers, answer.body)
 
-    async def status(self, address: str) -> OwnStatus:
+    async def status(self, address: str) -> LocalStatus:
         """Return a manager's own status. Errors: Unreachable."""
         async with self._link(address) as channel:
             try:
@@ -70,7 +70,7 @@ class ManagerClient:
                 )
             except grpc.aio.AioRpcError as error:
                 raise Unreachable(address) from error
-        return OwnStatus(
+        return LocalStatus(
             node_id=found.node_id,
             raft_id=found.raft_id,
             term=found.term,
@@ -140,7 +140,7 @@ def _failure(address: str, error: grpc.aio.AioRpcError) -> NotDone | OutcomeUnkn
     return OutcomeUnknown()
 
 
-def _to_wire(request: Request) -> HttpRequest:
+def _to_wire(request: ApiRequest) -> HttpRequest:
     return HttpRequest(
         method=request.method,
         path=request.path,

@@ -49,11 +49,11 @@ class PrometheusMetrics:
             registry=self._registry,
         )
 
-    def wrote(self, seconds: float) -> None:
+    def observe_write(self, seconds: float) -> None:
         """Record a durable write of the log."""
         self._fsync.observe(seconds)
 
-    def proposed(self, outcome: str, seconds: float) -> None:
+    def observe_proposal(self, outcome: str, seconds: float) -> None:
         """Record the outcome of a proposal (committed, dropped, unknown) and its duration."""
         self._proposals.labels(outcome).inc()
         self._proposal.observe(seconds)

@@ -17,10 +17,10 @@ from msgspec.structs import replace
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import NullPool
 
-from manager.adapters.raft_mark import Mark
-from manager.adapters.raft_records import Records, SnapshotRecord, StateRecord
+from manager.adapters.raft_mark import CommitMark
+from manager.adapters.raft_records import RecordCodec, SnapshotRecord, StateRecord
 from manager.core.raft.messages import Entry, EntryId
-from manager.ports.log import Batch, StoredSnapshot
+from manager.ports.log import StoredSnapshot, WriteBatch
 
 _INSERT_ENTRY = "INSERT INTO log (position, term, kind, payload, checksum) VALUES (?, ?, ?, ?, ?)"
 _UPDATE_STATE = "UPDATE state SET payload = ?, checksum = ? WHERE id = 1"
@@ -51,8 +51,8 @@ class RaftFile:
         self,
         engine: Engine,
         connection: Connection,
-        records: Records,
-        mark: Mark,
+        records: RecordCodec,
+        mark: CommitMark,
         state: StateRecord,
     ) -> None:
         self._engine = engine
@@ -71,7 +71,7 @@ class RaftFile:
         """Whether the write-ahead log is large enough for a checkpoint."""
         return self._unchecked_bytes >= _CHECKPOINT_BYTES
 
-    def write(self, batch: Batch) -> None:
+    def write(self, batch: WriteBatch) -> None:
         """Write a batch in one transaction."""
         if batch.snapshot is None:
             self._write_entries(batch)
@@ -83,7 +83,7 @@ class RaftFile:
             state = self._put_state(_with_hard_state(state, batch))
         self._committed(state)
 
-    def _write_entries(self, batch: Batch) -> None:
+    def _write_entries(self, batch: WriteBatch) -> None:
         """Write a batch without a snapshot.
 
         Every change of the cluster passes here, so it uses SQLite's own driver, which takes a third
@@ -107,7 +107,7 @@ class RaftFile:
             self._writer.exec_driver_sql(_INSERT_PIECE, (handle, number, payload, checksum))
         self._unchecked_bytes += len(payload) + _PAGE_BYTES
 
-    def keep(self, snapshot: StoredSnapshot) -> bool:
+    def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         """Make staged pieces the snapshot; return False if a received one is newer."""
         if snapshot.meta.index < self._state.start_index:
             return False
@@ -264,7 +264,7 @@ class RaftFile:
         self._unchecked_bytes += 2 * _PAGE_BYTES
 
 
-def _with_hard_state(state: StateRecord, batch: Batch) -> StateRecord:
+def _with_hard_state(state: StateRecord, batch: WriteBatch) -> StateRecord:
     return state if batch.hard_state is None else replace(state, hard_state=batch.hard_state)
 
 

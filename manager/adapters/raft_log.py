@@ -19,12 +19,12 @@ import structlog
 from sqlalchemy.exc import SQLAlchemyError
 
 from manager.adapters.raft_file import RaftFile
-from manager.adapters.raft_open import create_file, has_file, open_file, reason
-from manager.adapters.raft_records import Damaged, Records
-from manager.adapters.serial_executor import Lane
+from manager.adapters.raft_open import create_file, has_file, open_file, reason_of
+from manager.adapters.raft_records import CorruptRecord, RecordCodec
+from manager.adapters.serial_executor import SerialExecutor
 from manager.core.raft.messages import EntryId
-from manager.ports.cipher import CannotOpen, Cipher
-from manager.ports.log import Batch, LogDamaged, LogFailed, Stored, StoredSnapshot
+from manager.ports.cipher import Cipher, DecryptionFailed
+from manager.ports.log import LogDamaged, LogFailed, StoredLog, StoredSnapshot, WriteBatch
 from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
@@ -35,10 +35,10 @@ _RESEAL_STEP = 128
 _DROP_STEP = 4
 
 
-class RaftLog:
+class SqliteRaftStorage:
     """Fulfils `Log`; created by `open_log`, ended by `close`."""
 
-    def __init__(self, path: Path, file: RaftFile, lane: Lane, handle: int) -> None:
+    def __init__(self, path: Path, file: RaftFile, lane: SerialExecutor, handle: int) -> None:
         self._path = path
         self._file = file
         self._lane = lane
@@ -48,12 +48,12 @@ class RaftLog:
         self._is_merging = False
         self._is_closed = False
 
-    async def write(self, batch: Batch) -> None:
+    async def write(self, batch: WriteBatch) -> None:
         """Write a batch atomically."""
         await self._run(partial(self._file.write, batch))
         self._checkpoint()
 
-    async def stage(self) -> int:
+    async def stage_snapshot(self) -> int:
         """Return a handle for new pieces."""
         self._next_handle += 1
         return self._next_handle
@@ -68,9 +68,9 @@ class RaftLog:
         while await self._run(partial(self._file.drop, handle, _DROP_STEP)):
             pass
 
-    async def keep(self, snapshot: StoredSnapshot) -> bool:
+    async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         """Make staged pieces the snapshot, unless a received one is newer."""
-        return await self._run(partial(self._file.keep, snapshot))
+        return await self._run(partial(self._file.save_snapshot, snapshot))
 
     async def compact(self, start: EntryId) -> None:
         """Delete entries, some hundred at a time, so that writes of new ones need not wait."""
@@ -96,8 +96,8 @@ class RaftLog:
         loop = asyncio.get_running_loop()
         try:
             return await loop.run_in_executor(self._readers, self._file.read_piece, handle, number)
-        except (Damaged, CannotOpen, SQLAlchemyError) as error:
-            raise LogDamaged(f"the raft log {self._path}: {reason(error)}") from error
+        except (CorruptRecord, DecryptionFailed, SQLAlchemyError) as error:
+            raise LogDamaged(f"the raft log {self._path}: {reason_of(error)}") from error
 
     async def close(self) -> None:
         """Finish the requested writes and close the log."""
@@ -139,8 +139,8 @@ class RaftLog:
             raise self._failure
         try:
             return work()
-        except (SQLAlchemyError, SqliteError, OSError, Damaged, CannotOpen) as error:
-            self._failure = LogFailed(f"the raft log {self._path} failed: {reason(error)}")
+        except (SQLAlchemyError, SqliteError, OSError, CorruptRecord, DecryptionFailed) as error:
+            self._failure = LogFailed(f"the raft log {self._path} failed: {reason_of(error)}")
             raise self._failure from error
 
     def _close(self) -> None:
@@ -154,7 +154,7 @@ async def create_log(path: Path, cipher: Cipher, raft_id: int) -> None:
 
     Errors:  LogDamaged if there is one already, LogFailed if it cannot be written.
     """
-    await finish_in_thread(create_file, path, Records(cipher), raft_id)
+    await finish_in_thread(create_file, path, RecordCodec(cipher), raft_id)
 
 
 async def has_log(path: Path) -> bool:
@@ -165,15 +165,15 @@ async def has_log(path: Path) -> bool:
     return await asyncio.to_thread(has_file, path)
 
 
-async def open_log(path: Path, cipher: Cipher) -> tuple[RaftLog, Stored]:
+async def open_log(path: Path, cipher: Cipher) -> tuple[SqliteRaftStorage, StoredLog]:
     """Open a log and return its content. A missing log is an error, never an empty one.
 
     Errors:  LogDamaged, with the file's name and advice.
     """
-    lane = Lane("raft-log")
+    lane = SerialExecutor("raft-log")
     try:
-        file, stored = await lane.do(partial(open_file, path, Records(cipher)))
+        file, stored = await lane.do(partial(open_file, path, RecordCodec(cipher)))
     except BaseException:
         await asyncio.to_thread(lane.close)
         raise
-    return RaftLog(path, file, lane, stored.snapshot.handle), stored
+    return SqliteRaftStorage(path, file, lane, stored.snapshot.handle), stored

@@ -23,22 +23,22 @@ class MarkDamaged(Exception):
     """The file's content is damaged."""
 
 
-class MarkTaken(Exception):
+class MarkLocked(Exception):
     """Another process uses the file."""
 
 
-class Mark:
+class CommitMark:
     """The number of the last transaction. Locks the file until closed."""
 
     def __init__(self, path: Path) -> None:
-        """Open the file. Errors: MarkTaken, FileNotFoundError, OSError."""
+        """Open the file. Errors: MarkLocked, FileNotFoundError, OSError."""
         self.path = path
         self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
         try:
             fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
             os.close(self._file)
-            raise MarkTaken(path) from error
+            raise MarkLocked(path) from error
 
     def read(self) -> int:
         """Return the number. Errors: MarkDamaged, OSError."""

@@ -15,16 +15,16 @@ from sqlalchemy import Connection, inspect
 from sqlalchemy.exc import SQLAlchemyError
 
 from manager.adapters.raft_file import RaftFile, connect
-from manager.adapters.raft_mark import Mark, MarkDamaged, MarkTaken, create_mark
-from manager.adapters.raft_records import Damaged, Records, StateRecord
-from manager.adapters.raft_tables import METADATA, STATE, NewerSchema, migrate, refuse_newer
+from manager.adapters.raft_mark import CommitMark, MarkDamaged, MarkLocked, create_mark
+from manager.adapters.raft_records import CorruptRecord, RecordCodec, StateRecord
+from manager.adapters.raft_tables import METADATA, STATE, NewerFileVersion, migrate, refuse_newer
 from manager.core.raft.messages import Entry, EntryId
-from manager.ports.cipher import CannotOpen
-from manager.ports.log import LogDamaged, LogFailed, Stored, StoredSnapshot
+from manager.ports.cipher import DecryptionFailed
+from manager.ports.log import LogDamaged, LogFailed, StoredLog, StoredSnapshot
 from process.atomic_files import fsync_paths
 
 
-def create_file(path: Path, records: Records, raft_id: int) -> None:
+def create_file(path: Path, records: RecordCodec, raft_id: int) -> None:
     """Create an empty log for a member, replacing one whose creation was interrupted.
 
     Errors:  LogDamaged if there is one already, LogFailed if it cannot be written.
@@ -47,7 +47,7 @@ def create_file(path: Path, records: Records, raft_id: int) -> None:
             engine.dispose()
         fsync_paths(path.parent)
     except (SQLAlchemyError, OSError) as error:
-        raise LogFailed(f"the raft log {path} cannot be made: {reason(error)}") from error
+        raise LogFailed(f"the raft log {path} cannot be made: {reason_of(error)}") from error
 
 
 def has_file(path: Path) -> bool:
@@ -68,17 +68,17 @@ def has_file(path: Path) -> bool:
         engine.dispose()
 
 
-def open_file(path: Path, records: Records) -> tuple[RaftFile, Stored]:
+def open_file(path: Path, records: RecordCodec) -> tuple[RaftFile, StoredLog]:
     """Open and verify a log; return it with its content, except the snapshot's pieces.
 
     Errors:  LogDamaged; the file is unchanged then.
     """
     with _refusing(path):
         if not path.exists():
-            raise Damaged("is missing")
+            raise CorruptRecord("is missing")
         if not _mark_path(path).exists():
-            raise Damaged(f"lacks its companion {_mark_path(path)}")
-        mark = Mark(_mark_path(path))
+            raise CorruptRecord(f"lacks its companion {_mark_path(path)}")
+        mark = CommitMark(_mark_path(path))
         try:
             state, stored = _verify(path, records, mark)
             return _open(path, records, mark, state), stored
@@ -87,26 +87,26 @@ def open_file(path: Path, records: Records) -> tuple[RaftFile, Stored]:
             raise
 
 
-def reason(error: Exception) -> str:
+def reason_of(error: Exception) -> str:
     """Return the error's reason, in the words of its origin."""
     return str(getattr(error, "orig", None) or error)
 
 
-def _verify(path: Path, records: Records, mark: Mark) -> tuple[StateRecord, Stored]:
+def _verify(path: Path, records: RecordCodec, mark: CommitMark) -> tuple[StateRecord, StoredLog]:
     """Read everything without writing: even the write-ahead log is not merged."""
     engine = connect(path, "ro")
     with engine.connect() as connection:
         verdict = connection.exec_driver_sql("PRAGMA quick_check(1)").scalar_one()
         if verdict != "ok":
-            raise Damaged(f"is damaged ({verdict})")
+            raise CorruptRecord(f"is damaged ({verdict})")
         refuse_newer(connection)
         state, stored = _read(connection, records)
     if state.sequence < mark.read():
-        raise Damaged("has lost records that were acknowledged")
+        raise CorruptRecord("has lost records that were acknowledged")
     return state, stored
 
 
-def _open(path: Path, records: Records, mark: Mark, state: StateRecord) -> RaftFile:
+def _open(path: Path, records: RecordCodec, mark: CommitMark, state: StateRecord) -> RaftFile:
     """Open the file for writing, and delete the pieces of an interrupted snapshot."""
     engine = connect(path, "rw")
     connection = engine.connect()
@@ -122,19 +122,21 @@ def _open(path: Path, records: Records, mark: Mark, state: StateRecord) -> RaftF
         raise
 
 
-def _read(connection: Connection, records: Records) -> tuple[StateRecord, Stored]:
+def _read(connection: Connection, records: RecordCodec) -> tuple[StateRecord, StoredLog]:
     row = connection.exec_driver_sql("SELECT payload, checksum FROM state").one_or_none()
     if row is None:
-        raise Damaged("has no state")
+        raise CorruptRecord("has no state")
     state = records.open_state(*row)
     entries = list(_read_entries(connection, records, state))
     snapshot = _read_snapshot(connection, records, state.snapshot)
     _check(state, entries, snapshot)
     start = EntryId(index=state.start_index, term=state.start_term)
-    return state, Stored(state.raft_id, state.hard_state, start, entries, snapshot)
+    return state, StoredLog(state.raft_id, state.hard_state, start, entries, snapshot)
 
 
-def _read_entries(connection: Connection, records: Records, state: StateRecord) -> Iterator[Entry]:
+def _read_entries(
+    connection: Connection, records: RecordCodec, state: StateRecord
+) -> Iterator[Entry]:
     expected, term = state.start_index + 1, state.start_term
     rows = connection.exec_driver_sql(
         "SELECT position, term, kind, payload, checksum FROM log ORDER BY position"
@@ -142,29 +144,29 @@ def _read_entries(connection: Connection, records: Records, state: StateRecord) 
     for row in rows:
         entry = records.open_entry(*row)
         if entry.index != expected:
-            raise Damaged(f"lacks entry {expected}")
+            raise CorruptRecord(f"lacks entry {expected}")
         if entry.term < term:
-            raise Damaged(f"has entry {entry.index} of term {entry.term} after term {term}")
+            raise CorruptRecord(f"has entry {entry.index} of term {entry.term} after term {term}")
         expected, term = expected + 1, entry.term
         yield entry
     if (expected - 1, term) != (state.last_index, state.last_term):
-        raise Damaged(f"ends at entry {expected - 1} and not at {state.last_index}")
+        raise CorruptRecord(f"ends at entry {expected - 1} and not at {state.last_index}")
 
 
-def _read_snapshot(connection: Connection, records: Records, handle: int) -> StoredSnapshot:
+def _read_snapshot(connection: Connection, records: RecordCodec, handle: int) -> StoredSnapshot:
     if not handle:
         return StoredSnapshot()
     row = connection.exec_driver_sql(
         "SELECT payload, checksum FROM snapshot WHERE handle = ?", (handle,)
     ).one_or_none()
     if row is None:
-        raise Damaged("lacks its snapshot")
+        raise CorruptRecord("lacks its snapshot")
     record = records.open_snapshot(handle, *row)
     found = connection.exec_driver_sql(
         "SELECT count(*) FROM piece WHERE handle = ?", (handle,)
     ).scalar_one()
     if found != record.pieces:
-        raise Damaged(f"has {found} of the {record.pieces} pieces of its snapshot")
+        raise CorruptRecord(f"has {found} of the {record.pieces} pieces of its snapshot")
     return StoredSnapshot(record.meta, record.about, record.pieces, handle)
 
 
@@ -172,18 +174,22 @@ def _check(state: StateRecord, entries: list[Entry], snapshot: StoredSnapshot) -
     """Refuse parts that are intact but contradict one another. Errors: Damaged."""
     index = snapshot.meta.index
     if not state.start_index <= index <= state.last_index:
-        raise Damaged(
+        raise CorruptRecord(
             f"has a snapshot of entry {index}, but entries {state.start_index + 1} to "
             f"{state.last_index}"
         )
     place = index - state.start_index
     term = entries[place - 1].term if place else state.start_term
     if term != snapshot.meta.term:
-        raise Damaged(f"has term {term} at entry {index}, its snapshot {snapshot.meta.term}")
+        raise CorruptRecord(f"has term {term} at entry {index}, its snapshot {snapshot.meta.term}")
     if state.hard_state.commit > state.last_index:
-        raise Damaged(f"has {state.hard_state.commit} committed entries but {state.last_index}")
+        raise CorruptRecord(
+            f"has {state.hard_state.commit} committed entries but {state.last_index}"
+        )
     if state.hard_state.term < state.last_term:
-        raise Damaged(f"has term {state.hard_state.term} but entries of term {state.last_term}")
+        raise CorruptRecord(
+            f"has term {state.hard_state.term} but entries of term {state.last_term}"
+        )
 
 
 @contextmanager
@@ -191,23 +197,23 @@ def _refusing(path: Path) -> Iterator[None]:
     """Convert errors into one that names the file and gives advice."""
     try:
         yield
-    except MarkTaken as error:
+    except MarkLocked as error:
         raise LogDamaged(f"the raft log {path} is in use by another process") from error
     except MarkDamaged as error:
         raise _refused(path, f"has a damaged companion {_mark_path(path)}") from error
-    except NewerSchema as error:
+    except NewerFileVersion as error:
         raise LogDamaged(f"the raft log {path} is of a newer release: {error}") from error
-    except CannotOpen as error:
+    except DecryptionFailed as error:
         raise LogDamaged(
             f"the raft log {path} was encrypted with a key that this manager does not have: "
             "restore the keys that belong to it"
         ) from error
     except msgspec.DecodeError as error:
         raise _refused(path, f"holds what this release cannot read ({error})") from error
-    except Damaged as error:
+    except CorruptRecord as error:
         raise _refused(path, str(error)) from error
     except (SQLAlchemyError, OSError) as error:
-        raise _refused(path, f"cannot be read ({reason(error)})") from error
+        raise _refused(path, f"cannot be read ({reason_of(error)})") from error
 
 
 def _refused(path: Path, what: str) -> LogDamaged:

@@ -22,7 +22,7 @@ _STATE_PLACE = b"state"
 _KEY_LENGTH = struct.Struct(">H")
 
 
-class Damaged(Exception):
+class CorruptRecord(Exception):
     """A record is damaged."""
 
 
@@ -58,7 +58,7 @@ _snapshot_decoder = msgspec.msgpack.Decoder(SnapshotRecord)
 _encoder = msgspec.msgpack.Encoder()
 
 
-class Records:
+class RecordCodec:
     """Encrypts and decrypts the records of one file."""
 
     def __init__(self, cipher: Cipher) -> None:
@@ -86,7 +86,7 @@ class Records:
             place = _ENTRY_PLACE.pack(b"e", index, term, kind)
             entry_kind = EntryKind(kind)
         except (struct.error, ValueError, TypeError) as error:
-            raise Damaged(f"{what} is damaged") from error
+            raise CorruptRecord(f"{what} is damaged") from error
         plain = self._open(payload, checksum, place, what)
         end = _KEY_LENGTH.size + _KEY_LENGTH.unpack_from(plain)[0]
         return Entry(
@@ -121,5 +121,5 @@ class Records:
 
     def _open(self, payload: bytes, checksum: int, place: bytes, what: str) -> bytes:
         if not isinstance(payload, bytes) or checksum != zlib.crc32(payload, zlib.crc32(place)):
-            raise Damaged(f"{what} is damaged")
+            raise CorruptRecord(f"{what} is damaged")
         return self._cipher.open(payload, place)

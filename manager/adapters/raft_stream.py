@@ -76,7 +76,7 @@ class Outbox:
         self._changed.clear()
 
 
-async def pour(outbox: Outbox, stub: RaftStub, greeting: Greeting) -> NoReturn:
+async def stream_messages(outbox: Outbox, stub: RaftStub, greeting: Greeting) -> NoReturn:
     """Send the queued messages until the stream ends.
 
     Errors:  AioRpcError with the stream's status, StreamEnded, TimeoutError. Messages already taken

@@ -62,7 +62,7 @@ PIECE = Table(
 )
 
 
-class NewerSchema(Exception):
+class NewerFileVersion(Exception):
     """A newer release wrote the file."""
 
     def __init__(self, version: int, known: int) -> None:
@@ -79,10 +79,10 @@ STEPS: Sequence[Callable[[Connection], None]] = (_first_tables,)
 
 
 def refuse_newer(connection: Connection) -> None:
-    """Check that this release can read the file. Errors: NewerSchema."""
+    """Check that this release can read the file. Errors: NewerFileVersion."""
     version = connection.execute(select(SCHEMA.c.version)).scalar_one()
     if version > len(STEPS):
-        raise NewerSchema(version, len(STEPS))
+        raise NewerFileVersion(version, len(STEPS))
 
 
 def migrate(connection: Connection) -> None:

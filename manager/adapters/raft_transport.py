@@ -10,9 +10,9 @@ from collections.abc import AsyncIterator, Callable, Mapping
 import grpc.aio
 import structlog
 
-from manager.adapters.raft_stream import Outbox, StreamEnded, pour, write
+from manager.adapters.raft_stream import Outbox, StreamEnded, stream_messages, write
 from manager.core.raft.messages import Message
-from manager.ports.transport import MemberRemoved, PeerEvents, SnapshotNotSent
+from manager.ports.transport import MemberRemoved, SnapshotNotSent, TransportEvents
 from manager.rpc.raft_wire import to_wire
 from process.backoff import Backoff
 from protos.errors import from_status
@@ -29,7 +29,7 @@ _PIECE_LIMIT_S = 15.0
 _STORE_LIMIT_S = 60.0
 
 
-class GrpcPeers:
+class GrpcRaftTransport:
     """Fulfils `Peers`. Each connection uses the credentials of the time when it is opened."""
 
     def __init__(self, raft_id: int, address: str, open_channel: OpenChannel) -> None:
@@ -39,18 +39,18 @@ class GrpcPeers:
         self._outboxes: dict[int, Outbox] = {}
         self._carriers: dict[int, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
-        self._events: PeerEvents | None = None
+        self._events: TransportEvents | None = None
 
-    def update(self, addresses: Mapping[int, str]) -> None:
+    def set_addresses(self, addresses: Mapping[int, str]) -> None:
         """Set the members' addresses; forget all other members."""
         for raft_id in set(self._outboxes) - set(addresses):
             del self._outboxes[raft_id]
             if carrier := self._carriers.pop(raft_id, None):
                 carrier.cancel()
         for raft_id, address in addresses.items():
-            self.hint(raft_id, address)
+            self.set_address(raft_id, address)
 
-    def hint(self, raft_id: int, address: str) -> None:
+    def set_address(self, raft_id: int, address: str) -> None:
         """Set the address of one member."""
         if raft_id == self._raft_id:
             return
@@ -82,7 +82,7 @@ class GrpcPeers:
         finally:
             await channel.close(None)
 
-    async def run(self, events: PeerEvents) -> None:
+    async def run(self, events: TransportEvents) -> None:
         """Send messages until cancelled."""
         self._events = events
         try:
@@ -113,7 +113,7 @@ class GrpcPeers:
             address, channel = outbox.address, self._open_channel(outbox.address)
             began_s = time.monotonic()
             try:
-                await pour(outbox, RaftStub(channel), self._greeting(outbox.raft_id))
+                await stream_messages(outbox, RaftStub(channel), self._greeting(outbox.raft_id))
             except (grpc.aio.AioRpcError, StreamEnded, TimeoutError) as error:
                 # A stream that ends at once may have been refused, so it counts as a failure.
                 has_lasted = time.monotonic() - began_s > _LASTING_S

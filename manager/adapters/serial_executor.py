@@ -11,7 +11,7 @@ from typing import TypeVar
 _T = TypeVar("_T")
 
 
-class Lane:
+class SerialExecutor:
     """Runs jobs in one thread.
 
     asyncio's executor takes twice the time, on every write of the cluster.

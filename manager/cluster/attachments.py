@@ -26,7 +26,7 @@ from process.times import to_api_time
 
 _LIMIT_S = 10.0
 
-Kept = tuple[str, str]
+AttachmentKey = tuple[str, str]
 """A container's id and a network's."""
 
 
@@ -41,7 +41,7 @@ class NotAttachable(Forbidden):
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class AttachmentRequest:
     """A request for a place on a network: its name or id, DNS names, optional bare addresses."""
 
     network: str
@@ -50,7 +50,7 @@ class Wish:
 
 
 async def attach(
-    store: Store, clock: Clock, node_id: str, container_id: str, wish: Wish
+    store: Store, clock: Clock, node_id: str, container_id: str, wish: AttachmentRequest
 ) -> tuple[Network, list[str]]:
     """Return the network and the container's addresses on it, in CIDR form.
 
@@ -93,7 +93,7 @@ async def attach(
             await anext(changes)
 
 
-async def keep(store: Store, node_id: str, kept: Collection[Kept]) -> None:
+async def prune_attachments(store: Store, node_id: str, kept: Collection[AttachmentKey]) -> None:
     """Delete a node's attachments except these."""
 
     def change(tx: Transaction) -> None:
@@ -134,7 +134,7 @@ def _remove(tx: Transaction, task_id: str) -> None:
         tx.tasks.remove(task_id)
 
 
-def _find(tasks: Rows[Task], node_id: str, wanted: Kept) -> Task | None:
+def _find(tasks: Rows[Task], node_id: str, wanted: AttachmentKey) -> Task | None:
     for task in tasks.by(node=node_id):
         spec = task.spec.NetworkAttachmentSpec
         is_for_it = spec is not None and spec.ContainerID == wanted[0]
@@ -149,7 +149,7 @@ def _task(
     node_id: str,
     container_id: str,
     network_id: str,
-    wish: Wish,
+    wish: AttachmentRequest,
 ) -> Task:
     return Task(
         id=task_id,

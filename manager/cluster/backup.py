@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 from datetime import UTC, datetime
 
 from manager.cluster.manager_env import ManagerEnv
-from manager.ports.backups import BackupAbout
+from manager.ports.backups import BackupHeader
 
 
 async def back_up(env: ManagerEnv, known_key: str = "") -> tuple[str, AsyncIterator[bytes]]:
@@ -19,8 +19,8 @@ async def back_up(env: ManagerEnv, known_key: str = "") -> tuple[str, AsyncItera
     """
     await env.leadership.read_barrier()
     view = env.store.view()
-    pieces = env.store.dump()
-    about = BackupAbout(
+    pieces = env.store.snapshot()
+    about = BackupHeader(
         ClusterID=next((each.id for each in view.clusters), ""),
         Index=view.version,
         CreatedAt=datetime.now(UTC).isoformat(timespec="seconds"),

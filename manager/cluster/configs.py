@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.types.configs import Config as Shown
 from api.types.configs import ConfigSpec
 from api.types.objects import ObjectVersion
-from manager.cluster.secrets_and_configs import Kind
+from manager.cluster.secrets_and_configs import ContentKind
 from manager.core.objects.config import Config
 from manager.core.store.tables import CONFIGS
 from manager.core.validate.secrets import check_config_spec
@@ -22,7 +22,7 @@ def _to_api(config: Config) -> Shown:
     )
 
 
-CONFIG = Kind(
+CONFIG = ContentKind(
     table=CONFIGS,
     spec=ConfigSpec,
     make=lambda object_id, spec: Config(id=object_id, spec=spec),

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.ports.issuer import ExternalIssuer, Issuer
-from manager.ports.logs import TaskLogs
-from manager.ports.members import Members
+from manager.ports.logs import ClusterLogs
+from manager.ports.members import RaftMembers
 from manager.ports.store import Store
 
 
@@ -16,15 +16,15 @@ from manager.ports.store import Store
 class ClusterEnv:
     """The replicated state and the managers; `node_id` is this manager's own node.
 
-    `note_key_shown` is called before a client is shown the unlock key.
+    `on_unlock_key_shown` is called before a client is shown the unlock key.
     `rollout_monitor` returns None unless this manager leads.
     """
 
     node_id: str
     store: Store
-    members: Members
+    members: RaftMembers
     issuer: Issuer
     external_issuer: ExternalIssuer
-    logs: TaskLogs
-    note_key_shown: Callable[[], None]
+    logs: ClusterLogs
+    on_unlock_key_shown: Callable[[], None]
     rollout_monitor: Callable[[], RolloutMonitor | None] = lambda: None

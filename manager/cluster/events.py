@@ -33,11 +33,11 @@ async def stream_events(env: ManagerEnv) -> AsyncIterator[bytes]:
         started_ns = env.clock.now_ns()
         await _catch_up(env)
         # A manager that restarts or joins applies old entries, whose events were published before.
-        backlog = [event for events in iter(changes.take, []) for event in events]
+        backlog = [event for events in iter(changes.poll, []) for event in events]
         yield b"\n" + _encode(env, [e for e in backlog if e.object.meta.updated_ns >= started_ns])
         while True:
             together = await anext(changes)
-            while more := changes.take():
+            while more := changes.poll():
                 together += more
             yield _encode(env, together)
             await env.clock.sleep(_PAUSE_S)

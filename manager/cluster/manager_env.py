@@ -6,19 +6,19 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Protocol
 
-from manager.ports.backups import Backups
+from manager.ports.backups import BackupCodec
 from manager.ports.leadership import Leadership
-from manager.ports.manager_status import Statuses
-from manager.ports.members import Members
+from manager.ports.manager_status import StatusSource
+from manager.ports.members import RaftMembers
 from manager.ports.metrics import Metrics
 from manager.ports.store import Store
 from process.clock import Clock
 
 
-class Dumping(Store, Protocol):
+class SnapshottableStore(Store, Protocol):
     """A store that can dump its state."""
 
-    def dump(self) -> Iterator[bytes]:
+    def snapshot(self) -> Iterator[bytes]:
         """Return the present state in pieces; they may be read in another thread."""
         ...
 
@@ -28,9 +28,9 @@ class ManagerEnv:
     """One manager, and its view of the others."""
 
     leadership: Leadership
-    members: Members
-    statuses: Statuses
-    store: Dumping
-    backups: Backups
+    members: RaftMembers
+    statuses: StatusSource
+    store: SnapshottableStore
+    backups: BackupCodec
     metrics: Metrics
     clock: Clock

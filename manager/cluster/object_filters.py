@@ -22,24 +22,24 @@ class NameFilters:
         self._ids = filters.get("id", ())
         self._prefixes = filters.get("name", ())
         self._names = frozenset(filters.get("names", ()))
-        self._labels = labels_wanted(filters.get("label", ()))
+        self._labels = parse_label_filters(filters.get("label", ()))
 
-    def fits(self, object_id: str, name: str, labels: Mapping[str, str]) -> bool:
+    def matches(self, object_id: str, name: str, labels: Mapping[str, str]) -> bool:
         """Return whether an object matches."""
         return (
-            starts(object_id, self._ids)
-            and starts(name, self._prefixes)
+            has_prefix(object_id, self._ids)
+            and has_prefix(name, self._prefixes)
             and (not self._names or name in self._names)
             and has_labels(labels, self._labels)
         )
 
 
-def starts(text: str, prefixes: tuple[str, ...]) -> bool:
+def has_prefix(text: str, prefixes: tuple[str, ...]) -> bool:
     """Return whether a text starts with one of the prefixes; without prefixes, every text does."""
     return not prefixes or text.startswith(prefixes)
 
 
-def labels_wanted(texts: Iterable[str]) -> dict[str, str]:
+def parse_label_filters(texts: Iterable[str]) -> dict[str, str]:
     """Return `key` and `key=value` filters as a map; "" means any value."""
     return {key: value for key, _, value in (text.partition("=") for text in texts)}
 

@@ -12,8 +12,13 @@ from api.types.contents import Rotated
 from api.types.services import ServiceSpec, UpdateState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
-from manager.cluster.secrets_and_configs import Kind, T, check_https_content, older_version_ids
-from manager.cluster.services.update import next_spec_version, updated
+from manager.cluster.secrets_and_configs import (
+    ContentKind,
+    T,
+    check_https_content,
+    older_version_ids,
+)
+from manager.cluster.services.update import next_spec_version, with_new_spec
 from manager.core.content_names import VERSION_OF, name_in_references, old_name
 from manager.core.content_references import content_ids, with_versions
 from manager.core.objects.rollout import Rollout
@@ -30,7 +35,7 @@ _UNFINISHED = (UpdateState.UPDATING, UpdateState.PAUSED)
 
 async def rotate_contents(
     env: ClusterEnv,
-    kind: Kind[T],
+    kind: ContentKind[T],
     ref: str,
     data: bytes,
     author: str,
@@ -68,7 +73,7 @@ async def rotate_contents(
 
 
 def _store_version(
-    tx: Transaction, kind: Kind[T], ref: str, data: bytes, labels: Mapping[str, str] | None
+    tx: Transaction, kind: ContentKind[T], ref: str, data: bytes, labels: Mapping[str, str] | None
 ) -> tuple[T, bool]:
     """Return the newest version, and whether it was created. `ref` may name any version."""
     rows = tx.rows(kind.table)
@@ -112,7 +117,9 @@ def _rotate_service(
         _rotate_both_sides(tx, service, rollout, new_ids)
         return
     # A job keeps its run: repeating a migration or a restore could destroy data.
-    after = replace(updated(service, _rotated(service.spec, new_ids), tx.now_ns), job=service.job)
+    after = replace(
+        with_new_spec(service, _rotated(service.spec, new_ids), tx.now_ns), job=service.job
+    )
     status = service.update_status
     if rollout is None and status is not None and status.State in _UNFINISHED:
         after = _keep_way_back(service, after, new_ids)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from api.types.objects import ObjectVersion
 from api.types.secrets import Secret as Shown
 from api.types.secrets import SecretSpec
-from manager.cluster.secrets_and_configs import Kind
+from manager.cluster.secrets_and_configs import ContentKind
 from manager.core.objects.secret import Secret
 from manager.core.store.tables import SECRETS
 from manager.core.validate.secrets import check_secret_spec
@@ -24,7 +24,7 @@ def _to_api(secret: Secret) -> Shown:
     )
 
 
-SECRET = Kind(
+SECRET = ContentKind(
     table=SECRETS,
     spec=SecretSpec,
     make=lambda object_id, spec: Secret(id=object_id, spec=spec),

@@ -36,7 +36,7 @@ Spec: TypeAlias = SecretSpec | ConfigSpec
 
 
 @dataclass(frozen=True, slots=True)
-class Kind(Generic[T]):
+class ContentKind(Generic[T]):
     """Secrets or configs.
 
     make:      returns a new object with an id and a spec.
@@ -53,7 +53,7 @@ class Kind(Generic[T]):
     is_hidden: Callable[[T], bool]
 
 
-async def create_contents(env: ClusterEnv, kind: Kind[T], spec: Spec) -> IDResponse:
+async def create_contents(env: ClusterEnv, kind: ContentKind[T], spec: Spec) -> IDResponse:
     """Create a secret or config. Errors: InvalidSpec, the kind's NameConflict."""
     kind.check(spec)
     made = kind.make(new_object_id(), spec)
@@ -70,23 +70,25 @@ def check_https_content(tx: Transaction, stored: Secret | Config) -> tuple[list[
     return check_certificate_secret(tx, stored) if isinstance(stored, Secret) else ([], [])
 
 
-async def list_contents(env: ClusterEnv, kind: Kind[T], filters: Filters) -> list[ClusterObject]:
+async def list_contents(
+    env: ClusterEnv, kind: ContentKind[T], filters: Filters
+) -> list[ClusterObject]:
     """Return the matching objects. Errors: InvalidFilter."""
     wanted = NameFilters(filters)
     return [
         kind.to_api(each)
         for each in env.store.view().rows(kind.table)
-        if not kind.is_hidden(each) and wanted.fits(each.id, each.spec.Name, each.spec.Labels)
+        if not kind.is_hidden(each) and wanted.matches(each.id, each.spec.Name, each.spec.Labels)
     ]
 
 
-async def inspect_contents(env: ClusterEnv, kind: Kind[T], ref: str) -> ClusterObject:
+async def inspect_contents(env: ClusterEnv, kind: ContentKind[T], ref: str) -> ClusterObject:
     """Return an object. Errors: the kind's NotFound, AmbiguousRef."""
     return kind.to_api(resolve(kind.table, env.store.view().rows(kind.table), ref))
 
 
 async def update_contents(
-    env: ClusterEnv, kind: Kind[T], ref: str, version: int, spec: Spec
+    env: ClusterEnv, kind: ContentKind[T], ref: str, version: int, spec: Spec
 ) -> None:
     """Replace an object's labels.
 
@@ -108,7 +110,7 @@ async def update_contents(
     await env.store.update(change)
 
 
-async def remove_contents(env: ClusterEnv, kind: Kind[T], ref: str) -> None:
+async def remove_contents(env: ClusterEnv, kind: ContentKind[T], ref: str) -> None:
     """Remove an object that no service, label, running task or unfinished update needs.
 
     The newest version also stays while an older one is in use: it has the name that the services
@@ -130,7 +132,7 @@ async def remove_contents(env: ClusterEnv, kind: Kind[T], ref: str) -> None:
     await env.store.update(change)
 
 
-def older_version_ids(tx: Transaction, kind: Kind[T], name: str) -> list[str]:
+def older_version_ids(tx: Transaction, kind: ContentKind[T], name: str) -> list[str]:
     """Return the ids of the versions of a secret or config that rotations have replaced."""
     return [version.id for version in tx.rows(kind.table).by(label=f"{VERSION_OF}={name}")]
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.errors import SkepError
 from manager.cluster.manager_env import ManagerEnv
 from manager.core.member import Member
-from manager.ports.manager_status import OwnStatus
+from manager.ports.manager_status import LocalStatus
 
 
 class MemberStatus(Struct, frozen=True, kw_only=True):
@@ -53,13 +53,15 @@ class ClusterStatus(Struct, frozen=True, kw_only=True):
 
 async def cluster_status(env: ManagerEnv) -> ClusterStatus:
     """Return the status of all managers, each from its own answer. Silent ones take two seconds."""
-    members = await env.members.seen()
-    own = env.statuses.own()
+    members = await env.members.list_from_leader()
+    own = env.statuses.local_status()
     answers = await asyncio.gather(*(_ask(env, member, own) for member in members))
-    newest = max((each.commit_index for each in answers if isinstance(each, OwnStatus)), default=0)
+    newest = max(
+        (each.commit_index for each in answers if isinstance(each, LocalStatus)), default=0
+    )
     leader = next((each.node_id for each in members if each.raft_id == own.leader), "")
     voters = [
-        isinstance(answer, OwnStatus)
+        isinstance(answer, LocalStatus)
         for member, answer in zip(members, answers, strict=True)
         if not member.is_learner
     ]
@@ -77,17 +79,17 @@ async def cluster_status(env: ManagerEnv) -> ClusterStatus:
     )
 
 
-async def _ask(env: ManagerEnv, member: Member, own: OwnStatus) -> OwnStatus | SkepError:
+async def _ask(env: ManagerEnv, member: Member, own: LocalStatus) -> LocalStatus | SkepError:
     if member.raft_id == own.raft_id:
         return own
     try:
-        return await env.statuses.of(member.address)
+        return await env.statuses.remote_status(member.address)
     except SkepError as error:
         return error
 
 
 def _describe(
-    env: ManagerEnv, member: Member, answer: OwnStatus | SkepError, newest: int, leader: str
+    env: ManagerEnv, member: Member, answer: LocalStatus | SkepError, newest: int, leader: str
 ) -> MemberStatus:
     node = env.store.view().nodes.get(member.node_id)
     shown = MemberStatus(
@@ -97,7 +99,7 @@ def _describe(
         RaftID=member.raft_id,
         IsLeader=member.node_id == leader,
         IsVoter=not member.is_learner,
-        IsReachable=isinstance(answer, OwnStatus),
+        IsReachable=isinstance(answer, LocalStatus),
     )
     if isinstance(answer, SkepError):
         return replace(shown, Error=answer.message)

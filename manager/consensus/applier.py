@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-from manager.consensus.barriers import Barriers
-from manager.consensus.proposals import Proposals
+from manager.consensus.barriers import ReadBarriers
+from manager.consensus.proposals import PendingProposals
 from manager.consensus.roster import Roster
 from manager.core.raft.messages import (
     ConfChange,
@@ -28,8 +28,8 @@ class Applier:
     def __init__(
         self,
         machine: StateMachine,
-        proposals: Proposals,
-        barriers: Barriers,
+        proposals: PendingProposals,
+        barriers: ReadBarriers,
         switch: Callable[[ConfChange], ConfState],
         deliver: Callable[[Message], None],
         on_roster: Callable[[Roster], None],

@@ -14,7 +14,7 @@ from manager.core.raft.ready import ReadState
 _Waiter = asyncio.Future[None]
 
 
-class Barriers:
+class ReadBarriers:
     """Readers that wait for an index to be known, then for it to be applied.
 
     A reader joins the next round, never the one on its way: that one may have been confirmed

@@ -7,7 +7,13 @@ from collections.abc import Iterable
 import structlog
 
 from api.errors import Conflict
-from manager.consensus.roster import Roster, Seat, decode_roster, encode_roster, encode_seats
+from manager.consensus.roster import (
+    MemberAddress,
+    Roster,
+    decode_roster,
+    encode_members,
+    encode_roster,
+)
 from manager.core.raft.bootstrap import first_entries
 from manager.core.raft.members import Members, change, from_conf_state
 from manager.core.raft.messages import (
@@ -22,43 +28,43 @@ from manager.core.raft.messages import (
     decode_change,
     encode_change,
 )
-from manager.ports.log import Batch, Log, Stored, StoredSnapshot
+from manager.ports.log import RaftStorage, StoredLog, StoredSnapshot, WriteBatch
 
 log = structlog.get_logger(__name__)
 
 _FIRST_TERM = 1
 
 
-async def begin_cluster(log_: Log, stored: Stored, seat: Seat) -> None:
+async def bootstrap_cluster(log_: RaftStorage, stored: StoredLog, seat: MemberAddress) -> None:
     """Write the first entries of a new cluster into an empty log."""
     _refuse_used(stored)
-    state, entries = first_entries({stored.raft_id: encode_seats({stored.raft_id: seat})})
-    await log_.write(Batch(entries, state))
+    state, entries = first_entries({stored.raft_id: encode_members({stored.raft_id: seat})})
+    await log_.write(WriteBatch(entries, state))
 
 
-async def begin_with_dump(
-    log_: Log, stored: Stored, seat: Seat, pieces: Iterable[bytes], index: int
+async def bootstrap_from_snapshot(
+    log_: RaftStorage, stored: StoredLog, seat: MemberAddress, pieces: Iterable[bytes], index: int
 ) -> None:
     """Write the first entries of a new cluster that starts from a dump into an empty log.
 
     index:  the last index that the dump contains; the log continues from there, so versions rise.
     """
     _refuse_used(stored)
-    handle, count = await log_.stage(), 0
+    handle, count = await log_.stage_snapshot(), 0
     for piece in pieces:
         await log_.write_piece(handle, count, piece)
         count += 1
     snapshot = StoredSnapshot(
         meta=SnapshotMeta(index=index, term=_FIRST_TERM, conf=ConfState(voters=(stored.raft_id,))),
-        about=encode_roster(Roster(seats={stored.raft_id: seat})),
+        about=encode_roster(Roster(members={stored.raft_id: seat})),
         pieces=count,
         handle=handle,
     )
     state = HardState(term=_FIRST_TERM, vote=stored.raft_id, commit=index)
-    await log_.write(Batch(hard_state=state, snapshot=snapshot))
+    await log_.write(WriteBatch(hard_state=state, snapshot=snapshot))
 
 
-async def force_new_cluster(log_: Log, stored: Stored, seat: Seat) -> None:
+async def force_new_cluster(log_: RaftStorage, stored: StoredLog, seat: MemberAddress) -> None:
     """Make this member the only one, and keep all entries of its log.
 
     Call this before consensus is created, and read the log again afterwards. Entries that were not
@@ -77,11 +83,11 @@ async def force_new_cluster(log_: Log, stored: Stored, seat: Seat) -> None:
             Entry(term=term, index=index, kind=EntryKind.CHANGE, data=encode_change(wanted))
         )
     state = HardState(term=term, vote=stored.raft_id, commit=index)
-    await log_.write(Batch(entries, state))
+    await log_.write(WriteBatch(entries, state))
     log.warning("raft.new_cluster_forced", raft_id=stored.raft_id, term=term, index=index)
 
 
-def _takeover(stored: Stored, seat: Seat) -> list[ConfChange]:
+def _takeover(stored: StoredLog, seat: MemberAddress) -> list[ConfChange]:
     """Return the changes that lead from the log's membership to this member alone."""
     me = stored.raft_id
     members, roster = _membership(stored)
@@ -89,13 +95,13 @@ def _takeover(stored: Stored, seat: Seat) -> list[ConfChange]:
     if members.is_joint():
         changes.append(ConfChange())
         members = change(members, changes[-1])
-    changes.append(_change(ChangeKind.ADD_VOTER, me, encode_seats({me: seat})))
-    others = (members.everyone() | set(roster.seats)) - {me}
+    changes.append(_change(ChangeKind.ADD_VOTER, me, encode_members({me: seat})))
+    others = (members.everyone() | set(roster.members)) - {me}
     changes.extend(_change(ChangeKind.REMOVE, other) for other in sorted(others))
     return changes
 
 
-def _membership(stored: Stored) -> tuple[Members, Roster]:
+def _membership(stored: StoredLog) -> tuple[Members, Roster]:
     """Return the membership once every change in the log is applied."""
     members = from_conf_state(stored.snapshot.meta.conf)
     roster = decode_roster(stored.snapshot.about)
@@ -110,6 +116,6 @@ def _change(kind: ChangeKind, raft_id: int, context: bytes = b"") -> ConfChange:
     return ConfChange(changes=(ConfChangeSingle(kind=kind, id=raft_id),), context=context)
 
 
-def _refuse_used(stored: Stored) -> None:
+def _refuse_used(stored: StoredLog) -> None:
     if not stored.is_empty:
         raise Conflict("this manager's log is not empty: it cannot begin a cluster")

@@ -11,33 +11,33 @@ _LEAST_BYTES: Final = 4096  # smaller entries gain little
 _LEVEL: Final = 1
 
 
-class PackedEntry(Entry, frozen=True, gc=False):
+class CompressedEntry(Entry, frozen=True, gc=False):
     """An entry with compressed data; size_bytes is its uncompressed length."""
 
     size_bytes: int = 0
 
 
-def pack(entry: Entry) -> Entry:
+def compress(entry: Entry) -> Entry:
     """Return an entry compressed, or unchanged if that saves nothing."""
-    if isinstance(entry, PackedEntry) or len(entry.data) < _LEAST_BYTES:
+    if isinstance(entry, CompressedEntry) or len(entry.data) < _LEAST_BYTES:
         return entry
     data = zlib.compress(entry.data, _LEVEL)
-    return PackedEntry(entry.term, entry.index, entry.kind, data, entry.key, len(entry.data))
+    return CompressedEntry(entry.term, entry.index, entry.kind, data, entry.key, len(entry.data))
 
 
-def unpack(entry: Entry) -> Entry:
+def decompress(entry: Entry) -> Entry:
     """Return an entry with its data uncompressed."""
-    if not isinstance(entry, PackedEntry):
+    if not isinstance(entry, CompressedEntry):
         return entry
     return Entry(entry.term, entry.index, entry.kind, zlib.decompress(entry.data), entry.key)
 
 
 def data_bytes(entry: Entry) -> int:
     """Return the uncompressed length of an entry's data."""
-    return entry.size_bytes if isinstance(entry, PackedEntry) else len(entry.data)
+    return entry.size_bytes if isinstance(entry, CompressedEntry) else len(entry.data)
 
 
-def unpack_within(entries: list[Entry], max_bytes: int) -> list[Entry]:
+def decompress_within(entries: list[Entry], max_bytes: int) -> list[Entry]:
     """Return the longest prefix within max_bytes, unpacked, but at least one if there is one."""
     size, count = 0, 0
     for entry in entries:
@@ -45,4 +45,4 @@ def unpack_within(entries: list[Entry], max_bytes: int) -> list[Entry]:
         if size > max_bytes and count:
             break
         count += 1
-    return [unpack(entry) for entry in entries[:count]]
+    return [decompress(entry) for entry in entries[:count]]

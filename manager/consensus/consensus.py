@@ -8,28 +8,28 @@ from collections.abc import AsyncIterator, Callable, Iterator
 import structlog
 
 from manager.consensus.applier import Applier
-from manager.consensus.barriers import Barriers
-from manager.consensus.driver import Driver
+from manager.consensus.barriers import ReadBarriers
+from manager.consensus.driver import RaftDriver
 from manager.consensus.inbound import Inbound
-from manager.consensus.leadership import Lead, LeadershipNews
-from manager.consensus.log_cache import Mirror
-from manager.consensus.membership import Membership
-from manager.consensus.proposals import Proposals
-from manager.consensus.roster import Roster, Seat, decode_roster
-from manager.consensus.settings import Settings
-from manager.consensus.snapshots import Dumps
+from manager.consensus.leadership import LeaderState, LeaderTracker
+from manager.consensus.log_cache import LogCache
+from manager.consensus.membership import MembershipManager
+from manager.consensus.proposals import PendingProposals
+from manager.consensus.roster import MemberAddress, Roster, decode_roster
+from manager.consensus.settings import ConsensusSettings
+from manager.consensus.snapshots import Snapshots
 from manager.consensus.status import ConsensusStatus
-from manager.consensus.writer import Writer
+from manager.consensus.writer import LogWriter
 from manager.core.raft.config import Config
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.messages import Message, MessageKind, Snapshot, SnapshotMeta
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
 from manager.core.raft.status import Role
-from manager.ports.log import Log, Stored, StoredSnapshot
+from manager.ports.log import RaftStorage, StoredLog, StoredSnapshot
 from manager.ports.outcomes import NotDone, NotLeader
 from manager.ports.state_machine import StateMachine
-from manager.ports.transport import Peers, SnapshotNotSent
+from manager.ports.transport import RaftTransport, SnapshotNotSent
 from process.clock import Clock
 from process.error_groups import single
 
@@ -44,31 +44,31 @@ class Consensus:
     def __init__(
         self,
         *,
-        seat: Seat,
-        log: Log,
-        stored: Stored,
-        peers: Peers,
+        local_member: MemberAddress,
+        log: RaftStorage,
+        stored: StoredLog,
+        transport: RaftTransport,
         machine: StateMachine,
         clock: Clock,
         random_below: Callable[[int], int],
-        settings: Settings | None = None,
+        settings: ConsensusSettings | None = None,
     ) -> None:
         """Read the stored log; nothing is sent or written before `run`.
 
         Errors:  LogCorrupt when that contradicts itself.
         """
-        self._settings = settings = settings or Settings()
+        self._settings = settings = settings or ConsensusSettings()
         self._raft_id = stored.raft_id
-        self._log, self._peers, self._machine, self._clock = log, peers, machine, clock
-        self._mirror = Mirror(stored)
+        self._log, self._peers, self._machine, self._clock = log, transport, machine, clock
+        self._mirror = LogCache(stored)
         self._raft = Raft(_config(stored.raft_id, random_below, settings), self._mirror)
-        self._proposals = Proposals()
-        self._leadership = LeadershipNews()
-        self._barriers = Barriers(
+        self._proposals = PendingProposals()
+        self._leadership = LeaderTracker()
+        self._barriers = ReadBarriers(
             self._ask_read_index,
             mark=random_below(_MARK_RANGE).to_bytes(8, "big"),
-            again_s=settings.read_again_s,
-            limit_s=settings.barrier_s,
+            again_s=settings.read_retry_s,
+            limit_s=settings.read_timeout_s,
         )
         self._applier = Applier(
             machine,
@@ -79,11 +79,11 @@ class Consensus:
             self._on_roster,
             self._on_applied,
         )
-        self._dumps = Dumps(log, self._mirror, settings, stored.snapshot, self._take_dump)
+        self._dumps = Snapshots(log, self._mirror, settings, stored.snapshot, self._take_dump)
         self._inbound = Inbound(
-            self._raft_id, self._raft, log, peers, lambda: self._applier, self._deliver, clock
+            self._raft_id, self._raft, log, transport, lambda: self._applier, self._deliver, clock
         )
-        self._writer = Writer(
+        self._writer = LogWriter(
             log,
             self._mirror,
             stored.hard_state,
@@ -92,7 +92,7 @@ class Consensus:
             self._restore,
             self._go,
         )
-        self._driver = Driver(
+        self._driver = RaftDriver(
             self._raft_id,
             self._raft,
             self._writer,
@@ -101,8 +101,8 @@ class Consensus:
             self._on_news,
             self._on_failure,
         )
-        self.membership = Membership(
-            seat=seat,
+        self.membership = MembershipManager(
+            local_member=local_member,
             raft_id=self._raft_id,
             raft=self._raft,
             proposals=self._proposals,
@@ -147,7 +147,7 @@ class Consensus:
             self._driver.stop()
             self._proposals.give_up()
 
-    async def running(self) -> None:
+    async def wait_started(self) -> None:
         """Return once the stored state is restored and this member participates."""
         await self._is_running.wait()
 
@@ -190,11 +190,11 @@ class Consensus:
         """Address of the leader; None when no leader is known."""
         return self._inbound.address(self._leadership.lead.leader)
 
-    def leads(self) -> AsyncIterator[Lead]:
+    def watch_leader(self) -> AsyncIterator[LeaderState]:
         """Yield the present leader, and each new one."""
         return self._leadership.changes()
 
-    async def lost(self, address: str) -> None:
+    async def wait_leader_lost(self, address: str) -> None:
         """Return as soon as the leader at this address has lost its role."""
         async for _ in self._leadership.changes():
             if self.leader_address != address:
@@ -206,7 +206,7 @@ class Consensus:
             raft_id=self._raft_id,
             raft=self._raft.status(),
             lead=self._leadership.lead,
-            members=tuple(self.membership.known()),
+            members=tuple(self.membership.list_local()),
             snapshot_index=self._dumps.current.meta.index,
         )
 
@@ -215,7 +215,7 @@ class Consensus:
         """Receiver of messages from other members."""
         return self._inbound
 
-    async def dump(self) -> None:
+    async def take_snapshot(self) -> None:
         """Take a dump now and cut the log."""
         await self._dumps.take()
 
@@ -274,12 +274,12 @@ class Consensus:
         await self._dumps.received(snapshot)
 
     def _take_dump(self) -> tuple[SnapshotMeta, Roster, Iterator[bytes]]:
-        return self._applier.point, self._applier.roster, self._machine.dump()
+        return self._applier.point, self._applier.roster, self._machine.snapshot()
 
     def _is_outdated(self, snapshot: Snapshot) -> bool:
         conf = snapshot.meta.conf
         known = {*conf.voters, *conf.voters_outgoing, *conf.learners}
-        return not known.issuperset(self._applier.roster.seats)
+        return not known.issuperset(self._applier.roster.members)
 
     def _deliver(self, message: Message) -> None:
         self._driver.deliver(message)
@@ -312,7 +312,7 @@ class Consensus:
         if soft := ready.soft_state:
             term = self._raft.status().hard_state.term
             if self._leadership.turned(term, soft.leader, soft.role):
-                self._proposals.lead_lost(now_s + self._settings.unknown_s)
+                self._proposals.lead_lost(now_s + self._settings.outcome_timeout_s)
             if soft.role is Role.LEADER:
                 self.membership.lead_began()
             log.info("raft.role", role=soft.role.value, term=term, leader=soft.leader)
@@ -347,7 +347,9 @@ class Consensus:
             self._failure.set_exception(error)
 
 
-def _config(raft_id: int, random_below: Callable[[int], int], settings: Settings) -> Config:
+def _config(
+    raft_id: int, random_below: Callable[[int], int], settings: ConsensusSettings
+) -> Config:
     return Config(
         id=raft_id,
         random_below=random_below,

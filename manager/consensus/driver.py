@@ -19,7 +19,7 @@ log = structlog.get_logger(__name__)
 _TURN_LIMIT_S = 0.01
 
 
-class Worker(Protocol):
+class StorageWorker(Protocol):
     """Handles storage messages; its responses return through `deliver`."""
 
     def put(self, message: Message) -> None:
@@ -27,7 +27,7 @@ class Worker(Protocol):
         ...
 
 
-class Applies(Worker, Protocol):
+class ApplyWorker(StorageWorker, Protocol):
     """Applies what is committed."""
 
     def step(self) -> bool:
@@ -35,15 +35,15 @@ class Applies(Worker, Protocol):
         ...
 
 
-class Driver:
+class RaftDriver:
     """Runs one core. A turn is one callback of the event loop; a long one continues in the next."""
 
     def __init__(
         self,
         raft_id: int,
         raft: Raft,
-        writer: Worker,
-        applier: Applies,
+        writer: StorageWorker,
+        applier: ApplyWorker,
         send: Callable[[Message], None],
         on_news: Callable[[Ready], None],
         on_failure: Callable[[BaseException], None],

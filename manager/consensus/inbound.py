@@ -11,14 +11,14 @@ from api.errors import Conflict, Forbidden, InvalidArgument
 from manager.consensus.roster import Roster
 from manager.core.raft.messages import Message, MessageKind, SnapshotMeta
 from manager.core.raft.raft import Raft
-from manager.ports.log import Log, StoredSnapshot
-from manager.ports.transport import MemberRemoved, Peers, WrongMember
+from manager.ports.log import RaftStorage, StoredSnapshot
+from manager.ports.transport import MemberRemoved, RaftTransport, WrongMember
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
 
-class Applied(Protocol):
+class AppliedState(Protocol):
     """The index and the members that this member has applied."""
 
     point: SnapshotMeta
@@ -37,16 +37,16 @@ class Inbound:
         self,
         raft_id: int,
         raft: Raft,
-        log_: Log,
-        peers: Peers,
-        applied: Callable[[], Applied],
+        log_: RaftStorage,
+        transport: RaftTransport,
+        applied: Callable[[], AppliedState],
         step: Callable[[Message], None],
         clock: Clock,
     ) -> None:
         self._raft_id = raft_id
         self._raft = raft
         self._log = log_
-        self._peers = peers
+        self._peers = transport
         self._applied = applied
         self._step = step
         self._clock = clock
@@ -74,12 +74,12 @@ class Inbound:
             raise WrongMember(receiver)
         roster = self._applied().roster
         self._refuse_removed(sender)
-        seat = roster.seats.get(sender)
+        seat = roster.members.get(sender)
         if seat is not None and node_id and seat.node_id != node_id:
             raise Forbidden(f"raft member {sender} is not node {node_id}")
         if address and sender != self._raft_id and self.address(sender) != address:
             self._said[sender] = address
-            self._peers.hint(sender, address)
+            self._peers.set_address(sender, address)
 
     def receive(self, sender: int, messages: Sequence[Message]) -> None:
         """Pass on messages of an admitted stream. Errors: MemberRemoved, InvalidArgument."""
@@ -129,7 +129,7 @@ class Inbound:
             for sender, address in self._said.items()
             if sender not in roster.removed and roster.address(sender) != address
         }
-        self._peers.update({**roster.addresses(), **self._said})
+        self._peers.set_addresses({**roster.addresses(), **self._said})
 
     def address(self, raft_id: int) -> str | None:
         """Return a member's address: the one it announced, or else the one in the log."""
@@ -137,7 +137,7 @@ class Inbound:
 
     def moved(self) -> dict[int, str]:
         """Return members whose announced address differs from the log's."""
-        seats = self._applied().roster.seats
+        seats = self._applied().roster.members
         return {sender: address for sender, address in self._said.items() if sender in seats}
 
     def heard_within(self, raft_id: int, seconds: float) -> bool:
@@ -157,7 +157,7 @@ class Inbound:
     async def _stage(
         self, meta: SnapshotMeta, about: bytes, pieces: AsyncIterator[bytes]
     ) -> StoredSnapshot:
-        handle, count = await self._log.stage(), 0
+        handle, count = await self._log.stage_snapshot(), 0
         try:
             async for piece in pieces:
                 await self._log.write_piece(handle, count, piece)

@@ -11,7 +11,7 @@ from process.notifier import Notifier
 
 
 @dataclass(frozen=True, slots=True)
-class Lead:
+class LeaderState:
     """The leader of a term; `is_own` once this member leads and has applied all earlier entries."""
 
     term: int = 0
@@ -19,7 +19,7 @@ class Lead:
     is_own: bool = False
 
 
-class LeadershipNews:
+class LeaderTracker:
     """The present leader, and a notification of each change.
 
     A new leader is not ready before an entry of its own term is applied: until then its state may
@@ -27,7 +27,7 @@ class LeadershipNews:
     """
 
     def __init__(self) -> None:
-        self.lead = Lead()
+        self.lead = LeaderState()
         self._role = Role.FOLLOWER
         self._changed = Notifier()
 
@@ -36,18 +36,18 @@ class LeadershipNews:
         was_own = self.lead.is_own
         is_own = was_own and role is Role.LEADER and term == self.lead.term
         self._role = role
-        self._set(Lead(term, leader, is_own))
+        self._set(LeaderState(term, leader, is_own))
         return was_own and not is_own
 
     def applied(self, term: int) -> None:
         """Note that an entry of a term was applied."""
         lead = self.lead
         if self._role is Role.LEADER and not lead.is_own and term == lead.term:
-            self._set(Lead(term, lead.leader, is_own=True))
+            self._set(LeaderState(term, lead.leader, is_own=True))
 
-    async def changes(self) -> AsyncIterator[Lead]:
+    async def changes(self) -> AsyncIterator[LeaderState]:
         """Yield the present leader, then each new one; a slow reader skips some."""
-        seen: Lead | None = None
+        seen: LeaderState | None = None
         while True:
             if self.lead != seen:
                 seen = self.lead
@@ -55,7 +55,7 @@ class LeadershipNews:
             else:
                 await self._changed.wait()
 
-    def _set(self, lead: Lead) -> None:
+    def _set(self, lead: LeaderState) -> None:
         if lead != self.lead:
             self.lead = lead
             self._changed.notify()

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from manager.consensus.compression import data_bytes, pack, unpack_within
+from manager.consensus.compression import compress, data_bytes, decompress_within
 from manager.core.raft.errors import SnapshotUnavailable
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import Entry, HardState, Snapshot
-from manager.ports.log import Stored
+from manager.ports.log import StoredLog
 
 # This many of the newest entries stay uncompressed: a follower that keeps up reads them.
 _FRESH: Final = 16
@@ -17,7 +17,7 @@ _FRESH: Final = 16
 _PACKED_MORE: Final = 4
 
 
-class Mirror(MemoryLog):
+class LogCache(MemoryLog):
     """A log that compresses old entries, and withholds a snapshot that not all members can use.
 
     A member that joined after the snapshot was taken could not start from it: it would not find
@@ -26,7 +26,7 @@ class Mirror(MemoryLog):
 
     __slots__ = ("_is_outdated", "_packed_to", "_wants_newer")
 
-    def __init__(self, stored: Stored) -> None:
+    def __init__(self, stored: StoredLog) -> None:
         super().__init__(
             hard_state=stored.hard_state,
             snapshot=Snapshot(meta=stored.snapshot.meta, data=stored.snapshot.about),
@@ -54,7 +54,7 @@ class Mirror(MemoryLog):
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> list[Entry]:
         """Return entries lo to hi-1 within max_bytes, at least one."""
-        return unpack_within(super().entries(lo, hi, max_bytes), max_bytes)
+        return decompress_within(super().entries(lo, hi, max_bytes), max_bytes)
 
     def append(self, entries: Sequence[Entry]) -> None:
         """Add entries, in place of all from the first one's index on."""
@@ -78,5 +78,5 @@ class Mirror(MemoryLog):
         begin = max(self._packed_to, base)
         end = min(begin + most, self.last_index() - _FRESH)
         for at in range(begin - base, end - base):
-            self._entries[at] = pack(self._entries[at])
+            self._entries[at] = compress(self._entries[at])
         self._packed_to = max(begin, end)

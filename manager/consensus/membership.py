@@ -10,10 +10,10 @@ import structlog
 from api.cluster_errors import QuorumLoss
 from api.errors import Conflict, NotFound, Unavailable
 from manager.consensus.inbound import Inbound
-from manager.consensus.leadership import LeadershipNews
-from manager.consensus.proposals import Proposals
-from manager.consensus.roster import Roster, Seat, encode_seats
-from manager.consensus.settings import Settings
+from manager.consensus.leadership import LeaderTracker
+from manager.consensus.proposals import PendingProposals
+from manager.consensus.roster import MemberAddress, Roster, encode_members
+from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.messages import ChangeKind, ConfChange, ConfChangeSingle
 from manager.core.raft.raft import Raft
@@ -28,22 +28,22 @@ _LOOK_AROUND_S = 0.2
 _CHANGE_LIMIT_S = 5.0
 
 
-class Membership:
+class MembershipManager:
     """Fulfils `Members` but for `seen`, which needs to ask the leader."""
 
     def __init__(
         self,
         *,
-        seat: Seat,
+        seat: MemberAddress,
         raft_id: int,
         raft: Raft,
-        proposals: Proposals,
-        leadership: LeadershipNews,
+        proposals: PendingProposals,
+        leadership: LeaderTracker,
         inbound: Inbound,
         roster: Callable[[], Roster],
         wake: Callable[[], None],
         clock: Clock,
-        settings: Settings,
+        settings: ConsensusSettings,
     ) -> None:
         self._seat = seat
         self._raft_id = raft_id
@@ -63,16 +63,11 @@ class Membership:
         self._began_s = self._clock.now_s()
 
     @property
-    def is_voter(self) -> bool:
-        """Whether this member has a vote, as far as it knows."""
-        return self._raft_id in self._raft.status().conf.voters
-
-    @property
     def removed(self) -> frozenset[int]:
         """The members that were removed."""
         return self._roster().removed
 
-    def known(self) -> Sequence[Member]:
+    def list_local(self) -> Sequence[Member]:
         """Return the members as in this manager's log; the leader knows more of each."""
         status = self._raft.status()
         return [
@@ -85,7 +80,7 @@ class Membership:
                 is_learner=raft_id in status.conf.learners,
                 match_index=status.peers[raft_id].match if raft_id in status.peers else 0,
             )
-            for raft_id, seat in sorted(self._roster().seats.items())
+            for raft_id, seat in sorted(self._roster().members.items())
         ]
 
     def resolve(self, raft_id: int) -> str:
@@ -95,7 +90,7 @@ class Membership:
             raise NotFound(f"no raft member has the id {raft_id}")
         return address
 
-    async def add(self, raft_id: int, seat: Seat) -> None:
+    async def add(self, raft_id: int, seat: MemberAddress) -> None:
         """Add a node's member as a learner, in place of the node's earlier member.
 
         Does nothing if it is a member. Errors: NotLeader, NotDone, OutcomeUnknown, Conflict.
@@ -104,7 +99,7 @@ class Membership:
         if raft_id in roster.removed:
             raise Conflict(f"raft member {raft_id} was removed: join with a new one")
         former = roster.of_node(seat.node_id)
-        if former == raft_id and roster.seats[raft_id] == seat:
+        if former == raft_id and roster.members[raft_id] == seat:
             return
         if former is not None and former != raft_id:
             await self.remove(former)
@@ -121,7 +116,7 @@ class Membership:
         """
         if not self._leadership.lead.is_own:
             raise NotLeader
-        if raft_id not in self._roster().seats:
+        if raft_id not in self._roster().members:
             return
         while not self._can_spare(raft_id):
             if not self._is_new:
@@ -171,12 +166,12 @@ class Membership:
             if peer.is_learner and self._is_caught_up(raft_id, peer, status.last_index):
                 await self._change(ChangeKind.ADD_VOTER, raft_id, None)
                 return
-        for raft_id, seat in self._roster().seats.items():
+        for raft_id, seat in self._roster().members.items():
             address = self._inbound.moved().get(raft_id)
             if raft_id == self._raft_id:
                 address = self._seat.address
             if address is not None and address != seat.address:
-                await self._change(ChangeKind.UPDATE, raft_id, Seat(seat.node_id, address))
+                await self._change(ChangeKind.UPDATE, raft_id, MemberAddress(seat.node_id, address))
                 return
 
     def _is_caught_up(self, raft_id: int, peer: PeerStatus, last_index: int) -> bool:
@@ -186,11 +181,11 @@ class Membership:
             and self._is_reachable(raft_id)
         )
 
-    async def _change(self, kind: ChangeKind, raft_id: int, seat: Seat | None) -> None:
+    async def _change(self, kind: ChangeKind, raft_id: int, seat: MemberAddress | None) -> None:
         """Commit one change, after those requested earlier."""
         change = ConfChange(
             changes=(ConfChangeSingle(kind=kind, id=raft_id),),
-            context=encode_seats({raft_id: seat}) if seat else b"",
+            context=encode_members({raft_id: seat}) if seat else b"",
         )
         async with self._changing:
             if not self._leadership.lead.is_own:

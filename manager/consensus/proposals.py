@@ -20,7 +20,7 @@ class Superseded(NotDone):
         super().__init__("leadership was lost before the change was replicated; it was not made")
 
 
-class Proposals:
+class PendingProposals:
     """Proposals of this member without an outcome so far."""
 
     def __init__(self) -> None:

@@ -9,7 +9,7 @@ import msgspec
 from manager.core.raft.messages import ChangeKind, ConfChange
 
 
-class Seat(msgspec.Struct, frozen=True, array_like=True):
+class MemberAddress(msgspec.Struct, frozen=True, array_like=True):
     """A member's node and address, `host:port`."""
 
     node_id: str
@@ -19,43 +19,43 @@ class Seat(msgspec.Struct, frozen=True, array_like=True):
 class Roster(msgspec.Struct, frozen=True, array_like=True):
     """Members by raft id, and the ids of those that were removed and must not come back."""
 
-    seats: dict[int, Seat] = msgspec.field(default_factory=dict)
+    members: dict[int, MemberAddress] = msgspec.field(name="seats", default_factory=dict)
     removed: frozenset[int] = frozenset()
 
     def address(self, raft_id: int) -> str | None:
         """Return a member's address."""
-        seat = self.seats.get(raft_id)
+        seat = self.members.get(raft_id)
         return seat.address if seat else None
 
     def addresses(self) -> dict[int, str]:
         """Return the addresses of all members."""
-        return {raft_id: seat.address for raft_id, seat in self.seats.items()}
+        return {raft_id: seat.address for raft_id, seat in self.members.items()}
 
     def of_node(self, node_id: str) -> int | None:
         """Return the raft id of a node's member."""
-        found = (raft_id for raft_id, seat in self.seats.items() if seat.node_id == node_id)
+        found = (raft_id for raft_id, seat in self.members.items() if seat.node_id == node_id)
         return next(found, None)
 
     def after(self, change: ConfChange) -> Roster:
         """Return the roster after a change of membership."""
-        seats = {**self.seats, **decode_seats(change.context)}
+        seats = {**self.members, **decode_members(change.context)}
         gone = {each.id for each in change.changes if each.kind is ChangeKind.REMOVE}
         left = {raft_id: seat for raft_id, seat in seats.items() if raft_id not in gone}
-        return Roster(seats=left, removed=self.removed | gone)
+        return Roster(members=left, removed=self.removed | gone)
 
 
-_SEATS = msgspec.msgpack.Decoder(dict[int, Seat])
+_MEMBERS = msgspec.msgpack.Decoder(dict[int, MemberAddress])
 _ROSTER = msgspec.msgpack.Decoder(Roster)
 
 
-def encode_seats(seats: Mapping[int, Seat]) -> bytes:
+def encode_members(seats: Mapping[int, MemberAddress]) -> bytes:
     """Return seats as the context of a change."""
     return msgspec.msgpack.encode(dict(seats))
 
 
-def decode_seats(context: bytes) -> dict[int, Seat]:
+def decode_members(context: bytes) -> dict[int, MemberAddress]:
     """Return the seats in a change's context. Errors: msgspec.DecodeError."""
-    return _SEATS.decode(context) if context else {}
+    return _MEMBERS.decode(context) if context else {}
 
 
 def encode_roster(roster: Roster) -> bytes:

@@ -9,7 +9,7 @@ MAX_ENTRY_BYTES = 3 << 19
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Settings:
+class ConsensusSettings:
     """All settings, with the defaults of a real manager.
 
     tick_s:              the length of a tick; a member misses its leader after election_ticks to
@@ -25,9 +25,9 @@ class Settings:
     tick_s: float = 0.05
     election_ticks: int = 14
     heartbeat_ticks: int = 2
-    barrier_s: float = 3.0
-    read_again_s: float = 0.3
-    unknown_s: float = 3.0
+    read_timeout_s: float = 3.0
+    read_retry_s: float = 0.3
+    outcome_timeout_s: float = 3.0
     snapshot_entries: int = 10_000
     snapshot_bytes: int = 32 << 20
     trailing_entries: int = 2_000

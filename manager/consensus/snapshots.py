@@ -10,27 +10,27 @@ from dataclasses import replace
 
 import structlog
 
-from manager.consensus.log_cache import Mirror
+from manager.consensus.log_cache import LogCache
 from manager.consensus.roster import Roster, encode_roster
-from manager.consensus.settings import Settings
+from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.messages import EntryId, SnapshotMeta
-from manager.ports.log import Log, StoredSnapshot
+from manager.ports.log import RaftStorage, StoredSnapshot
 
 log = structlog.get_logger(__name__)
 
-TakePoint = Callable[[], tuple[SnapshotMeta, Roster, Iterator[bytes]]]
+CaptureState = Callable[[], tuple[SnapshotMeta, Roster, Iterator[bytes]]]
 
 
-class Dumps:
+class Snapshots:
     """The newest dump on disk, and the making of the next one."""
 
     def __init__(
         self,
-        log_: Log,
-        mirror: Mirror,
-        settings: Settings,
+        log_: RaftStorage,
+        mirror: LogCache,
+        settings: ConsensusSettings,
         current: StoredSnapshot,
-        take: TakePoint,
+        take: CaptureState,
     ) -> None:
         """Create the dumps. take: returns the state, the index it has reached, and the members."""
         self._log = log_
@@ -89,12 +89,12 @@ class Dumps:
                 await self._compact()
 
     async def _store(self, meta: SnapshotMeta, roster: Roster, pieces: Iterator[bytes]) -> None:
-        handle, count = await self._log.stage(), 0
+        handle, count = await self._log.stage_snapshot(), 0
         while (piece := await asyncio.to_thread(next, pieces, None)) is not None:
             await self._log.write_piece(handle, count, piece)
             count += 1
         stored = StoredSnapshot(meta, encode_roster(roster), count, handle)
-        if not await self._log.keep(stored) or meta.index <= self.current.meta.index:
+        if not await self._log.save_snapshot(stored) or meta.index <= self.current.meta.index:
             await self._log.drop(handle)
             return
         self._mirror.create_snapshot(meta.index, meta.conf, stored.about)

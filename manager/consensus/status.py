@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from manager.consensus.leadership import Lead
+from manager.consensus.leadership import LeaderState
 from manager.core.raft.status import Status
 from manager.ports.members import Member
 
@@ -18,7 +18,7 @@ class ConsensusStatus:
 
     raft_id: int
     raft: Status
-    lead: Lead
+    lead: LeaderState
     members: tuple[Member, ...]
     snapshot_index: int
 

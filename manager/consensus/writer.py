@@ -12,17 +12,17 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import Entry, HardState, Message, Snapshot, SnapshotMeta
-from manager.ports.log import Batch, Log, StoredSnapshot
+from manager.ports.log import RaftStorage, StoredSnapshot, WriteBatch
 
 Deliver = Callable[[Message], None]
 
 
-class Writer:
+class LogWriter:
     """Handles messages of kind STORAGE_APPEND."""
 
     def __init__(
         self,
-        log: Log,
+        log: RaftStorage,
         mirror: MemoryLog,
         hard_state: HardState,
         staged: Callable[[SnapshotMeta], StoredSnapshot],
@@ -83,7 +83,7 @@ class Writer:
         snapshot, entries = merge(messages)
         stored = self._staged(snapshot.meta) if snapshot else None
         hard_state = self._latest
-        await self._log.write(Batch(entries=entries, hard_state=hard_state, snapshot=stored))
+        await self._log.write(WriteBatch(entries=entries, hard_state=hard_state, snapshot=stored))
         self._written = hard_state
         self._mirror.set_hard_state(hard_state)
         if snapshot and stored:

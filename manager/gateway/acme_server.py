@@ -9,7 +9,7 @@ from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import OrderProgress, RenewalAdvice
 
 
-class AcmeAuthority(Protocol):
+class AcmeServer(Protocol):
     """One account at one authority. The methods block, and are called one at a time.
 
     Errors:  AcmeError.
@@ -40,5 +40,5 @@ class AcmeAuthority(Protocol):
         ...
 
 
-ConnectAuthority: TypeAlias = Callable[[AcmeSettings, bytes], AcmeAuthority]
+ConnectAcme: TypeAlias = Callable[[AcmeSettings, bytes], AcmeServer]
 """Returns the authority of the settings, for an account key in PEM. It may block."""

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from manager.core.objects.certificate import ACCOUNT_ID, AcmeAccount
-from manager.gateway.acme_server import AcmeAuthority, ConnectAuthority
+from manager.gateway.acme_server import AcmeServer, ConnectAcme
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError
 
@@ -25,7 +25,7 @@ T = TypeVar("T")
 _CALL_LIMIT_S = 120.0
 
 
-def connect_authority(settings: AcmeSettings, account_key: bytes) -> AcmeAuthority:
+def connect_acme(settings: AcmeSettings, account_key: bytes) -> AcmeServer:
     """Return the real authority of the settings."""
     from manager.gateway.acme_client import AcmeClient  # noqa: PLC0415 - it is heavy
 
@@ -50,13 +50,13 @@ def new_account() -> AcmeAccount:
 class AcmeSession:
     """The connection to the authority, for one call at a time."""
 
-    def __init__(self, connect: ConnectAuthority) -> None:
+    def __init__(self, connect: ConnectAcme) -> None:
         self._connect = connect
         self._lock = asyncio.Lock()
-        self._idle: dict[tuple[AcmeSettings, bytes], AcmeAuthority] = {}
+        self._idle: dict[tuple[AcmeSettings, bytes], AcmeServer] = {}
 
     async def call(
-        self, settings: AcmeSettings, account_key: bytes, request: Callable[[AcmeAuthority], T]
+        self, settings: AcmeSettings, account_key: bytes, request: Callable[[AcmeServer], T]
     ) -> T:
         """Run a request and return its result. Errors: AcmeError."""
         async with self._lock:

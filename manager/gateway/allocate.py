@@ -42,7 +42,7 @@ class GatewayAllocator:
         self._due = {node.id for node in view.nodes}
         self._waiting: set[str] = set()
 
-    def take(self, event: Event, view: View) -> None:
+    def on_event(self, event: Event, view: View) -> None:
         """Schedule the nodes that a change affects. The allocation must know the change."""
         is_gone = event.action is Action.REMOVE
         match event.object:

@@ -19,7 +19,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 
-class RequestLoop:
+class RequestAnalysisLoop:
     """Runs while this manager leads."""
 
     def __init__(self, store: Store, clock: Clock, reports: GatewayReports) -> None:

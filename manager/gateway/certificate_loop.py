@@ -21,14 +21,14 @@ from manager.core.store.query import View
 from manager.core.store.tables import CERTIFICATES, CLUSTERS, CONFIGS, SECRETS, SERVICES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.gateway.acme_server import AcmeAuthority, ConnectAuthority
+from manager.gateway.acme_server import AcmeServer, ConnectAcme
 from manager.gateway.acme_session import AcmeSession, new_account, new_key
 from manager.gateway.core import orders
 from manager.gateway.core.acme_settings import AcmeSettings, acme_settings
 from manager.gateway.core.certificate_label import CERTIFICATE, host_names
 from manager.gateway.core.certificates import has_gateways, last_change_ns
 from manager.gateway.core.orders import AcmeError, OrderStatus, RenewalAdvice, Step
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
 from process.tasks import cancel, race
@@ -58,7 +58,7 @@ class CertificateLoop:
         store: Store,
         clock: Clock,
         now_ns: Callable[[], int],
-        connect: ConnectAuthority,
+        connect: ConnectAcme,
         until_confirmed: Callable[[], Awaitable[None]],
     ) -> None:
         self._store = store
@@ -73,17 +73,17 @@ class CertificateLoop:
         """Keep the certificates current until cancelled."""
         kinds = SERVICES, CLUSTERS, SECRETS, CONFIGS
         try:
-            await follow(self, self._store, self._clock, *(Match(kind) for kind in kinds))
+            await run_controller(self, self._store, self._clock, *(Match(kind) for kind in kinds))
         finally:
             await cancel(*self._workers.values())
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Examine all host names again."""
         self._due_ns = dict.fromkeys((each.host for each in view.certificates), 0)
         for service in view.services.by(label=CERTIFICATE):
             self._note(service)
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Examine the host names of a changed service, or all if the settings may have changed."""
         if isinstance(event.object, Service):
             self._note(event.object)
@@ -91,7 +91,7 @@ class CertificateLoop:
         else:
             self._due_ns = dict.fromkeys(self._due_ns, 0)
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Start the workers that are due; return the seconds until the next check."""
         if not self._due_ns and not self._workers:
             return NEVER
@@ -206,7 +206,7 @@ class CertificateLoop:
             else:
                 log.warning("certificate.nodes_not_ready", host=host)
 
-    async def _call(self, settings: AcmeSettings, request: Callable[[AcmeAuthority], T]) -> T:
+    async def _call(self, settings: AcmeSettings, request: Callable[[AcmeServer], T]) -> T:
         account = self._store.view().acme_accounts.get(ACCOUNT_ID)
         if account is None:
             fresh = new_account()

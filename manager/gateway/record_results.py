@@ -14,7 +14,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import Match
 from manager.gateway.core.monitor import RolloutMonitor
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -32,18 +32,18 @@ class ResultLoop:
 
     async def run(self) -> None:
         """Record results until cancelled."""
-        await follow(self, self._store, self._clock, Match(ROLLOUTS))
+        await run_controller(self, self._store, self._clock, Match(ROLLOUTS))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Find the rollouts in progress."""
         self._open |= {(each.id, each.canary): each for each in view.rollouts if not each.is_over}
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Keep a rollout's last state: a replacement overwrites it in the store."""
         if not event.object.is_over:
             self._open[event.object.id, event.object.canary] = event.object
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Store the numbers of the rollouts that have ended."""
         for key, last in [*self._open.items()]:
             present = self._store.view().rollouts.get(last.id)

@@ -24,11 +24,11 @@ _SETTLED_S = 30.0
 class LeadershipTerms(Protocol):
     """Tells when this manager gains and loses leadership."""
 
-    async def gained(self) -> int:
+    async def wait_elected(self) -> int:
         """Wait until this manager leads; return the term."""
         ...
 
-    async def lost(self, term: int) -> None:
+    async def wait_deposed(self, term: int) -> None:
         """Wait until this manager no longer leads in this term."""
         ...
 
@@ -41,17 +41,17 @@ class Term:
         self.close = close
 
 
-async def lead(terms: LeadershipTerms, begin: Callable[[], Term], clock: Clock) -> None:
+async def run_leader_loops(terms: LeadershipTerms, begin: Callable[[], Term], clock: Clock) -> None:
     """Run the leader's loops whenever this manager leads, until cancelled.
 
     A failed loop restarts after a pause; each loop reads the whole state when it starts.
     """
     while True:
-        number = await terms.gained()
+        number = await terms.wait_elected()
         log.info("leader.elected", term=number)
         term = begin()
         try:
-            await _run(term, terms.lost(number), clock)
+            await _run(term, terms.wait_deposed(number), clock)
         finally:
             term.close()
             log.info("leader.stepped_down", term=number)

@@ -4,31 +4,31 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from manager.gateway.analyse_requests import RequestLoop
+from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.record_results import ResultLoop
 from manager.leader.run_loops import Loop
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
-from manager.loops.analyse_connections import ConnectionLoop
-from manager.loops.cron_jobs import TimetableLoop
-from manager.loops.enforce_constraints import EnforceLoop
+from manager.loops.analyse_connections import ConnectionAnalysisLoop
+from manager.loops.cron_jobs import CronJobLoop
+from manager.loops.enforce_constraints import ConstraintEnforcerLoop
 from manager.loops.orchestrate import OrchestrateLoop
 from manager.loops.orphans import OrphanLoop
 from manager.loops.reap import ReapLoop
 from manager.loops.rollouts import RolloutLoop
 from manager.loops.schedule import ScheduleLoop
 from manager.notifications.loop import NotificationLoop
-from manager.ports.metrics_provider import Measurements
+from manager.ports.metrics_provider import MetricsProvider
 from manager.ports.store import Store
 from process.clock import Clock
 
 
-def services_loops(
+def create_service_loops(
     store: Store,
     clock: Clock,
     now_ns: Callable[[], int],
-    measurements: Measurements,
+    measurements: MetricsProvider,
     monitor: RolloutMonitor,
 ) -> Mapping[str, Loop]:
     """Return them by name, for one term of leadership; now_ns tells the time of day."""
@@ -38,12 +38,12 @@ def services_loops(
         "allocate": AllocateLoop(store, clock).run,
         "schedule": ScheduleLoop(store, clock, now_ns).run,
         "reap": ReapLoop(store, clock).run,
-        "enforce": EnforceLoop(store, clock).run,
+        "enforce": ConstraintEnforcerLoop(store, clock).run,
         "orphans": OrphanLoop(store, clock, now_ns).run,
-        "timetables": TimetableLoop(store, clock, now_ns).run,
+        "timetables": CronJobLoop(store, clock, now_ns).run,
         "rollouts": RolloutLoop(store, clock, now_ns, reports).run,
-        "requests": RequestLoop(store, clock, reports).run,
-        "connections": ConnectionLoop(store, clock, now_ns, connections, board).run,
+        "requests": RequestAnalysisLoop(store, clock, reports).run,
+        "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, board).run,
         "results": ResultLoop(store, clock, monitor).run,
         "analysis": AnalysisLoop(store, clock, measurements, connections, board).run,
         "notifications": NotificationLoop(store, clock, measurements).run,

@@ -124,13 +124,13 @@ class AgentSessions:
         log.info("session.registered", node_id=node_id, address=arrival.address)
         return session_id
 
-    def beat(self, node_id: str, session_id: str) -> float:
+    def heartbeat(self, node_id: str, session_id: str) -> float:
         """Record a heartbeat; return the seconds until the next one. Errors: NoSession."""
         if not self._table.beat(node_id, session_id, self._clock.now_s()):
             raise NoSession
         return self._table.period_s
 
-    def lose(self, node_id: str, session_id: str) -> None:
+    def mark_disconnected(self, node_id: str, session_id: str) -> None:
         """Record that a session's connection broke: its agent must return soon.
 
         If its machine still answers, the agent gets more time.
@@ -165,7 +165,7 @@ class AgentSessions:
         if on_end is not None:
             self._mail[node_id].on_end.append(on_end)
 
-    async def notices(self, node_id: str, session_id: str) -> AsyncIterator[Notice]:
+    async def watch_session(self, node_id: str, session_id: str) -> AsyncIterator[Notice]:
         """Yield the node's information, now and after each change, while the session lasts.
 
         Errors:  NoSession at its end; NotLeader when leadership is lost.

@@ -23,7 +23,7 @@ from manager.core.store.tables import NETWORKS, NODES, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.gateway.allocate import GatewayAllocator
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -50,9 +50,9 @@ class AllocateLoop:
     async def run(self) -> None:
         """Allocate until cancelled."""
         matches = Match(SERVICES), Match(TASKS), Match(NETWORKS), Match(NODES)
-        await follow(self, self._store, self._clock, *matches)
+        await run_controller(self, self._store, self._clock, *matches)
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Read all allocations; schedule objects that lack one."""
         self._given = Allocation(view)
         self._gateways = GatewayAllocator(view, self._given, self._clock)
@@ -62,7 +62,7 @@ class AllocateLoop:
         self._refused = {}
         self._refused_nodes = {}
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Record new requests, and released allocations."""
         is_gone = event.action is Action.REMOVE
         match event.object:
@@ -86,9 +86,9 @@ class AllocateLoop:
                     self._refused_nodes.pop(node.id, None)
                 elif not self._given.is_node_complete(node):
                     self._nodes[node.id] = None
-        self._gateways.take(event, self._store.view())
+        self._gateways.on_event(event, self._store.view())
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Allocate what is requested."""
         if self._nodes:
             nodes, self._nodes = self._nodes, {}

@@ -37,8 +37,8 @@ from manager.core.store.apply import Event
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import Match
-from manager.loops.controller import NEVER, follow
-from manager.ports.metrics_provider import Measurements
+from manager.loops.controller import NEVER, run_controller
+from manager.ports.metrics_provider import MetricsProvider
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -57,7 +57,7 @@ class AnalysisLoop:
         self,
         store: Store,
         clock: Clock,
-        measurements: Measurements,
+        measurements: MetricsProvider,
         connections: ConnectionReports,
         board: CheckBoard,
     ) -> None:
@@ -70,9 +70,9 @@ class AnalysisLoop:
 
     async def run(self) -> None:
         """Analyse rollouts until cancelled."""
-        await follow(self, self._store, self._clock, Match(ROLLOUTS))
+        await run_controller(self, self._store, self._clock, Match(ROLLOUTS))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Find the rollouts that are analysed now; a new step is checked at once."""
         watched = [
             each.id
@@ -84,16 +84,16 @@ class AnalysisLoop:
         ]
         self._due_s = {each: self._due_s.get(each, 0.0) for each in watched}
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Record a rollout's progress, or a correction of its checks."""
         old, new = event.old, event.object
         if old is not None and (old.since_ns, old.analysis) != (new.since_ns, new.analysis):
             self._due_s.pop(new.id, None)
             for name in result_names(old) - result_names(new):
                 self._board.discard(new, name)
-        self.look(self._store.view())
+        self.resync(self._store.view())
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Run the analyses that are due; return the seconds until the next one."""
         now_s = self._clock.now_s()
         due = [each for each, due_s in self._due_s.items() if due_s <= now_s]
@@ -171,7 +171,7 @@ class AnalysisLoop:
                 credentials = read_credentials(
                     view, service.spec.Labels, analysis.prometheus_secret
                 )
-                value = await self._measurements.value(
+                value = await self._measurements.query(
                     analysis.prometheus, with_tasks(query, new, old), credentials
                 )
             except SkepError as error:

@@ -17,7 +17,7 @@ from manager.core.store.apply import Event
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import Match
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 _LOOK_AGAIN_S = 2.0
 
 
-class ConnectionLoop:
+class ConnectionAnalysisLoop:
     """Runs while this manager leads. now_ns tells the leader's time of day."""
 
     def __init__(
@@ -46,9 +46,9 @@ class ConnectionLoop:
 
     async def run(self) -> None:
         """Judge rollouts until cancelled."""
-        await follow(self, self._store, self._clock, Match(ROLLOUTS))
+        await run_controller(self, self._store, self._clock, Match(ROLLOUTS))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Find the services whose connections count; a new state of a rollout is a new trial."""
         counted = [
             each
@@ -64,12 +64,12 @@ class ConnectionLoop:
         for service_id, since_ns in judged.items():
             self._trials.setdefault(service_id, Trial(since_ns))
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Record a rollout's progress."""
         del event
-        self.look(self._store.view())
+        self.resync(self._store.view())
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Judge each rollout by what is known now."""
         for service_id in self._reports.services:
             try:

@@ -15,7 +15,7 @@ from manager.core.store.apply import Event
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.query import View
 from manager.core.store.watch import Match
-from manager.ports.store import Changes, Store
+from manager.ports.store import Store, WatchStream
 from process.clock import Clock
 from process.tasks import wait_first
 
@@ -24,23 +24,25 @@ log = structlog.get_logger(__name__)
 NEVER = float("inf")
 
 
-class Follower(Protocol):
+class Controller(Protocol):
     """The steps of a loop. Only `act` may await."""
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Start again from the store's present state."""
         ...
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Process one change. `store.view()` has it, and maybe later ones."""
         ...
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Do the work that is due; return the seconds until the next work without a change."""
         ...
 
 
-async def follow(follower: Follower, store: Store, clock: Clock, *matches: Match[Any]) -> None:
+async def run_controller(
+    follower: Controller, store: Store, clock: Clock, *matches: Match[Any]
+) -> None:
     """Pass changes to a follower and let it act, until cancelled.
 
     An idle follower acts at once; changes that arrive while it acts are passed on together.
@@ -48,22 +50,22 @@ async def follow(follower: Follower, store: Store, clock: Clock, *matches: Match
     while True:
         try:
             with store.watch(*matches) as changes:
-                follower.look(store.view())
+                follower.resync(store.view())
                 while True:
-                    pause_s = await follower.act()
+                    pause_s = await follower.reconcile()
                     if pause_s > 0:
                         for event in await _news(changes, clock, pause_s):
-                            follower.take(event)
+                            follower.on_event(event)
                     else:
                         await asyncio.sleep(0)
-                    for events in iter(changes.take, []):
+                    for events in iter(changes.poll, []):
                         for event in events:
-                            follower.take(event)
+                            follower.on_event(event)
         except LaggedBehind as error:
             log.warning("loop.lagged", loop=type(follower).__name__, reason=error.message)
 
 
-async def _news(changes: Changes, clock: Clock, pause_s: float) -> list[Event]:
+async def _news(changes: WatchStream, clock: Clock, pause_s: float) -> list[Event]:
     """Return the next changes; [] if there are none within the pause."""
     if pause_s == NEVER:
         return await anext(changes)
@@ -71,7 +73,7 @@ async def _news(changes: Changes, clock: Clock, pause_s: float) -> list[Event]:
     return await wait_first(_next(changes), _nothing_after(clock, pause_s))
 
 
-async def _next(changes: Changes) -> list[Event]:
+async def _next(changes: WatchStream) -> list[Event]:
     return await anext(changes)
 
 

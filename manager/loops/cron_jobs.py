@@ -17,7 +17,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import RETRY_S, isolate
 from manager.ports.store import Store
 from process.clock import Clock
@@ -29,7 +29,7 @@ _NS = 1e9
 _STOPPED = "schedule stopped: "
 
 
-class TimetableLoop:
+class CronJobLoop:
     """Runs while this manager leads. now_ns tells the leader's time of day."""
 
     def __init__(self, store: Store, clock: Clock, now_ns: Callable[[], int]) -> None:
@@ -41,15 +41,15 @@ class TimetableLoop:
 
     async def run(self) -> None:
         """Begin runs until cancelled."""
-        await follow(self, self._store, self._clock, Match(SERVICES), Match(TASKS))
+        await run_controller(self, self._store, self._clock, Match(SERVICES), Match(TASKS))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Read all timetables."""
         self._timetables = {}
         for service in view.services:
             self._take(service)
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Update a changed service; a run may wait for the end of a task."""
         if isinstance(event.object, Service):
             self._take(event.object)
@@ -65,7 +65,7 @@ class TimetableLoop:
         else:
             self._timetables[service.id] = found
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Begin the runs that are due; return the seconds until the next one."""
         while self._to_report:
             service_id = self._to_report.pop()

@@ -10,7 +10,7 @@ _REST = 4.0
 _SHORT_S = 0.001
 
 
-class Agenda:
+class DelayQueue:
     """Subjects with the moments when they are due. Units: seconds of the loop's clock."""
 
     def __init__(self) -> None:

@@ -17,7 +17,7 @@ from manager.core.store.tables import TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.loops.agent_sessions import AgentSessions
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -47,15 +47,15 @@ class DispatchLoop:
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
-        await follow(self, self._store, self._clock, Match(TASKS))
+        await run_controller(self, self._store, self._clock, Match(TASKS))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Send everything to all nodes again: changes may have been missed."""
         for node_id, outbox in self._outboxes.items():
             outbox.send_everything()
             self._turns[node_id] = None
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Queue a changed task for its node; a task never moves."""
         task: Task = event.object
         outbox = self._outboxes.get(task.node_id)
@@ -63,7 +63,7 @@ class DispatchLoop:
             outbox.add(task.id)
             self._turns[task.node_id] = None
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Let the next node's stream send."""
         if not self._turns:
             return NEVER
@@ -106,7 +106,7 @@ class DispatchLoop:
 
         Errors:  NoSession; NotSeen, ForeignTask: nothing of that part is kept; those of updates.
         """
-        self._sessions.beat(node_id, session_id)  # a report counts as a heartbeat
+        self._sessions.heartbeat(node_id, session_id)  # a report counts as a heartbeat
         for task_id, status in reports:
             check_report(task_id, status)
         await self._store.batch(_change(node_id, chunk) for chunk in _chunks(reports))

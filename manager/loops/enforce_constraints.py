@@ -18,16 +18,16 @@ from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
-from manager.loops.orchestrate import is_alike
+from manager.loops.orchestrate import is_equivalent
 from manager.ports.store import Store
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
 
-class EnforceLoop:
+class ConstraintEnforcerLoop:
     """Runs while this manager leads."""
 
     def __init__(self, store: Store, clock: Clock) -> None:
@@ -37,19 +37,19 @@ class EnforceLoop:
 
     async def run(self) -> None:
         """Enforce constraints until cancelled."""
-        await follow(self, self._store, self._clock, Match(NODES))
+        await run_controller(self, self._store, self._clock, Match(NODES))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Schedule all nodes."""
         self._changed = {node.id: None for node in view.nodes}
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Schedule a node that changed."""
         node, old = event.object, event.old
-        if event.action is Action.UPDATE and not is_alike(old, node):
+        if event.action is Action.UPDATE and not is_equivalent(old, node):
             self._changed[node.id] = None
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Remove tasks from changed nodes that no longer fit."""
         if not self._changed:
             return NEVER

@@ -25,8 +25,8 @@ from manager.core.store.query import View
 from manager.core.store.tables import TASKS
 from manager.core.store.watch import Match
 from manager.loops.agent_sessions import AgentSessions
-from manager.loops.controller import NEVER, follow
-from manager.loops.pipe import Pipe, Stalled
+from manager.loops.controller import NEVER, run_controller
+from manager.loops.pipe import Pipe, ReaderStalled
 from manager.ports.outcomes import NotLeader
 from manager.ports.store import Store
 from process.clock import Clock
@@ -34,7 +34,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 PIPE_BYTES = 1 << 20
-PATIENCE_S = 60.0
+STALL_TIMEOUT_S = 60.0
 _STALLED = "Error grabbing logs: the reader did not keep up, and was dropped\n"
 
 
@@ -46,7 +46,7 @@ class NobodyReads(NotFound):
 
 
 @dataclass(frozen=True, slots=True)
-class LogOrder:
+class SubscriptionMessage:
     """An order for a node: begin, extend, continue or end a reading.
 
     positions: where to continue in the logs of tasks.
@@ -60,7 +60,7 @@ class LogOrder:
 
 
 @dataclass(frozen=True, slots=True)
-class LogPiece:
+class PublishedLogs:
     """Frames of a reading from a node, with the position in each task's log.
 
     problem: the reason why a task's log cannot be read.
@@ -75,7 +75,7 @@ class LogPiece:
 
 
 @dataclass(frozen=True, slots=True)
-class Passage:
+class LogChunk:
     """The next part for a reader, with the positions in the tasks' logs."""
 
     data: bytes
@@ -89,20 +89,20 @@ class LogBroker:
         self._store = store
         self._clock = clock
         self._sessions = sessions
-        self._readings: dict[str, _Reading] = {}
+        self._readings: dict[str, _Subscription] = {}
         self._nodes: dict[str, _Listener] = {}
 
     async def run(self) -> None:
         """Extend readings to new tasks, until cancelled."""
-        await follow(self, self._store, self._clock, Match(TASKS))
+        await run_controller(self, self._store, self._clock, Match(TASKS))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Extend all following readings."""
         for reading in self._readings.values():
             if reading.options.follow:
                 self._ask(reading, reading.selection.tasks(view))
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Extend following readings to a newly assigned task; drop it when it is deleted."""
         for reading in self._readings.values():
             if not reading.options.follow or not reading.selection.has(event.object):
@@ -112,7 +112,7 @@ class LogBroker:
             else:
                 self._ask(reading, [event.object])
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Do nothing: orders are sent at once."""
         return NEVER
 
@@ -127,32 +127,32 @@ class LogBroker:
         selection: Selection,
         options: LogOptions,
         positions: Mapping[str, LogPosition] = MappingProxyType({}),
-    ) -> AsyncGenerator[Passage, None]:
+    ) -> AsyncGenerator[LogChunk, None]:
         """Yield the nodes' output to its end; a following reading ends when its reader leaves.
 
         positions: where to continue in the logs of tasks.
         Errors:  NotLeader when leadership is lost.
         """
-        reading = _Reading(new_object_id(), selection, options, positions=dict(positions))
+        reading = _Subscription(new_object_id(), selection, options, positions=dict(positions))
         self._readings[reading.id] = reading
         try:
             self._ask(reading, selection.tasks(self._store.view()))
             reading.end_if_whole()
             while (data := await reading.pipe.read()) is not None:
                 # The pipe is empty, so the reader has everything up to these positions.
-                yield Passage(data, reading.moved())
+                yield LogChunk(data, reading.moved())
             if reading.is_deposed:
                 raise NotLeader
             if reading.last_word:
-                yield Passage(pack_frame(Stream.SYSTEM, reading.last_word.encode()))
+                yield LogChunk(pack_frame(Stream.SYSTEM, reading.last_word.encode()))
         finally:
             reading.pipe.end()
             del self._readings[reading.id]
             for node_id in reading.asked:
                 if (listener := self._nodes.get(node_id)) is not None:
-                    listener.order(LogOrder(reading.id, options, is_close=True))
+                    listener.order(SubscriptionMessage(reading.id, options, is_close=True))
 
-    async def listen(self, node_id: str, session_id: str) -> AsyncIterator[LogOrder]:
+    async def listen(self, node_id: str, session_id: str) -> AsyncIterator[SubscriptionMessage]:
         """Yield orders for a node, while its session lasts.
 
         Errors:  NoSession at its end; NotLeader when leadership is lost.
@@ -173,9 +173,9 @@ class LogBroker:
                 del self._nodes[node_id]
                 self._lose(node_id)
 
-    async def take_sent(self, node_id: str, pieces: AsyncIterator[LogPiece]) -> None:
+    async def take_sent(self, node_id: str, pieces: AsyncIterator[PublishedLogs]) -> None:
         """Receive a node's output for one order of a reading. Errors: NobodyReads."""
-        piece: LogPiece | None = None
+        piece: PublishedLogs | None = None
         problem = f"node {node_id} stopped sending"
         try:
             async for piece in pieces:
@@ -187,7 +187,7 @@ class LogBroker:
                 if reading is not None:
                     reading.finish(node_id, problem)
 
-    async def _publish(self, node_id: str, piece: LogPiece) -> None:
+    async def _publish(self, node_id: str, piece: PublishedLogs) -> None:
         reading = self._readings.get(piece.reading_id)
         if (
             reading is None
@@ -202,7 +202,7 @@ class LogBroker:
             return
         try:
             await reading.pipe.write(piece.data)
-        except Stalled as error:
+        except ReaderStalled as error:
             log.warning("logs.reader_dropped", reading_id=piece.reading_id)
             reading.fail(_STALLED)
             raise NobodyReads from error
@@ -219,7 +219,7 @@ class LogBroker:
         for reading in self._readings.values():
             reading.lose(node_id)
 
-    def _ask(self, reading: _Reading, tasks: Iterable[Task]) -> None:
+    def _ask(self, reading: _Subscription, tasks: Iterable[Task]) -> None:
         """Order the logs of tasks that were not ordered yet, with one order per node."""
         fresh: dict[str, list[str]] = {}
         for task in tasks:
@@ -233,21 +233,23 @@ class LogBroker:
             else:
                 reading.miss(node_id)
 
-    def _ask_again(self, reading: _Reading, node_id: str) -> None:
+    def _ask_again(self, reading: _Subscription, node_id: str) -> None:
         """Order the rest of the logs from a node that has returned."""
         if not reading.asked.get(node_id) or not reading.options.follow:
             return
         self._order(reading, node_id, sorted(reading.asked[node_id]))
 
-    def _order(self, reading: _Reading, node_id: str, task_ids: Sequence[str]) -> None:
+    def _order(self, reading: _Subscription, node_id: str, task_ids: Sequence[str]) -> None:
         positions = {id_: reading.positions[id_] for id_ in task_ids if id_ in reading.positions}
-        order = LogOrder(reading.id, reading.options, tuple(task_ids), positions=positions)
+        order = SubscriptionMessage(
+            reading.id, reading.options, tuple(task_ids), positions=positions
+        )
         reading.pending[node_id] = reading.pending.get(node_id, 0) + 1
         self._nodes[node_id].order(order)
 
 
 @dataclass(slots=True)
-class _Reading:
+class _Subscription:
     """One client's reading.
 
     asked: tasks by node; pending: number of incomplete orders by node; positions: where the log of
@@ -258,7 +260,7 @@ class _Reading:
     id: str
     selection: Selection
     options: LogOptions
-    pipe: Pipe = field(default_factory=lambda: Pipe(PIPE_BYTES, PATIENCE_S))
+    pipe: Pipe = field(default_factory=lambda: Pipe(PIPE_BYTES, STALL_TIMEOUT_S))
     asked: dict[str, set[str]] = field(default_factory=dict)
     pending: dict[str, int] = field(default_factory=dict)
     positions: dict[str, LogPosition] = field(default_factory=dict)
@@ -319,11 +321,11 @@ class _Listener:
 
     def __init__(self, session_id: str) -> None:
         self.session_id = session_id
-        self._orders: list[LogOrder] = []
+        self._orders: list[SubscriptionMessage] = []
         self._end: SkepError | None = None
         self._woken = asyncio.Event()
 
-    def order(self, order: LogOrder) -> None:
+    def order(self, order: SubscriptionMessage) -> None:
         self._orders.append(order)
         self._woken.set()
 
@@ -331,7 +333,7 @@ class _Listener:
         self._end = why
         self._woken.set()
 
-    async def orders(self) -> list[LogOrder]:
+    async def orders(self) -> list[SubscriptionMessage]:
         """Return the next orders. Errors: why the session ended."""
         await self._woken.wait()
         self._woken.clear()

@@ -13,7 +13,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NETWORKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -41,15 +41,15 @@ class NetworkKeyLoop:
 
     async def run(self) -> None:
         """Rotate keys until cancelled."""
-        await follow(self, self._store, self._clock, Match(NETWORKS), Match(CLUSTERS))
+        await run_controller(self, self._store, self._clock, Match(NETWORKS), Match(CLUSTERS))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Do nothing: each act reads the present state."""
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Do nothing: each act reads the present state."""
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Rotate the keys if that is due; return the seconds until the next check."""
         view = self._store.view()
         cluster = next(iter(view.clusters), None)

@@ -26,10 +26,15 @@ from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NODES, SERVICES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.controller import follow
-from manager.loops.delay_queue import Agenda
+from manager.loops.controller import run_controller
+from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
-from manager.loops.service_views import aborted_ns, is_rebalanced, rebalancing, service_view
+from manager.loops.service_views import (
+    aborted_ns,
+    default_rebalance_policy,
+    is_rebalanced,
+    service_view,
+)
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -56,7 +61,7 @@ class OrchestrateLoop:
         self._clock = clock
         self._now_ns = now_ns
         self._new_id = new_id
-        self._agenda = Agenda()
+        self._agenda = DelayQueue()
         self._nodes: dict[str, Node] = {}
         self._has_node_news = False
         self._moving_version = -1
@@ -66,11 +71,11 @@ class OrchestrateLoop:
     async def run(self) -> None:
         """Reconcile services until cancelled."""
         matches = Match(SERVICES), Match(TASKS), Match(NODES), Match(CLUSTERS)
-        await follow(self, self._store, self._clock, *matches)
+        await run_controller(self, self._store, self._clock, *matches)
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Read all nodes; schedule all services, removed ones with tasks included."""
-        self._agenda = Agenda()
+        self._agenda = DelayQueue()
         self._nodes = {node.id: node for node in view.nodes}
         self._ordered = set()
         for service in view.services:
@@ -79,7 +84,7 @@ class OrchestrateLoop:
             if task.service_id:
                 self._agenda.add(task.service_id)
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Schedule the services that a change may affect."""
         match event.object:
             case Service() as service:
@@ -95,10 +100,12 @@ class OrchestrateLoop:
             case Node() as node:
                 self._take_node(event.action, event.old, node)
             case Cluster() as cluster:
-                if event.old is None or rebalancing(event.old) != rebalancing(cluster):
-                    self.look(self._store.view())
+                if event.old is None or default_rebalance_policy(
+                    event.old
+                ) != default_rebalance_policy(cluster):
+                    self.resync(self._store.view())
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Reconcile the services that are due."""
         if self._has_node_news:
             self._has_node_news = False
@@ -226,7 +233,7 @@ class OrchestrateLoop:
             self._nodes.pop(node.id, None)
         else:
             self._nodes[node.id] = node
-        if action is Change.UPDATE and old is not None and is_alike(old, node):
+        if action is Change.UPDATE and old is not None and is_equivalent(old, node):
             return
         self._has_node_news = True
         for task in self._store.view().tasks.by(node=node.id):
@@ -250,7 +257,7 @@ class OrchestrateLoop:
                 self._agenda.add(service.id)
 
 
-def is_alike(before: Node, after: Node) -> bool:
+def is_equivalent(before: Node, after: Node) -> bool:
     """Return whether two versions of a node are equal for tasks: state, spec, role, description."""
     return (
         before.status.State == after.status.State

@@ -18,7 +18,7 @@ from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.core.task_state import observe
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import RETRY_S, isolate
 from manager.ports.store import Store
 from process.clock import Clock
@@ -45,9 +45,9 @@ class OrphanLoop:
 
     async def run(self) -> None:
         """Give up tasks until cancelled."""
-        await follow(self, self._store, self._clock, Match(NODES))
+        await run_controller(self, self._store, self._clock, Match(NODES))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Wait for all nodes that are down, from their last change; give up removed nodes."""
         self._given_up = {}
         for node in view.nodes:
@@ -58,7 +58,7 @@ class OrphanLoop:
             if task.node_id and task.node_id not in view.nodes and _may_run(task):
                 self._give_up_in(task.node_id, 0)
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Begin or end waiting for a node."""
         node: Node = event.object
         if event.action is Action.REMOVE:
@@ -68,7 +68,7 @@ class OrphanLoop:
         elif node.id not in self._given_up:
             self._give_up_in(node.id, _PATIENCE_S)
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Give up the tasks of nodes that were down for too long."""
         now_s = self._clock.now_s()
         for node_id in [each for each, at_s in self._given_up.items() if at_s <= now_s]:

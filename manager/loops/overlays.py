@@ -40,7 +40,7 @@ from manager.core.store.watch import Match
 from manager.gateway.core.certificates import affected_services
 from manager.gateway.drain import Drains
 from manager.loops.agent_sessions import AgentSessions
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
 from process.notifier import Notifier
@@ -65,16 +65,16 @@ class OverlayLoop:
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
         kinds = TASKS, SERVICES, NETWORKS, NODES, CLUSTERS, SECRETS, CERTIFICATES, ACME_ACCOUNTS
-        await follow(self, self._store, self._clock, *(Match(each) for each in kinds))
+        await run_controller(self, self._store, self._clock, *(Match(each) for each in kinds))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Send everything to all nodes again: changes may have been missed."""
         ingress = [each.id for each in view.networks if each.spec.Ingress]
         self._ingress_id = ingress[0] if ingress else ""
         for outbox in self._outboxes.values():
             outbox.send_everything()
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Queue a change for the nodes that need it."""
         if not isinstance(event.object, Task):
             for affected in affected_services(self._store.view(), event):
@@ -89,7 +89,7 @@ class OverlayLoop:
                     self._note(touched_by_service(event.old, self._ingress_id))
             case Network() as network:
                 if network.spec.Ingress:
-                    self.look(self._store.view())
+                    self.resync(self._store.view())
                 else:
                     self._note({network.id: Touched()})
             case Node() as node:
@@ -101,7 +101,7 @@ class OverlayLoop:
                 networks = self._store.view().networks
                 self._note({each.id: Touched() for each in networks if is_encrypted(each)})
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Let the streams with updates send."""
         for outbox in self._outboxes.values():
             outbox.wake()
@@ -126,16 +126,16 @@ class OverlayLoop:
     def _has_requests(self, task_id: str) -> bool:
         return any(task_id in outbox.draining for outbox in self._outboxes.values())
 
-    async def settled(self, node_id: str, session_id: str, limit_s: float) -> bool:
+    async def wait_settled(self, node_id: str, session_id: str, limit_s: float) -> bool:
         """Wait until all nodes have confirmed the present state; False if that takes too long.
 
         Errors:  NoSession.
         """
         self._sessions.attach(node_id, session_id)
-        async with race(self.until_confirmed(), self._clock.sleep(limit_s)) as (confirmed, _):
+        async with race(self.wait_confirmed(), self._clock.sleep(limit_s)) as (confirmed, _):
             return confirmed.done()
 
-    async def until_confirmed(self) -> None:
+    async def wait_confirmed(self) -> None:
         """Wait until all nodes have confirmed the present state, however long that takes."""
         # By now committed changes are queued, or will be in the next turns of the loop.
         await self._clock.sleep(_TAKEN_IN_S)
@@ -149,7 +149,7 @@ class OverlayLoop:
             node = self._store.view().nodes.get(node_id)
             is_missed = node is not None and is_awaited(node)
             outbox = None if is_missed else self._outboxes.get(node_id)
-            if outbox is not None and await outbox.until_confirmed():
+            if outbox is not None and await outbox.wait_confirmed():
                 return
             if not is_missed and not self._sessions.has(node_id):
                 return
@@ -239,7 +239,7 @@ class _Outbox:
         self._is_over = True
         self._changed.notify()
 
-    async def until_confirmed(self) -> bool:
+    async def wait_confirmed(self) -> bool:
         """Wait until the node has confirmed all updates queued so far; False if its stream ends."""
         noted = self._noted
         while not self._sent and not self._is_over:

@@ -8,7 +8,7 @@ from collections import deque
 from process.notifier import Notifier
 
 
-class Stalled(Exception):
+class ReaderStalled(Exception):
     """The reader has not read for too long."""
 
 
@@ -30,7 +30,7 @@ class Pipe:
                 while self._held_bytes >= self._limit_bytes and not self._is_ended:
                     await self._changed.wait()
         except TimeoutError as error:
-            raise Stalled from error
+            raise ReaderStalled from error
         self._pieces.append(piece)
         self._held_bytes += len(piece)
         self._changed.notify()

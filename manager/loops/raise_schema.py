@@ -14,8 +14,8 @@ from api.errors import Unavailable
 from manager.core.member import Member
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.transaction import Transaction
-from manager.ports.manager_status import Statuses
-from manager.ports.members import Members
+from manager.ports.manager_status import StatusSource
+from manager.ports.members import RaftMembers
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -30,8 +30,8 @@ class SchemaLoop:
     def __init__(
         self,
         store: Store,
-        members: Members,
-        statuses: Statuses,
+        members: RaftMembers,
+        statuses: StatusSource,
         clock: Clock,
         newest: int = SCHEMA,
     ) -> None:
@@ -55,7 +55,7 @@ class SchemaLoop:
 
     async def _readable(self, written: int) -> int:
         """Return the newest schema that all managers read, as far as they can be asked."""
-        members = self._members.known()
+        members = self._members.list_local()
         schemas = await asyncio.gather(*(self._schema_of(each, written) for each in members))
         behind = tuple(
             member.node_id
@@ -69,10 +69,10 @@ class SchemaLoop:
 
     async def _schema_of(self, member: Member, written: int) -> int:
         """Return the newest schema that a manager reads; a silent one reads the present one."""
-        own = self._statuses.own()
+        own = self._statuses.local_status()
         if member.raft_id == own.raft_id:
             return own.schema
         try:
-            return (await self._statuses.of(member.address)).schema
+            return (await self._statuses.remote_status(member.address)).schema
         except Unavailable:
             return written

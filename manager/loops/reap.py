@@ -17,8 +17,8 @@ from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.controller import follow
-from manager.loops.delay_queue import Agenda
+from manager.loops.controller import run_controller
+from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
 from manager.loops.service_views import service_view
 from manager.ports.store import Store
@@ -35,20 +35,20 @@ class ReapLoop:
     def __init__(self, store: Store, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._agenda = Agenda()
+        self._agenda = DelayQueue()
 
     async def run(self) -> None:
         """Delete tasks until cancelled."""
         matches = Match(TASKS), Match(SERVICES), Match(CLUSTERS)
-        await follow(self, self._store, self._clock, *matches)
+        await run_controller(self, self._store, self._clock, *matches)
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Schedule all services that have tasks."""
-        self._agenda = Agenda()
+        self._agenda = DelayQueue()
         for task in view.tasks:
             self._agenda.add(task.service_id)
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Schedule services whose tasks may have ended."""
         match event.object:
             case Task() as task:
@@ -58,9 +58,9 @@ class ReapLoop:
                 self._add(service_id)
             case Cluster() as cluster:
                 if event.old is None or event.old.spec.Orchestration != cluster.spec.Orchestration:
-                    self.look(self._store.view())
+                    self.resync(self._store.view())
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Delete the tasks that are due."""
         for service_id in self._agenda.take(self._clock.now_s()):
             with isolate("service", service_id, self._retry):

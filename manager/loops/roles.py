@@ -19,7 +19,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.ports.members import Members
+from manager.ports.members import RaftMembers
 from manager.ports.store import Store
 
 log = structlog.get_logger(__name__)
@@ -31,7 +31,7 @@ _CHECK_S = 1.0
 class RoleLoop:
     """Runs while this manager, the node `node_id`, leads."""
 
-    def __init__(self, node_id: str, store: Store, members: Members) -> None:
+    def __init__(self, node_id: str, store: Store, members: RaftMembers) -> None:
         self._node_id = node_id
         self._store = store
         self._members = members
@@ -52,7 +52,7 @@ class RoleLoop:
 
         Refused steps are repeated later.
         """
-        members = await self._members.seen()
+        members = await self._members.list_from_leader()
         has_done = False
         for action in plan(_candidates(self._store.view(), members), members, self._node_id):
             try:
@@ -85,7 +85,7 @@ class RoleLoop:
         await self._store.update(change)
 
     async def _rewrite(self, node_id: str) -> None:
-        members = {each.node_id: each for each in self._members.known()}
+        members = {each.node_id: each for each in self._members.list_local()}
 
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)

@@ -25,7 +25,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import NODES, ROLLOUTS, SERVICES, TASKS
 from manager.core.store.watch import Match
 from manager.gateway.core.reports import GatewayReports
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -50,18 +50,18 @@ class RolloutLoop:
     async def run(self) -> None:
         """Lead rollouts until cancelled."""
         matches = Match(ROLLOUTS), Match(SERVICES), Match(TASKS), Match(NODES)
-        await follow(self, self._store, self._clock, *matches)
+        await run_controller(self, self._store, self._clock, *matches)
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Schedule the rollouts in progress."""
         self._active = {each.id: None for each in view.rollouts if not each.is_over}
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Record a rollout that began or ended."""
         if isinstance(event.object, Rollout):
-            self.look(self._store.view())
+            self.resync(self._store.view())
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Take each rollout as far as it can go now."""
         pause_s = NEVER
         for service_id in self._active:
@@ -82,7 +82,9 @@ class RolloutLoop:
             return NEVER
         now_ns = self._now_ns()
         requests = self._reports.judge_step(view, rollout, now_ns)
-        after, due_ns = advance(rollout, replace(facts(view, rollout), requests=requests), now_ns)
+        after, due_ns = advance(
+            rollout, replace(count_tasks(view, rollout), requests=requests), now_ns
+        )
         if after is rollout:
             return max(due_ns - now_ns, 0) / _NS if due_ns else NEVER
         log.info("rollout.changed", service_id=service_id, state=describe(after))
@@ -90,7 +92,7 @@ class RolloutLoop:
         return 0.0
 
 
-def facts(view: View, rollout: Rollout) -> Facts:
+def count_tasks(view: View, rollout: Rollout) -> Facts:
     """Return how the tasks of a service are that is in a rollout.
 
     So many new tasks may fail as the service says for any update: none, where it says nothing.

@@ -9,8 +9,8 @@ from contextlib import suppress
 import structlog
 from msgspec.structs import replace
 
-from manager.cluster.ca.change import completed
-from manager.cluster.swarm.cluster_object import the_cluster
+from manager.cluster.ca.change import complete_rotation
+from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.ca.rotation import Progress, asked, progress
 from manager.core.ca.signer import signer_of
 from manager.core.objects.cluster import Cluster, RootCA
@@ -32,7 +32,7 @@ _PAUSE_S = 0.1
 _REMEMBERED = 20_000
 
 
-class RotationLoop:
+class RootRotationLoop:
     """Runs while this manager leads. Checks all nodes once, then each that changes."""
 
     def __init__(self, store: Store, issuer: Issuer) -> None:
@@ -50,7 +50,7 @@ class RotationLoop:
                 await self.reconcile(())
                 async for events in news:
                     await asyncio.sleep(_PAUSE_S)
-                    more = (event for some in iter(news.take, []) for event in some)
+                    more = (event for some in iter(news.poll, []) for event in some)
                     changed = {each.object.id for each in (*events, *more) if _may_matter(each)}
                     if changed:
                         await self.reconcile(changed)
@@ -90,10 +90,10 @@ class RotationLoop:
         return change
 
     async def _finish(self, root: RootCA) -> None:
-        following = completed(self._issuer, root)
+        following = complete_rotation(self._issuer, root)
 
         def change(tx: Transaction) -> bool:
-            cluster = the_cluster(tx.clusters)
+            cluster = get_cluster(tx.clusters)
             is_due = cluster.root == root and not self._progress(tx.nodes, root).waiting
             if is_due:
                 tx.clusters.update(replace(cluster, root=following))

@@ -19,7 +19,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import NODES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
 from process.times import to_api_time
@@ -41,9 +41,9 @@ class ScheduleLoop:
 
     async def run(self) -> None:
         """Schedule until cancelled."""
-        await follow(self, self._store, self._clock, Match(NODES), Match(TASKS))
+        await run_controller(self, self._store, self._clock, Match(NODES), Match(TASKS))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Read all nodes and tasks."""
         self._scheduler = Scheduler(self._slot_of)
         self._round = iter(())
@@ -53,7 +53,7 @@ class ScheduleLoop:
         for task in view.tasks:
             self._scheduler.set_task(task, now_ns)
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Process a change of a node or task."""
         is_gone = event.action is Action.REMOVE
         match event.object:
@@ -66,7 +66,7 @@ class ScheduleLoop:
             case Task() as task if not is_held_alike(event.old, task):
                 self._scheduler.set_task(task, self._now_ns())
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Schedule some tasks and commit; process changes that arrive meanwhile in between."""
         decisions = next(self._round, None)
         if decisions is None:

@@ -52,10 +52,10 @@ def aborted_ns(view: View, service: Service) -> int:
 def is_rebalanced(view: View, service: Service) -> bool:
     """Return whether a service's tasks may be moved, by its label or else the cluster's."""
     cluster = next(iter(view.clusters), None)
-    default = "" if cluster is None else rebalancing(cluster)
+    default = "" if cluster is None else default_rebalance_policy(cluster)
     return service.spec.Labels.get(LABEL, default) == AUTO
 
 
-def rebalancing(cluster: Cluster) -> str:
+def default_rebalance_policy(cluster: Cluster) -> str:
     """Return the cluster's label, for services without their own."""
     return cluster.spec.Labels.get(LABEL, "")

@@ -11,8 +11,8 @@ from manager.core.store.apply import Event
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import Match
-from manager.loops.controller import NEVER, follow
-from manager.ports.metrics_provider import Measurements
+from manager.loops.controller import NEVER, run_controller
+from manager.ports.metrics_provider import MetricsProvider
 from manager.ports.store import Store
 from process.clock import Clock
 
@@ -24,7 +24,7 @@ _RETRY_S = 5.0
 class NotificationLoop:
     """Runs while this manager leads."""
 
-    def __init__(self, store: Store, clock: Clock, http: Measurements) -> None:
+    def __init__(self, store: Store, clock: Clock, http: MetricsProvider) -> None:
         self._store = store
         self._clock = clock
         self._http = http
@@ -35,21 +35,21 @@ class NotificationLoop:
         """Send notifications until cancelled."""
         self._group, self._sending = asyncio.TaskGroup(), set()
         async with self._group:
-            await follow(self, self._store, self._clock, Match(ROLLOUTS))
+            await run_controller(self, self._store, self._clock, Match(ROLLOUTS))
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         """Start a sender for each queue."""
         for rollout in view.rollouts:
             self._start_sender(rollout.id)
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Start a sender if a rollout's queue has none, and log a lost notification."""
         error = event.object.notify_error
         if error and event.old is not None and error != event.old.notify_error:
             log.warning("rollout.notification_lost", service_id=event.object.id, reason=error)
         self._start_sender(event.object.id)
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         """Wait for the next change: the senders do the work."""
         return NEVER
 

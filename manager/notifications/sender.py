@@ -14,7 +14,7 @@ from manager.core.secret_labels import read_credentials
 from manager.notifications.core import labels
 from manager.notifications.core.messages import choose_format, render
 from manager.notifications.core.queue import finish_notification
-from manager.ports.metrics_provider import Measurements
+from manager.ports.metrics_provider import MetricsProvider
 from manager.ports.store import Store
 from process.backoff import Backoff
 from process.clock import Clock
@@ -30,7 +30,7 @@ _NUMBERS_POLL_S: Final = 0.1
 class NotificationSender:
     """Empties the queue of one service's rollout."""
 
-    def __init__(self, store: Store, clock: Clock, http: Measurements, service_id: str) -> None:
+    def __init__(self, store: Store, clock: Clock, http: MetricsProvider, service_id: str) -> None:
         self._store = store
         self._clock = clock
         self._http = http

@@ -9,7 +9,7 @@ from typing import Protocol
 from msgspec import Struct
 
 
-class BackupAbout(Struct, frozen=True):
+class BackupHeader(Struct, frozen=True):
     """A backup's readable header: cluster, version and time."""
 
     ClusterID: str
@@ -18,11 +18,11 @@ class BackupAbout(Struct, frozen=True):
     NoncePrefix: str = ""
 
 
-class Backups(Protocol):
+class BackupCodec(Protocol):
     """Encrypts states with an operator's key or a new one, and decrypts them."""
 
     def seal(
-        self, about: BackupAbout, pieces: Iterable[bytes], known: str = ""
+        self, about: BackupHeader, pieces: Iterable[bytes], known: str = ""
     ) -> tuple[str, Iterator[bytes]]:
         """Return the key in the form for operators, and the bytes of the backup.
 

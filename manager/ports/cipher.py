@@ -7,7 +7,7 @@ from typing import Protocol
 from api.errors import Internal
 
 
-class CannotOpen(Internal):
+class DecryptionFailed(Internal):
     """The data cannot be decrypted: wrong key, wrong place, or damaged."""
 
     def __init__(self) -> None:
@@ -26,5 +26,5 @@ class Cipher(Protocol):
         ...
 
     def open(self, sealed: bytes, associated: bytes) -> bytes:
-        """Return the decrypted bytes. Errors: CannotOpen."""
+        """Return the decrypted bytes. Errors: DecryptionFailed."""
         ...

@@ -13,7 +13,7 @@ from pki.certificates import Identity
 
 
 @dataclass(frozen=True, slots=True)
-class Root:
+class RootKeyPair:
     """A single root certificate in normalised PEM, and its key; "" with an external authority."""
 
     certificate: str
@@ -23,11 +23,11 @@ class Root:
 class Issuer(Protocol):
     """Signs with available keys. Reads the clock; never waits."""
 
-    def new_root(self) -> Root:
+    def new_root(self) -> RootKeyPair:
         """Return a new root, valid for 20 years."""
         ...
 
-    def checked_root(self, certificate: str, key: str) -> Root:
+    def validate_root(self, certificate: str, key: str) -> RootKeyPair:
         """Return a user's root in normalised form; `key` may be "".
 
         Errors:  InvalidSpec with the reason: no certificate or several, no authority, not
@@ -35,7 +35,7 @@ class Issuer(Protocol):
         """
         ...
 
-    def cross_sign(self, new: str, old: Root) -> str:
+    def cross_sign(self, new: str, old: RootKeyPair) -> str:
         """Return a certificate for the new root's name and key, signed by the old root."""
         ...
 

@@ -7,7 +7,7 @@ from typing import Protocol
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 
 
-class LeaderAuthority(Protocol):
+class LeaderCA(Protocol):
     """Forwards requests to the leader's authority."""
 
     async def issue(

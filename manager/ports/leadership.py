@@ -7,7 +7,7 @@ from typing import Protocol
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class ApiRequest:
     """A client's HTTP request: headers by lower-case name, query without the `?`."""
 
     method: str
@@ -18,7 +18,7 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class ApiResponse:
     """The complete answer to a request."""
 
     status: int
@@ -39,7 +39,7 @@ class Leadership(Protocol):
         """The leader's address, `host:port`; None if unknown."""
         ...
 
-    async def lost(self, address: str) -> None:
+    async def wait_leader_lost(self, address: str) -> None:
         """Wait until the leader at this address is known to have lost its role."""
         ...
 
@@ -51,14 +51,14 @@ class Leadership(Protocol):
         ...
 
 
-class Leader(Protocol):
+class LeaderClient(Protocol):
     """Sends requests to the leading manager."""
 
     async def connect(self, address: str) -> None:
         """Connect to the manager at this address. Errors: Unreachable."""
         ...
 
-    async def forward(self, address: str, request: Request) -> Reply:
+    async def forward(self, address: str, request: ApiRequest) -> ApiResponse:
         """Have the manager at this address serve the request; call `connect` first.
 
         Errors:  NotLeader, Unreachable: nothing was done; OutcomeUnknown if the connection broke

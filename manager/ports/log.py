@@ -33,7 +33,7 @@ class StoredSnapshot:
 
 
 @dataclass(frozen=True, slots=True)
-class Stored:
+class StoredLog:
     """Everything that a start needs, in memory; the snapshot's pieces are read one by one.
 
     start:   the entry before the first of `entries`: compacted, but its term is still known.
@@ -52,7 +52,7 @@ class Stored:
 
 
 @dataclass(frozen=True, slots=True)
-class Batch:
+class WriteBatch:
     """The writes of one transaction.
 
     entries:    replace all stored entries from the first one's index on.
@@ -66,17 +66,17 @@ class Batch:
     snapshot: StoredSnapshot | None = None
 
 
-class Log(Protocol):
+class RaftStorage(Protocol):
     """One member's log. The effect of every completed call survives a power cut.
 
     Calls take effect in order. A failed write raises LogFailed, and so does every later call.
     """
 
-    async def write(self, batch: Batch) -> None:
+    async def write(self, batch: WriteBatch) -> None:
         """Write a batch atomically."""
         ...
 
-    async def stage(self) -> int:
+    async def stage_snapshot(self) -> int:
         """Return a handle for the pieces of a new snapshot."""
         ...
 
@@ -88,7 +88,7 @@ class Log(Protocol):
         """Delete the pieces of a handle, if any. It must not be the snapshot's."""
         ...
 
-    async def keep(self, snapshot: StoredSnapshot) -> bool:
+    async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         """Make staged pieces the snapshot. The log's entries stay.
 
         The former snapshot's pieces remain readable until they are dropped. Returns False, without

@@ -9,7 +9,7 @@ from api.types.logs import LogOptions
 from manager.core.logs.selection import Selection
 
 
-class TaskLogs(Protocol):
+class ClusterLogs(Protocol):
     """The leader's log broker, from any manager."""
 
     def read(self, selection: Selection, options: LogOptions) -> AsyncIterator[bytes]:

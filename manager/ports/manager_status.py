@@ -7,7 +7,7 @@ from typing import Protocol
 from msgspec import Struct
 
 
-class OwnStatus(Struct, frozen=True, kw_only=True):
+class LocalStatus(Struct, frozen=True, kw_only=True):
     """A manager's own status.
 
     `leader` is a raft id, 0 for none; `schema` is the newest store schema that the manager reads.
@@ -23,13 +23,13 @@ class OwnStatus(Struct, frozen=True, kw_only=True):
     schema: int
 
 
-class Statuses(Protocol):
+class StatusSource(Protocol):
     """Reads the status of managers."""
 
-    def own(self) -> OwnStatus:
+    def local_status(self) -> LocalStatus:
         """Return this manager's status."""
         ...
 
-    async def of(self, address: str) -> OwnStatus:
+    async def remote_status(self, address: str) -> LocalStatus:
         """Return the status of the manager at this address. Errors: Unavailable."""
         ...

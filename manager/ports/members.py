@@ -7,18 +7,18 @@ from typing import Protocol
 
 from manager.core.member import Member
 
-__all__ = ["Member", "Members"]
+__all__ = ["Member", "RaftMembers"]
 
 
-class Members(Protocol):
+class RaftMembers(Protocol):
     """The membership. Only the leader changes it."""
 
-    def known(self) -> Sequence[Member]:
+    def list_local(self) -> Sequence[Member]:
         """Return the members in this manager's log, including learners."""
         ...
 
-    async def seen(self) -> Sequence[Member]:
-        """Return the members as the leader sees them; as `known` if the leader does not answer."""
+    async def list_from_leader(self) -> Sequence[Member]:
+        """Return the members as the leader sees them; the local list if it does not respond."""
         ...
 
     async def remove(self, raft_id: int) -> None:

@@ -20,11 +20,11 @@ class Gauge:
 class Metrics(Protocol):
     """Collects measurements."""
 
-    def wrote(self, seconds: float) -> None:
+    def observe_write(self, seconds: float) -> None:
         """Record a durable write of the log."""
         ...
 
-    def proposed(self, outcome: str, seconds: float) -> None:
+    def observe_proposal(self, outcome: str, seconds: float) -> None:
         """Record the outcome of a proposal (committed, dropped, unknown) and its duration."""
         ...
 

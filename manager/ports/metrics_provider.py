@@ -8,10 +8,10 @@ from typing import Protocol
 from manager.core.credentials import HttpCredentials
 
 
-class Measurements(Protocol):
+class MetricsProvider(Protocol):
     """Sends queries over HTTP. All calls raise Unavailable, with the reason, without an answer."""
 
-    async def value(self, server: str, query: str, credentials: HttpCredentials) -> float | None:
+    async def query(self, server: str, query: str, credentials: HttpCredentials) -> float | None:
         """Return the present value of a query; None if there is no data.
 
         Errors:  InvalidArgument if the server refuses the query.

@@ -18,7 +18,7 @@ class StateMachine(Protocol):
         """Apply a committed command. Indexes rise, and each command comes once."""
         ...
 
-    def dump(self) -> Iterator[bytes]:
+    def snapshot(self) -> Iterator[bytes]:
         """Return the present state in pieces of at most about 1 MiB."""
         ...
 

@@ -17,17 +17,17 @@ T = TypeVar("T")
 Stored = TypeVar("Stored", bound=StoredObject)
 
 
-class Changes(Protocol):
+class WatchStream(Protocol):
     """Committed changes; each item is the list of one command's events.
 
     All calls raise LaggedBehind if the reader is too slow.
     """
 
-    def __aiter__(self) -> Changes: ...
+    def __aiter__(self) -> WatchStream: ...
 
     async def __anext__(self) -> list[Event]: ...
 
-    def take(self) -> list[Event]:
+    def poll(self) -> list[Event]:
         """Return the next list without waiting; [] if there is none."""
         ...
 
@@ -57,6 +57,6 @@ class Store(Protocol):
         """
         ...
 
-    def watch(self, *matches: Match[Any]) -> AbstractContextManager[Changes]:
+    def watch(self, *matches: Match[Any]) -> AbstractContextManager[WatchStream]:
         """Subscribe to matching changes from now on, one command at a time."""
         ...

@@ -34,7 +34,7 @@ class SnapshotNotSent(Unavailable):
     """A snapshot was not transferred completely."""
 
 
-class PeerEvents(Protocol):
+class TransportEvents(Protocol):
     """Events of the transport; called on the event loop."""
 
     def on_unreachable(self, raft_id: int) -> None:
@@ -46,15 +46,15 @@ class PeerEvents(Protocol):
         ...
 
 
-class Peers(Protocol):
+class RaftTransport(Protocol):
     """Sends messages to other members, in order and without waiting. Messages may be lost."""
 
-    def update(self, addresses: Mapping[int, str]) -> None:
+    def set_addresses(self, addresses: Mapping[int, str]) -> None:
         """Set the members' addresses (`host:port`); forget all other members."""
         ...
 
-    def hint(self, raft_id: int, address: str) -> None:
-        """Set the address of one member, which `update` may not have named yet."""
+    def set_address(self, raft_id: int, address: str) -> None:
+        """Set the address of one member, which `set_addresses` may not have named yet."""
         ...
 
     def send(self, message: Message) -> None:
@@ -68,6 +68,6 @@ class Peers(Protocol):
         """
         ...
 
-    async def run(self, events: PeerEvents) -> None:
+    async def run(self, events: TransportEvents) -> None:
         """Send messages until cancelled."""
         ...

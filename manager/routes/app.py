@@ -10,26 +10,26 @@ from api.http.app import Api, Gate
 from api.http.dispatch import Dispatcher
 from manager.core.objects.rollout import Rollout
 from manager.core.store.additions import FIELDS
-from manager.ports.leadership import Leader, Leadership
+from manager.ports.leadership import LeaderClient, Leadership
 from manager.ports.store import Store
 from manager.routes.feature_gate import FeatureGate
-from manager.routes.leader_proxy import LeaderFirst
+from manager.routes.leader_proxy import LeaderProxy
 
 
-class ManagerApi(Api):
+class ManagerHttpApi(Api):
     """Routes of a manager. It serves reads itself, and forwards writes to the leader."""
 
-    def __init__(self, leadership: Leadership, leader: Leader, store: Store) -> None:
+    def __init__(self, leadership: Leadership, leader: LeaderClient, store: Store) -> None:
         super().__init__()
         self._leadership = leadership
         self._leader = leader
         self._store = store
 
     def build_middleware_stack(self) -> ASGIApp:
-        """Return the routes behind `FeatureGate` and `LeaderFirst`."""
+        """Return the routes behind `FeatureGate` and `LeaderProxy`."""
         router = AsyncExitStackMiddleware(self.router)
         routes = Dispatcher(iter_route_contexts(self.routes), router)
-        forwarding = LeaderFirst(routes, self._leadership, self._leader, self._is_upgraded)
+        forwarding = LeaderProxy(routes, self._leadership, self._leader, self._is_upgraded)
         return Gate(FeatureGate(forwarding, self._store, self._leadership))
 
     def _is_upgraded(self) -> bool:

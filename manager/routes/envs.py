@@ -10,8 +10,7 @@ from fastapi import Depends, Request
 
 from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
-from manager.ports.leadership import Reply
-from manager.ports.leadership import Request as Forwarded
+from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.local_call import serve_own
 
 
@@ -27,8 +26,8 @@ Cluster = Annotated[ClusterEnv, Depends(_from_app("cluster_env"))]
 Manager = Annotated[ManagerEnv, Depends(_from_app("manager_env"))]
 
 
-async def _ask(request: Request) -> Callable[[Forwarded], Awaitable[Reply]]:
+async def _ask(request: Request) -> Callable[[ApiRequest], Awaitable[ApiResponse]]:
     return partial(serve_own, request.app)
 
 
-Ask = Annotated[Callable[[Forwarded], Awaitable[Reply]], Depends(_ask)]
+OwnApi = Annotated[Callable[[ApiRequest], Awaitable[ApiResponse]], Depends(_ask)]

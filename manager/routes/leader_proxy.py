@@ -15,7 +15,7 @@ from api.errors import NotFound, SkepError, Unavailable
 from api.http.bodies import read_body
 from api.swarm_errors import NoLeader
 from api.versions import spell
-from manager.ports.leadership import Leader, Leadership, Reply, Request
+from manager.ports.leadership import ApiRequest, ApiResponse, LeaderClient, Leadership
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 from process.tasks import race
 
@@ -33,7 +33,7 @@ IS_STALE = "is_stale"
 """Set in the scope's state if a read is served without a leader."""
 
 
-class Forwarded:
+class ForwardedState:
     """Marks a forwarded request in the scope's state; records whether it was refused."""
 
     not_done: NotDone | None = None
@@ -47,19 +47,23 @@ _OWN_EXCEPTIONS = frozenset({"/cluster/traefik", "/swarm/unlockkey", "/cluster/g
 _LEADER_READS = re.compile(r"/services/[^/]+/rollouts?|/cluster/gateway")
 
 
-class LeaderFirst:
+class LeaderProxy:
     """An ASGI application that serves requests by `app` here, or forwards them to the leader.
 
     A write that was certainly not made, since leadership moved, is repeated for up to
     `LEADER_WAIT_S`. A write that may have been made ends as OutcomeUnknown.
-    A request with `Forwarded` in its scope's state comes from another manager and is never
+    A request with `ForwardedState` in its scope's state comes from another manager and is never
     forwarded again: two managers that each take the other for the leader would pass it back and
     forth.
     is_upgraded: whether every manager is new enough to know the numbers of rollouts.
     """
 
     def __init__(
-        self, app: ASGIApp, leadership: Leadership, leader: Leader, is_upgraded: Callable[[], bool]
+        self,
+        app: ASGIApp,
+        leadership: Leadership,
+        leader: LeaderClient,
+        is_upgraded: Callable[[], bool],
     ) -> None:
         self._app = app
         self._leadership = leadership
@@ -68,7 +72,7 @@ class LeaderFirst:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: NoLeader, OutcomeUnknown, and those of the routes."""
-        forwarded: Forwarded | None = scope["state"].get(FORWARDED)
+        forwarded: ForwardedState | None = scope["state"].get(FORWARDED)
         if forwarded is not None:
             await self._serve_forwarded(forwarded, scope, receive, send)
         elif _is_own(scope["path"]):
@@ -82,7 +86,7 @@ class LeaderFirst:
             await self._write(scope, receive, send)
 
     async def _serve_forwarded(
-        self, forwarded: Forwarded, scope: Scope, receive: Receive, send: Send
+        self, forwarded: ForwardedState, scope: Scope, receive: Receive, send: Send
     ) -> None:
         try:
             if not self._leadership.is_leader:
@@ -142,7 +146,7 @@ class LeaderFirst:
             raise NotLeader
         await _send_reply(send, await self._ask(address, _request(scope, body)))
 
-    async def _ask(self, address: str, request: Request) -> Reply:
+    async def _ask(self, address: str, request: ApiRequest) -> ApiResponse:
         """Return the leader's answer; give up when another manager leads.
 
         Errors:  NotDone; OutcomeUnknown without an answer.
@@ -160,7 +164,7 @@ class LeaderFirst:
         patience_s: how long it may continue after that.
         Errors:  those of the work.
         """
-        lost = asyncio.wait_for(self._leadership.lost(address), FORWARD_LIMIT_S)
+        lost = asyncio.wait_for(self._leadership.wait_leader_lost(address), FORWARD_LIMIT_S)
         async with race(work, lost) as (task, _):
             if not task.done():
                 await asyncio.wait((task,), timeout=patience_s)
@@ -173,10 +177,10 @@ def _is_own(path: str) -> bool:
     return path.startswith(_OWN) and path not in _OWN_EXCEPTIONS
 
 
-def _request(scope: Scope, body: bytes) -> Request:
+def _request(scope: Scope, body: bytes) -> ApiRequest:
     """Return the original request, with its API version."""
     version = spell(scope["state"]["api_version"])
-    return Request(
+    return ApiRequest(
         method=scope["method"],
         path=f"/v{version}{scope['path']}",
         query=scope["query_string"],
@@ -199,7 +203,7 @@ def replay(body: bytes, receive: Receive) -> Receive:
     return replayed
 
 
-async def _send_reply(send: Send, reply: Reply) -> None:
+async def _send_reply(send: Send, reply: ApiResponse) -> None:
     headers = list(reply.headers)
     await send({"type": "http.response.start", "status": reply.status, "headers": headers})
     await send({"type": "http.response.body", "body": reply.body, "more_body": False})

@@ -6,28 +6,28 @@ import asyncio
 
 from starlette.types import ASGIApp, Message, Scope
 
-from manager.ports.leadership import Reply, Request
-from manager.routes.leader_proxy import FORWARDED, Forwarded
+from manager.ports.leadership import ApiRequest, ApiResponse
+from manager.routes.leader_proxy import FORWARDED, ForwardedState
 
 
-async def serve_forwarded(app: ASGIApp, request: Request) -> Reply:
+async def serve_forwarded(app: ASGIApp, request: ApiRequest) -> ApiResponse:
     """Serve a request that another manager forwarded.
 
     Errors:  NotDone if this manager does not lead, or lost leadership before it did anything.
     """
-    forwarded = Forwarded()
+    forwarded = ForwardedState()
     reply = await _serve(app, request, {FORWARDED: forwarded})
     if forwarded.not_done is not None:
         raise forwarded.not_done
     return reply
 
 
-async def serve_own(app: ASGIApp, request: Request) -> Reply:
+async def serve_own(app: ASGIApp, request: ApiRequest) -> ApiResponse:
     """Serve a request of this manager itself, as if it came from its socket."""
     return await _serve(app, request, {})
 
 
-async def _serve(app: ASGIApp, request: Request, state: dict[str, object]) -> Reply:
+async def _serve(app: ASGIApp, request: ApiRequest, state: dict[str, object]) -> ApiResponse:
     call = _Call(request.body)
     await app(_scope(request, state), call.receive, call.send)
     if (task := asyncio.current_task()) is not None and task.cancelling():
@@ -54,11 +54,11 @@ class _Call:
         else:
             self._chunks.append(message.get("body", b""))
 
-    def reply(self) -> Reply:
-        return Reply(self._status, self._headers, b"".join(self._chunks))
+    def reply(self) -> ApiResponse:
+        return ApiResponse(self._status, self._headers, b"".join(self._chunks))
 
 
-def _scope(request: Request, state: dict[str, object]) -> Scope:
+def _scope(request: ApiRequest, state: dict[str, object]) -> Scope:
     return {
         "type": "http",
         "asgi": {"version": "3.0"},

@@ -11,9 +11,9 @@ from api.http.stream_type import stream_media_type
 from api.types.logs import LogOptions
 from api.versions import version_of
 from manager.cluster.logs.read import (
-    TaskLogsReading,
-    line_count,
-    moment_ns,
+    LogStream,
+    parse_since_ns,
+    parse_tail,
     read_service_logs,
     read_task_logs,
 )
@@ -34,7 +34,7 @@ async def get_task_logs(request: Request, ref: str, query: Query, env: Cluster) 
     return _answer(request, read_task_logs(env, ref, _options(query)))
 
 
-def _answer(request: Request, reading: TaskLogsReading) -> Response:
+def _answer(request: Request, reading: LogStream) -> Response:
     media_type = stream_media_type(tty=reading.has_terminal, version=version_of(request))
     return StreamAnswer(reading.pieces, media_type=media_type)
 
@@ -46,6 +46,6 @@ def _options(query: Arguments) -> LogOptions:
         stderr=query.boolean("stderr"),
         timestamps=query.boolean("timestamps"),
         details=query.boolean("details"),
-        since_ns=moment_ns(query.text("since")),
-        tail=line_count(query.text("tail")),
+        since_ns=parse_since_ns(query.text("since")),
+        tail=parse_tail(query.text("tail")),
     )

@@ -10,11 +10,11 @@ from api.http.author import author_of
 from api.http.bodies import Answer
 from api.http.query import Query
 from manager.cluster.services.rollout import (
+    control_rollout,
     list_results,
     list_rollouts,
     retry_rollout,
     show_rollout,
-    steer_rollout,
 )
 from manager.core.rollout.machine import Verb
 from manager.routes.envs import Cluster
@@ -51,4 +51,4 @@ async def post_rollout(request: Request, ref: str, verb: str, env: Cluster, quer
     if verb not in [*Verb]:
         raise InvalidArgument(f"unknown verb {verb!r}: expected {', '.join([*Verb, _RETRY])}")
     revision, step = query.integer("revision", 0), query.integer("step", 0)
-    return Answer(await steer_rollout(env, ref, Verb(verb), revision, step))
+    return Answer(await control_rollout(env, ref, Verb(verb), revision, step))

@@ -18,7 +18,7 @@ from manager.cluster.configs import CONFIG
 from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import (
-    Kind,
+    ContentKind,
     create_contents,
     inspect_contents,
     list_contents,
@@ -34,7 +34,7 @@ _TEMPLATING_SINCE = (1, 37)
 router = APIRouter()
 
 
-def _serve(kind: Kind[Any]) -> None:
+def _serve(kind: ContentKind[Any]) -> None:
     noun = kind.table.kind
     nouns = f"/{noun}s"
     sent_spec = body(kind.spec)

@@ -14,7 +14,7 @@ from manager.cluster.swarm.inspect import describe_swarm, inspect_swarm
 from manager.cluster.swarm.leave import leave
 from manager.cluster.swarm.unlock_key import show_unlock_key
 from manager.cluster.swarm.update import Rotations, update_swarm
-from manager.routes.envs import Ask, Cluster
+from manager.routes.envs import Cluster, OwnApi
 from manager.routes.versions import version_argument
 
 router = APIRouter()
@@ -47,7 +47,7 @@ async def get_unlock_key(env: Cluster) -> Answer:
 
 
 @router.post("/swarm/leave")
-async def post_leave(env: Cluster, ask: Ask, query: Query) -> Empty:
+async def post_leave(env: Cluster, ask: OwnApi, query: Query) -> Empty:
     """Let this manager leave: 503 without `force`, if the cluster needs it."""
     await leave(env, ask, force=query.boolean("force"))
     return Empty(200)

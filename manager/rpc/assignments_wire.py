@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import msgspec
-from msgspec import Struct
 
 from api.errors import InvalidArgument, Unsupported
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
@@ -52,11 +51,6 @@ def change_to_wire(change: AssignmentChange, *, is_complete: bool) -> Iterator[A
     for kind, object_id in change.removed:
         message.removed.add(kind=_KINDS[kind], id=object_id)
     yield message
-
-
-def api_value(value: Struct) -> ApiValue:
-    """Return a value of the API's types, with the oldest version that can read it completely."""
-    return ApiValue(version=version_of(value), msgpack=_ENCODER.encode(value))
 
 
 def status_from_wire(value: ApiValue) -> TaskStatus:

@@ -37,7 +37,7 @@ class NotAllowed(Forbidden):
     """The caller's role may not call the method."""
 
 
-class Members(Protocol):
+class NodeLookup(Protocol):
     """The guard's view of the cluster's nodes; answers come from memory."""
 
     def is_removed(self, node_id: str) -> bool:
@@ -54,13 +54,13 @@ def caller() -> Identity:
     return _caller.get()
 
 
-class Guard(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # generic in stubs alone
+class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # generic in stubs alone
     """An interceptor of one server; streaming methods behind it are async generators."""
 
     def __init__(
         self,
         cluster_id: str,
-        members: Members,
+        members: NodeLookup,
         trust: Trust,
         methods: Mapping[str, frozenset[Role]] = METHODS,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
@@ -73,7 +73,7 @@ class Guard(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # generic in
         self._known: dict[tuple[bytes, bytes], Peer] = {}
         self._behind: dict[str, _Handler] = {}
 
-    def believe(self, trust: Trust) -> None:
+    def set_trust(self, trust: Trust) -> None:
         """Judge all further calls by these roots and tokens, also on open connections."""
         self._trust = trust
         self._known.clear()

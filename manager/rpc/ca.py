@@ -8,12 +8,12 @@ import grpc.aio
 
 from api.errors import Forbidden, InvalidArgument
 from api.swarm_errors import InvalidJoinToken, NoLeader
-from manager.cluster.ca.issue import Issued, admit, renew
+from manager.cluster.ca.issue import IssuedCertificate, admit_node, renew_certificate
 from manager.cluster.ca.sign import roots_pem
 from manager.cluster.ca.status import certificate_status
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.cluster_object import the_cluster
-from manager.ports.leader_authority import LeaderAuthority
+from manager.cluster.swarm.cluster_object import get_cluster
+from manager.ports.leader_authority import LeaderCA
 from manager.ports.leadership import Leadership
 from manager.rpc.auth import caller
 from pki.certificates import Identity, Role
@@ -35,10 +35,10 @@ from protos.skep.v1.ca_pb2_grpc import CAServicer
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
-class Authority(CAServicer):
+class CAService(CAServicer):
     """Serves on every manager; signing requests are forwarded to the leader."""
 
-    def __init__(self, env: ClusterEnv, leadership: Leadership, leader: LeaderAuthority) -> None:
+    def __init__(self, env: ClusterEnv, leadership: Leadership, leader: LeaderCA) -> None:
         self._env = env
         self._leadership = leadership
         self._leader = leader
@@ -47,7 +47,7 @@ class Authority(CAServicer):
         self, request: GetRootCertificateRequest, context: Context
     ) -> GetRootCertificateResponse:
         """Return the roots that nodes trust now."""
-        cluster = the_cluster(self._env.store.view().clusters)
+        cluster = get_cluster(self._env.store.view().clusters)
         return GetRootCertificateResponse(roots=roots_pem(cluster.root))
 
     async def IssueNodeCertificate(
@@ -61,11 +61,15 @@ class Authority(CAServicer):
         if not self._leadership.is_leader:
             return await self._hand_on(request, asker)
         if asker.role is not Role.JOIN:
-            return _to_wire(await renew(self._env, request.signing_request, asker.node_id))
+            return _to_wire(
+                await renew_certificate(self._env, request.signing_request, asker.node_id)
+            )
         if not request.token:
             raise InvalidJoinToken
         return _to_wire(
-            await admit(self._env, request.signing_request, request.token, request.availability)
+            await admit_node(
+                self._env, request.signing_request, request.token, request.availability
+            )
         )
 
     async def NodeCertificateStatus(
@@ -86,7 +90,7 @@ class Authority(CAServicer):
     ) -> GetUnlockKeyResponse:
         """Return the key that opens locked managers; "" if managers do not lock."""
         await self._leadership.read_barrier()
-        key = the_cluster(self._env.store.view().clusters).unlock_key
+        key = get_cluster(self._env.store.view().clusters).unlock_key
         return GetUnlockKeyResponse(unlock_key=unlock_key_text(key) if key else "")
 
     async def _hand_on(
@@ -119,7 +123,7 @@ def _asker(request: IssueNodeCertificateRequest) -> Identity:
     return JOINING if role is Role.JOIN else Identity(named.node_id, role, named.cluster_id)
 
 
-def _to_wire(issued: Issued) -> IssueNodeCertificateResponse:
+def _to_wire(issued: IssuedCertificate) -> IssueNodeCertificateResponse:
     return IssueNodeCertificateResponse(
         node_id=issued.node_id, role=issued.role, chain=issued.chain, roots=issued.roots
     )

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
-from manager.ports.leadership import Reply, Request
-from manager.ports.manager_status import OwnStatus
+from manager.ports.leadership import ApiRequest, ApiResponse
+from manager.ports.manager_status import LocalStatus
 from protos.skep.v1.control_pb2 import (
     Header,
     HttpRequest,
@@ -16,20 +16,20 @@ from protos.skep.v1.control_pb2 import (
 )
 from protos.skep.v1.control_pb2_grpc import ControlServicer
 
-Serve = Callable[[Request], Awaitable[Reply]]
+Serve = Callable[[ApiRequest], Awaitable[ApiResponse]]
 
 
-class Control(ControlServicer):
+class ManagerControlService(ControlServicer):
     """Serves forwarded requests by the manager's own application."""
 
-    def __init__(self, serve: Serve, status: Callable[[], OwnStatus]) -> None:
+    def __init__(self, serve: Serve, status: Callable[[], LocalStatus]) -> None:
         self._serve = serve
         self._status = status
 
     async def Forward(self, request: HttpRequest, context: Any) -> HttpResponse:
         """Serve a request of the HTTP API. Errors: NotDone when this manager does not lead."""
         reply = await self._serve(
-            Request(
+            ApiRequest(
                 method=request.method,
                 path=request.path,
                 query=request.query.encode("latin-1", "replace"),

@@ -52,7 +52,7 @@ _AVAILABILITIES = {
 }
 
 
-class Dispatcher(DispatcherServicer):
+class DispatcherService(DispatcherServicer):
     """Serves agents while this manager leads; otherwise refers them to the leader.
 
     sessions: those of the present term; None while another manager leads.
@@ -86,10 +86,10 @@ class Dispatcher(DispatcherServicer):
         )
         session_id = await sessions.register(node_id, arrival)
         try:
-            async for notice in sessions.notices(node_id, session_id):
+            async for notice in sessions.watch_session(node_id, session_id):
                 yield _to_wire(notice, session_id, sessions.period_s)
         finally:
-            sessions.lose(node_id, session_id)
+            sessions.mark_disconnected(node_id, session_id)
 
     async def Heartbeat(self, request: HeartbeatRequest, context: Context) -> HeartbeatResponse:
         """Record a heartbeat of the caller's node. Errors: NoSession, NotLeader."""
@@ -97,7 +97,7 @@ class Dispatcher(DispatcherServicer):
         if sessions is None:
             raise NotLeader
         node_id = caller().node_id
-        period_s = sessions.beat(node_id, request.session_id)
+        period_s = sessions.heartbeat(node_id, request.session_id)
         sessions.connections.take(node_id, connections_from_wire(request))
         return HeartbeatResponse(
             period_ms=round(period_s * 1000), counted_services=sessions.connections.services

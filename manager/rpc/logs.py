@@ -9,7 +9,7 @@ import grpc.aio
 
 from api.types.logs import LogPosition
 from manager.core.logs.selection import Selection
-from manager.loops.log_broker import LogBroker, LogOrder, LogPiece
+from manager.loops.log_broker import LogBroker, PublishedLogs, SubscriptionMessage
 from manager.ports.outcomes import NotLeader
 from manager.rpc.auth import caller
 from protos.log_options import (
@@ -34,7 +34,7 @@ _PIECE_BYTES = 2 << 20
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
-class Logs(LogsServicer):
+class LogsService(LogsServicer):
     """Serves while this manager leads; `broker` is None otherwise."""
 
     def __init__(self, broker: Callable[[], LogBroker | None]) -> None:
@@ -73,7 +73,7 @@ class Logs(LogsServicer):
         return broker
 
 
-def _to_wire(order: LogOrder) -> LogsOrder:
+def _to_wire(order: SubscriptionMessage) -> LogsOrder:
     return LogsOrder(
         reading_id=order.reading_id,
         options=to_wire(order.options),
@@ -83,12 +83,12 @@ def _to_wire(order: LogOrder) -> LogsOrder:
     )
 
 
-async def _pieces(requests: AsyncIterator[LogsPublishRequest]) -> AsyncIterator[LogPiece]:
+async def _pieces(requests: AsyncIterator[LogsPublishRequest]) -> AsyncIterator[PublishedLogs]:
     async for each in requests:
         position = None
         if each.HasField("position"):
             position = LogPosition(each.position.moment_ns, each.position.count)
-        yield LogPiece(
+        yield PublishedLogs(
             each.reading_id,
             each.session_id,
             each.data,

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Any
 
 from api.errors import Conflict, InvalidArgument
-from manager.consensus.membership import Membership
-from manager.consensus.roster import Seat
+from manager.consensus.membership import MembershipManager
+from manager.consensus.roster import MemberAddress
 from manager.core.store.state import FIRST_SCHEMA
 from manager.ports.members import Member
 from manager.rpc.raft import calling_node
@@ -40,7 +40,7 @@ class MembershipService(MembershipServicer):
 
     def __init__(
         self,
-        membership: Membership,
+        membership: MembershipManager,
         schema: Callable[[], int],
         node_id: Callable[[], str] = calling_node,
     ) -> None:
@@ -58,9 +58,9 @@ class MembershipService(MembershipServicer):
             raise InvalidArgument("a manager joins with a raft id and its address")
         if (request.schema or FIRST_SCHEMA) < self._schema():
             raise TooOldToJoin
-        await self._membership.add(request.raft_id, Seat(self._node_id(), request.address))
+        await self._membership.add(request.raft_id, MemberAddress(self._node_id(), request.address))
         return JoinResponse(
-            members=[to_wire(member) for member in self._membership.known()],
+            members=[to_wire(member) for member in self._membership.list_local()],
             removed=sorted(self._membership.removed),
         )
 
@@ -75,7 +75,7 @@ class MembershipService(MembershipServicer):
 
     async def List(self, request: ListRequest, context: Any) -> ListResponse:
         """Return all members."""
-        return ListResponse(members=[to_wire(member) for member in self._membership.known()])
+        return ListResponse(members=[to_wire(member) for member in self._membership.list_local()])
 
 
 def to_wire(member: Member) -> RaftMember:

@@ -10,7 +10,7 @@ import grpc.aio
 from msgspec.structs import replace
 
 from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate, Place
-from manager.cluster.attachments import Wish, attach, keep
+from manager.cluster.attachments import AttachmentRequest, attach, prune_attachments
 from manager.core.cluster_network import network_to_api
 from manager.gateway.core.reports import GatewayReports
 from manager.loops.network_keys import NetworkKeyLoop
@@ -32,7 +32,7 @@ _SERVICE_BYTES = 500
 _LONGEST_S = 30.0
 
 
-class Overlays(OverlayServicer):
+class OverlayRpcService(OverlayServicer):
     """Serves agents while this manager leads; the functions return None while another one does."""
 
     def __init__(
@@ -61,7 +61,7 @@ class Overlays(OverlayServicer):
             caller().node_id, request.session_id, takes_targets=request.takes_targets
         )
         async for update in changes:
-            for message in messages(update):
+            for message in split_update(update):
                 yield message
 
     async def Confirm(self, request: wire.ConfirmRequest, context: Context) -> wire.ConfirmResponse:
@@ -87,7 +87,7 @@ class Overlays(OverlayServicer):
         """
         loop, began_s = self._led(), self._clock.now_s()
         limit_s = min(request.limit_ms / 1000, _LONGEST_S)
-        is_settled = await loop.settled(caller().node_id, request.session_id, limit_s)
+        is_settled = await loop.wait_settled(caller().node_id, request.session_id, limit_s)
         is_draining = await loop.drains.is_draining(
             request.task_id, began_s + limit_s, is_settled=is_settled
         )
@@ -105,7 +105,7 @@ class Overlays(OverlayServicer):
             self._clock,
             caller().node_id,
             request.container_id,
-            Wish(request.network, [*request.names], [*request.addresses]),
+            AttachmentRequest(request.network, [*request.names], [*request.addresses]),
         )
         return place_to_wire(Place(network_to_api(network), tuple(addresses)))
 
@@ -117,7 +117,7 @@ class Overlays(OverlayServicer):
         # Refuse late calls of a closed session: their list is older than the present addresses.
         self._led().check(caller().node_id, request.session_id)
         kept = {(each.container_id, each.network_id) for each in request.attachments}
-        await keep(self._store, caller().node_id, kept)
+        await prune_attachments(self._store, caller().node_id, kept)
         return wire.KeepResponse()
 
     async def RenewKeys(
@@ -141,7 +141,7 @@ class Overlays(OverlayServicer):
         return loop
 
 
-def messages(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
+def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
     """Yield an update in pieces; the last one has keys and number."""
     pieces = [*_pieces(update.networks)]
     for number, piece in enumerate(pieces, start=1):

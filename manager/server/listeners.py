@@ -20,14 +20,14 @@ from api.http.listeners import (
     parse_address,
 )
 from api.http.server import ApiServer
-from manager.rpc.ca import Authority
-from manager.rpc.control import Control
-from manager.rpc.dispatcher import Dispatcher
-from manager.rpc.logs import Logs
+from manager.rpc.ca import CAService
+from manager.rpc.control import ManagerControlService
+from manager.rpc.dispatcher import DispatcherService
+from manager.rpc.logs import LogsService
 from manager.rpc.membership import MembershipService
-from manager.rpc.overlay import Overlays
+from manager.rpc.overlay import OverlayRpcService
 from manager.rpc.raft import RaftService
-from manager.server.tls_identity import Standing
+from manager.server.tls_identity import TlsState
 from pki.channels import SERVER_OPTIONS
 from process.version import own_version
 from protos.skep.v1.ca_pb2_grpc import add_CAServicer_to_server
@@ -43,7 +43,7 @@ _HTTP_GRACE_S = 1.0
 _RPC_GRACE_S = 0.5
 
 
-class Switch:
+class SwitchableApp:
     """An application that can be replaced while it serves."""
 
     def __init__(self, app: ASGIApp) -> None:
@@ -65,30 +65,30 @@ async def serve_http(app: ASGIApp, listeners: Sequence[Listener]) -> AsyncIterat
         await server.stop(_HTTP_GRACE_S)
 
 
-def own_socket(path: Path) -> list[Listener]:
+def listen_on_socket(path: Path) -> list[Listener]:
     """Return the unix socket for this machine's daemon. Errors: CannotListen."""
     listeners = listen([UnixAddress(path)], Access(group=str(os.getegid())))
     path.chmod(_SOCKET_MODE)
     return listeners
 
 
-def health_port(address: str) -> list[Listener]:
+def listen_on_health_port(address: str) -> list[Listener]:
     """Return the port for health and metrics, without TLS. Errors: CannotListen."""
     return listen([parse_address(f"tcp://{address}")], Access(allow_plain_tcp=True))
 
 
-class Services:
+class GrpcServices:
     """The manager's gRPC services."""
 
     def __init__(
         self,
         raft: RaftService,
         membership: MembershipService,
-        control: Control,
-        dispatcher: Dispatcher,
-        authority: Authority,
-        logs: Logs,
-        overlays: Overlays,
+        control: ManagerControlService,
+        dispatcher: DispatcherService,
+        authority: CAService,
+        logs: LogsService,
+        overlays: OverlayRpcService,
     ) -> None:
         self._raft = raft
         self._membership = membership
@@ -110,7 +110,9 @@ class Services:
 
 
 @asynccontextmanager
-async def serve_grpc(services: Services, address: str, standing: Standing) -> AsyncIterator[None]:
+async def serve_grpc(
+    services: GrpcServices, address: str, standing: TlsState
+) -> AsyncIterator[None]:
     """Serve peers and agents on host:port while the block runs. Errors: CannotListen."""
     server = grpc.aio.server(interceptors=[standing.guard], options=SERVER_OPTIONS)
     services.add_to(server)

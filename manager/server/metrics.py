@@ -8,10 +8,10 @@ from collections.abc import Iterable
 from manager.consensus.consensus import Consensus
 from manager.core.store.tables import TABLES
 from manager.ports.metrics import Gauge
-from manager.store.replicated_store import Store
+from manager.store.replicated_store import ReplicatedStore
 
 
-def gauges(consensus: Consensus, store: Store) -> Iterable[Gauge]:
+def collect_gauges(consensus: Consensus, store: ReplicatedStore) -> Iterable[Gauge]:
     """Yield the current values."""
     status = consensus.status()
     plain = {

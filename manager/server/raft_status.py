@@ -10,11 +10,11 @@ from manager.consensus.consensus import Consensus
 from manager.core.dispatcher.session_info import FOLLOWER_WEIGHT, Peer
 from manager.core.member import Member
 from manager.core.store.migrate import SCHEMA
-from manager.ports.manager_status import OwnStatus
+from manager.ports.manager_status import LocalStatus
 from process.version import own_version
 
 
-class ManagerView:
+class RaftStatusView:
     """Fulfils `Members`, `Statuses` and `LeadershipTerms`."""
 
     def __init__(self, node_id: str, consensus: Consensus, client: ManagerClient) -> None:
@@ -22,23 +22,23 @@ class ManagerView:
         self._consensus = consensus
         self._client = client
 
-    def known(self) -> Sequence[Member]:
+    def list_local(self) -> Sequence[Member]:
         """Return the members in this manager's log, including learners."""
-        return self._consensus.membership.known()
+        return self._consensus.membership.list_local()
 
     def silent_managers(self) -> Collection[str]:
         """Return the nodes of members that this leading manager gets no answers from."""
-        return {each.node_id for each in self.known() if each.is_reachable is False}
+        return {each.node_id for each in self.list_local() if each.is_reachable is False}
 
-    async def seen(self) -> Sequence[Member]:
-        """Return the members as the leader sees them; as `known` if the leader does not answer."""
+    async def list_from_leader(self) -> Sequence[Member]:
+        """Return the members as the leader sees them; the local list if it does not respond."""
         address = self._consensus.leader_address
         if self._consensus.is_leader or address is None:
-            return self.known()
+            return self.list_local()
         try:
             return await self._client.members(address)
         except Unavailable:
-            return self.known()
+            return self.list_local()
 
     async def remove(self, raft_id: int) -> None:
         """Remove a member."""
@@ -48,10 +48,10 @@ class ManagerView:
         """Transfer leadership to another member."""
         await self._consensus.membership.transfer_leadership()
 
-    def own(self) -> OwnStatus:
+    def local_status(self) -> LocalStatus:
         """Return this manager's status."""
         status = self._consensus.status()
-        return OwnStatus(
+        return LocalStatus(
             node_id=self._node_id,
             raft_id=status.raft_id,
             term=status.term,
@@ -62,27 +62,27 @@ class ManagerView:
             schema=SCHEMA,
         )
 
-    async def of(self, address: str) -> OwnStatus:
+    async def remote_status(self, address: str) -> LocalStatus:
         """Return the status of the manager at this address."""
         return await self._client.status(address)
 
     def leader(self) -> Peer | None:
         """Return the leader's address for agents; None if unknown."""
         lead = self._consensus.status().lead.leader
-        for member in self.known():
+        for member in self.list_local():
             if member.raft_id == lead:
                 return Peer(member.node_id, member.address, FOLLOWER_WEIGHT)
         return None
 
-    async def gained(self) -> int:
+    async def wait_elected(self) -> int:
         """Wait until this manager leads; return the term."""
-        async for lead in self._consensus.leads():
+        async for lead in self._consensus.watch_leader():
             if lead.is_own:
                 return lead.term
         raise AssertionError
 
-    async def lost(self, term: int) -> None:
+    async def wait_deposed(self, term: int) -> None:
         """Wait until this manager no longer leads in this term."""
-        async for lead in self._consensus.leads():
+        async for lead in self._consensus.watch_leader():
             if not lead.is_own or lead.term != term:
                 return

@@ -17,9 +17,9 @@ from manager.core.objects.node import Node
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import Match
-from manager.rpc.auth import Guard
-from manager.startup.state_directory import State
-from manager.store.replicated_store import Store
+from manager.rpc.auth import AuthInterceptor
+from manager.startup.state_directory import StateDirectory
+from manager.store.replicated_store import ReplicatedStore
 from pki.certificates import Identity, load_chain
 from pki.channels import Credentials, open_channel
 from pki.join import join_authority
@@ -31,8 +31,8 @@ log = structlog.get_logger(__name__)
 _LOOK_S = 1.0
 
 
-class Standing:
-    """The manager's present credentials and trust; `follow` keeps them up to date.
+class TlsState:
+    """The manager's present credentials and trust; `run` keeps them up to date.
 
     The agent renews the certificate on disk; roots and tokens come from the cluster.
     """
@@ -41,8 +41,8 @@ class Standing:
         self,
         identity: Identity,
         credentials: Credentials,
-        state: State,
-        store: Store,
+        state: StateDirectory,
+        store: ReplicatedStore,
         on_change: Callable[[], Awaitable[None]],
     ) -> None:
         self._state = state
@@ -53,7 +53,7 @@ class Standing:
         self._sources: tuple[list[bytes], list[str]] | None = None
         self._trust = self._trusted()
         self.tls = ServerTLS(credentials, self._trust)
-        self.guard = Guard(identity.cluster_id, Membership(store), self._trust)
+        self.guard = AuthInterceptor(identity.cluster_id, StoreNodeLookup(store), self._trust)
 
     def open_channel(self, address: str) -> grpc.aio.Channel:
         """Return a channel to another manager, with the present certificate."""
@@ -64,7 +64,7 @@ class Standing:
         """The present certificate and its key."""
         return self._credentials
 
-    async def follow(self) -> None:
+    async def run(self) -> None:
         """Apply changes of certificate and trust until cancelled."""
         while True:
             with suppress(LaggedBehind), self._store.watch(Match(CLUSTERS)) as changes:
@@ -89,7 +89,7 @@ class Standing:
         if has_news or trust is not self._trust:
             self._trust = trust
             self.tls.update(self._credentials, trust)
-            self.guard.believe(trust)
+            self.guard.set_trust(trust)
             await self._on_change()
 
     def _file_version(self) -> tuple[int, ...]:
@@ -117,10 +117,10 @@ class Standing:
         return self._made
 
 
-class Membership:
+class StoreNodeLookup:
     """The guard's view of the cluster's nodes."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: ReplicatedStore) -> None:
         self._store = store
 
     def is_removed(self, node_id: str) -> bool:

@@ -1,7 +1,7 @@
 """What clients on the network get from a manager without an engine beside it.
 
-`DockerFront` adds what the docker command asks of every daemon before it sends a request;
-`HealthFront` lets through what needs no certificate.
+`DockerApiApp` adds what the docker command asks of every daemon before it sends a request;
+`HealthOnlyApp` lets through what needs no certificate.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from api.types.system import (
     SystemVersion,
 )
 from api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, OWN_COMPONENT, spell, split_version
-from manager.ports.leadership import Request as Asked
+from manager.ports.leadership import ApiRequest
 from manager.routes.local_call import serve_own
 from process.version import own_version, revision
 
@@ -43,7 +43,7 @@ _PING = b"Content-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nSwarm
 _NO_ENGINE = "this is a manager without an engine: it has no containers, images and volumes"
 
 
-class HealthFront:
+class HealthOnlyApp:
     """Passes on requests for health and metrics, and nothing else."""
 
     def __init__(self, app: ASGIApp) -> None:
@@ -58,7 +58,7 @@ class HealthFront:
         await (self._app if is_allowed else self._refusal)(scope, receive, send)
 
 
-class DockerFront:
+class DockerApiApp:
     """Describes this manager as a daemon, and passes all other requests on."""
 
     def __init__(self, manager: ASGIApp, is_locked: Callable[[], bool]) -> None:
@@ -105,13 +105,13 @@ class DockerFront:
         """Return the manager's part of `docker info`."""
         if self._is_locked():
             return SwarmInfo(LocalNodeState="locked")
-        reply = await serve_own(self._manager, Asked("GET", "/info", b"", (), b""))
+        reply = await serve_own(self._manager, ApiRequest("GET", "/info", b"", (), b""))
         if reply.status != _OK:
             return SwarmInfo(LocalNodeState="pending", Error=reply.body.decode(errors="replace"))
         return msgspec.json.decode(reply.body, type=SwarmInfo)
 
 
-def beginning_app() -> Api:
+def bootstrap_app() -> Api:
     """Return the application of a manager that has no state to serve yet: live, not ready."""
     router = APIRouter()
 

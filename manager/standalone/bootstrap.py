@@ -18,9 +18,9 @@ from msgspec.structs import replace as with_fields
 
 from api.errors import Conflict, InvalidArgument, SkepError
 from api.types.nodes import NodeAvailability
-from manager.standalone.certificate import get_certificate
-from manager.startup.options import InitOrders, Options, read_orders
-from manager.startup.state_directory import State
+from manager.standalone.certificate import request_certificate
+from manager.startup.options import InitConfig, ManagerOptions, parse_init_config
+from manager.startup.state_directory import StateDirectory
 from process.backoff import Backoff
 from process.clock import Clock
 
@@ -29,7 +29,7 @@ log = structlog.get_logger(__name__)
 _BACKOFF = Backoff(first_s=0.2, longest_s=5.0)
 
 
-class NobodyToJoin(Conflict):
+class NoManagerToJoin(Conflict):
     """A cluster was begun, and its only manager has lost its state."""
 
     def __init__(self, token_file: Path) -> None:
@@ -39,11 +39,13 @@ class NobodyToJoin(Conflict):
         )
 
 
-async def choose(options: Options, state: State, clock: Clock) -> Options:
+async def choose_start_mode(
+    options: ManagerOptions, state: StateDirectory, clock: Clock
+) -> ManagerOptions:
     """Return how this manager begins: the options of a restart, a join or an init.
 
     It has a certificate of its cluster then, except for an init.
-    Errors:  NobodyToJoin; Conflict for a worker's token.
+    Errors:  NoManagerToJoin; Conflict for a worker's token.
     """
     await asyncio.to_thread(state.clear_unfinished)
     others = tuple(each for each in options.peers if each != options.advertise)
@@ -61,26 +63,26 @@ async def choose(options: Options, state: State, clock: Clock) -> Options:
         if not token:
             log.info("manager.awaits_token", file=str(options.join_token_file))
         elif not others:
-            raise NobodyToJoin(options.join_token_file or Path())
+            raise NoManagerToJoin(options.join_token_file or Path())
         elif await _has_joined(state, others, token):
             return replace(options, join=others)
         rounds += 1
         await clock.sleep(_BACKOFF.wait_s(rounds, 0.5))
 
 
-async def first_orders(options: Options) -> InitOrders:
+async def load_init_config(options: ManagerOptions) -> InitConfig:
     """Return the orders of a first manager: drained, and named as its machine, unless they say.
 
     Errors:  InvalidArgument.
     """
     if options.orders is None:
-        orders = InitOrders()
+        orders = InitConfig()
     else:
         try:
             raw = await asyncio.to_thread(options.orders.read_bytes)
         except OSError as error:
             raise InvalidArgument(f"cannot read {options.orders}: {error.strerror}") from error
-        orders = read_orders(raw)
+        orders = parse_init_config(raw)
     availability = orders.Request.Availability or NodeAvailability.DRAIN.value
     hostname = orders.Description.Hostname or socket.gethostname()
     return with_fields(
@@ -90,11 +92,11 @@ async def first_orders(options: Options) -> InitOrders:
     )
 
 
-async def _has_joined(state: State, managers: tuple[str, ...], token: str) -> bool:
+async def _has_joined(state: StateDirectory, managers: tuple[str, ...], token: str) -> bool:
     """Return whether one of the managers gave this one its certificate."""
     for address in managers:
         try:
-            await get_certificate(state, address, token)
+            await request_certificate(state, address, token)
         except Conflict:
             raise
         except SkepError as error:

@@ -12,7 +12,7 @@ import structlog
 
 from api.errors import Conflict, SkepError, Unavailable
 from api.types.nodes import NodeAvailability
-from manager.startup.state_directory import State
+from manager.startup.state_directory import StateDirectory
 from pki.certificates import (
     Role,
     issuer_among,
@@ -40,7 +40,7 @@ _LOOK_S = 30.0
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-class WorkersToken(Conflict):
+class WorkerTokenGiven(Conflict):
     """A manager was given the token of workers."""
 
     def __init__(self) -> None:
@@ -50,7 +50,7 @@ class WorkersToken(Conflict):
         )
 
 
-async def get_certificate(state: State, address: str, text: str) -> None:
+async def request_certificate(state: StateDirectory, address: str, text: str) -> None:
     """Join the cluster of the manager at host:port as a node; store the node's certificate.
 
     Errors:  MalformedJoinToken, InvalidJoinToken, FingerprintMismatch, Unavailable; WorkersToken.
@@ -63,13 +63,13 @@ async def get_certificate(state: State, address: str, text: str) -> None:
     async with joining_channel(address, token) as channel:
         issued = await _issue(channel, message)
     if issued.role != Role.MANAGER:
-        raise WorkersToken
+        raise WorkerTokenGiven
     await finish_in_thread(state.certificates.replace, _checked(issued, key))
     await finish_in_thread(forget_joining_request, state.directory)
     log.info("certificate.issued", node_id=issued.node_id, through=address)
 
 
-class Renewal:
+class CertificateRenewer:
     """Keeps the certificate valid, and its key sealed by the manager's own keys.
 
     managers:  where to ask; the first one that answers is enough.
@@ -78,7 +78,7 @@ class Renewal:
 
     def __init__(
         self,
-        state: State,
+        state: StateDirectory,
         managers: Sequence[str],
         open_to: Callable[[str], grpc.aio.Channel],
         wanted: asyncio.Event,

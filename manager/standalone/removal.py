@@ -10,13 +10,13 @@ import asyncio
 import structlog
 
 from manager.standalone.bootstrap import read_token
-from manager.startup.options import Options
-from manager.startup.state_directory import State
+from manager.startup.options import ManagerOptions
+from manager.startup.state_directory import StateDirectory
 
 log = structlog.get_logger(__name__)
 
 
-async def let_next_start_join(options: Options, state: State) -> bool:
+async def schedule_rejoin(options: ManagerOptions, state: StateDirectory) -> bool:
     """Have the state cleared at the next start; False where there is no token to join by."""
     if not await asyncio.to_thread(read_token, options.join_token_file):
         return False

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from api.engineless import has_engine
 from api.errors import SkepError
 from api.types.nodes import Node, NodeRole, NodeState, Reachability
-from manager.ports.leadership import Reply, Request
+from manager.ports.leadership import ApiRequest, ApiResponse
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
@@ -30,11 +30,11 @@ _JSON = ((b"content-type", b"application/json"),)
 _nodes = msgspec.json.Decoder(list[Node])
 
 
-class NotListed(SkepError):
+class NodeListFailed(SkepError):
     """The nodes cannot be listed now."""
 
 
-class Replacement:
+class PredecessorRemover:
     """Serves one manager; `ask` sends a request to its own API."""
 
     def __init__(
@@ -42,7 +42,7 @@ class Replacement:
         node_id: str,
         address: str,
         hostname: str,
-        ask: Callable[[Request], Awaitable[Reply]],
+        ask: Callable[[ApiRequest], Awaitable[ApiResponse]],
         clock: Clock,
     ) -> None:
         self._node_id = node_id
@@ -57,19 +57,19 @@ class Replacement:
             try:
                 if not await self.step():
                     return
-            except NotListed as error:
+            except NodeListFailed as error:
                 log.debug("node.not_replaced_yet", reason=error.message)
             await self._clock.sleep(_PAUSE_S)
 
     async def step(self) -> bool:
         """Take the next step for each such node; return whether there was any."""
-        found = await self._ask(Request("GET", "/nodes", b"", (), b""))
+        found = await self._ask(ApiRequest("GET", "/nodes", b"", (), b""))
         if found.status != _OK:
-            raise NotListed(found.body.decode(errors="replace"))
+            raise NodeListFailed(found.body.decode(errors="replace"))
         former = self._former(_nodes.decode(found.body))
         for node in former:
             if node.ManagerStatus is None:
-                request = Request("DELETE", f"/nodes/{node.ID}", b"force=1", (), b"")
+                request = ApiRequest("DELETE", f"/nodes/{node.ID}", b"force=1", (), b"")
             elif node.ManagerStatus.Reachability == Reachability.REACHABLE:
                 continue  # After a quick restart, the leader has not missed it yet.
             else:
@@ -77,7 +77,7 @@ class Replacement:
                 spec = replace(node.Spec, Role=NodeRole.WORKER.value, Labels=labels)
                 version = b"version=%d" % node.Version.Index
                 body = msgspec.json.encode(spec)
-                request = Request("POST", f"/nodes/{node.ID}/update", version, _JSON, body)
+                request = ApiRequest("POST", f"/nodes/{node.ID}/update", version, _JSON, body)
             reply = await self._ask(request)
             log.info("node.replaced", node_id=node.ID, step=request.method, status=reply.status)
         return bool(former)

@@ -8,21 +8,21 @@ from collections.abc import Awaitable, Callable
 
 import grpc.aio
 
-from manager.ports.leadership import Reply, Request
-from manager.standalone.certificate import Renewal
-from manager.standalone.replacement import Replacement
+from manager.ports.leadership import ApiRequest, ApiResponse
+from manager.standalone.certificate import CertificateRenewer
+from manager.standalone.replacement import PredecessorRemover
 from manager.standalone.session import NodeSession
-from manager.startup.options import Options
-from manager.startup.state_directory import State
+from manager.startup.options import ManagerOptions
+from manager.startup.state_directory import StateDirectory
 from process.clock import Clock
 
 
-async def stand_in(
-    options: Options,
+async def run_standalone_tasks(
+    options: ManagerOptions,
     node_id: str,
-    state: State,
+    state: StateDirectory,
     open_to: Callable[[str], grpc.aio.Channel],
-    ask: Callable[[Request], Awaitable[Reply]],
+    ask: Callable[[ApiRequest], Awaitable[ApiResponse]],
     clock: Clock,
 ) -> None:
     """Renew the certificate, hold the node's session, retire a lost predecessor; until cancelled.
@@ -32,7 +32,9 @@ async def stand_in(
     wanted = asyncio.Event()
     managers = tuple(dict.fromkeys((options.advertise, *options.peers)))
     async with asyncio.TaskGroup() as group:
-        group.create_task(Renewal(state, managers, open_to, wanted, clock).run())
+        group.create_task(CertificateRenewer(state, managers, open_to, wanted, clock).run())
         group.create_task(NodeSession(options.advertise, open_to, wanted.set, clock).run())
-        replacement = Replacement(node_id, options.advertise, socket.gethostname(), ask, clock)
+        replacement = PredecessorRemover(
+            node_id, options.advertise, socket.gethostname(), ask, clock
+        )
         group.create_task(replacement.run())

@@ -14,7 +14,7 @@ from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import Match
 from manager.routes.locked import locked_api
-from manager.store.replicated_store import Store
+from manager.store.replicated_store import ReplicatedStore
 from pki.tokens import parse_unlock_key
 from process.clock import Clock
 from process.tasks import finish_in_thread
@@ -28,7 +28,7 @@ _ON_ITS_WAY_S = 0.2
 _PAUSE_S = 0.5
 
 
-class Lock:
+class Unlocker:
     """The lock of a manager's keys. `opened` is set once the keys are open."""
 
     def __init__(self, keys: Keys) -> None:
@@ -48,7 +48,7 @@ class Lock:
         self.opened.set()
 
 
-class LockFollower:
+class AutolockWatcher:
     """Applies the cluster's unlock key to this manager's keys.
 
     A manager must not lock its data with a key that nobody has seen: a power cut at that moment
@@ -56,7 +56,9 @@ class LockFollower:
     a while, when another manager has shown it.
     """
 
-    def __init__(self, keys: Keys, store: Store, consensus: Consensus, clock: Clock) -> None:
+    def __init__(
+        self, keys: Keys, store: ReplicatedStore, consensus: Consensus, clock: Clock
+    ) -> None:
         self._keys = keys
         self._store = store
         self._consensus = consensus
@@ -107,7 +109,7 @@ class LockFollower:
 
     async def _follow(self, key: bytes) -> None:
         """Lock with this key, or unlock permanently for b""."""
-        if await finish_in_thread(self._keys.follow, key or None):
+        if await finish_in_thread(self._keys.set_unlock_key, key or None):
             log.info("manager.lock_changed", locked=bool(key))
             await self._forget_old_keys()
 
@@ -116,7 +118,7 @@ class LockFollower:
         if len(self._keys.ring.data) > 1:
             newest = self._keys.ring.newest
             await self._consensus.reseal()
-            await finish_in_thread(self._keys.forget_before, newest)
+            await finish_in_thread(self._keys.delete_keys_before, newest)
 
     async def _until_shown(self, key: bytes) -> None:
         """Wait until the key was shown and the answer has arrived, or until the limit."""

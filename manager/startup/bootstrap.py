@@ -16,8 +16,14 @@ from manager.adapters.backup_file import BackupFiles, BadBackup
 from manager.adapters.external_issuer import CfsslIssuer
 from manager.cluster.ca.sign import roots_pem, sign
 from manager.cluster.networks.create import add_network, ingress_network
-from manager.cluster.swarm.init import adopt, former_node, lost_managers, new_cluster, new_node
-from manager.consensus.roster import Seat
+from manager.cluster.swarm.init import (
+    find_former_node,
+    former_managers,
+    new_cluster,
+    new_node,
+    remove_former_managers,
+)
+from manager.consensus.roster import MemberAddress
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.store.codec import Reader
@@ -27,8 +33,8 @@ from manager.core.store.snapshot import load
 from manager.core.store.transaction import Transaction
 from manager.ports.issuer import Issuer
 from manager.startup.join import fetch_unlock_key
-from manager.startup.options import InitOrders, Options
-from manager.startup.state_directory import Dump, OpenLog, State
+from manager.startup.options import InitConfig, ManagerOptions
+from manager.startup.state_directory import OpenLog, StateDirectory, StoreSnapshot
 from pki.certificates import Identity, Role, new_request
 from pki.channels import Credentials
 from pki.keys import key_to_pem, new_key
@@ -40,7 +46,7 @@ FirstChange = Callable[[Transaction], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Beginning:
+class BootstrapResult:
     """An opened state. `first_change` runs once this manager leads."""
 
     identity: Identity
@@ -48,9 +54,9 @@ class Beginning:
     first_change: FirstChange | None = None
 
 
-async def begin(
-    state: State, options: Options, orders: InitOrders, issuer: Issuer, clock: Clock
-) -> Beginning:
+async def bootstrap(
+    state: StateDirectory, options: ManagerOptions, orders: InitConfig, issuer: Issuer, clock: Clock
+) -> BootstrapResult:
     """Create or open the state that the options ask for.
 
     Errors:  invalid orders, after which nothing is left on disk; SwarmLocked while the keys are
@@ -59,21 +65,21 @@ async def begin(
     if options.init:
         return await _begin_cluster(state, options, orders, issuer)
     identity = await state.identity()
-    seat = Seat(identity.node_id, options.advertise)
+    local_member = MemberAddress(identity.node_id, options.advertise)
     if options.join:
         unlock_key = None
         if not state.keys.is_open:
             unlock_key = await fetch_unlock_key(await state.open_credentials(), options.join, clock)
-        return Beginning(identity, await state.make_member(seat, unlock_key))
+        return BootstrapResult(identity, await state.make_member(local_member, unlock_key))
     if not state.keys.is_open:
         raise SwarmLocked
-    opened = await state.open(seat, force_new_cluster_=options.force_new_cluster)
-    return Beginning(identity, opened)
+    opened = await state.open(local_member, force_new_cluster_=options.force_new_cluster)
+    return BootstrapResult(identity, opened)
 
 
 async def _begin_cluster(
-    state: State, options: Options, orders: InitOrders, issuer: Issuer
-) -> Beginning:
+    state: StateDirectory, options: ManagerOptions, orders: InitConfig, issuer: Issuer
+) -> BootstrapResult:
     node_id = new_object_id()
     lost: Sequence[Node] = ()
     if orders.Backup:
@@ -90,17 +96,17 @@ async def _begin_cluster(
             tx.clusters.create(cluster)
             add_network(tx, ingress_network())
         else:
-            adopt(tx)
+            remove_former_managers(tx)
         tx.nodes.create(node)
 
-    seat = Seat(node_id, options.advertise)
-    opened = await state.make_cluster(seat, credentials, cluster.unlock_key or None, dump)
-    return Beginning(identity, opened, first_change)
+    local_member = MemberAddress(node_id, options.advertise)
+    opened = await state.make_cluster(local_member, credentials, cluster.unlock_key or None, dump)
+    return BootstrapResult(identity, opened, first_change)
 
 
 def _with_labels(node: Node, lost: Sequence[Node], address: str) -> Node:
     """Return the node with the labels that this machine had; log the labels that are lost."""
-    former = former_node(lost, node.description.Hostname, address)
+    former = find_former_node(lost, node.description.Hostname, address)
     for each in lost:
         if each is not former and each.spec.Labels:
             log.warning(
@@ -115,7 +121,7 @@ def _with_labels(node: Node, lost: Sequence[Node], address: str) -> Node:
     )
 
 
-def _read_backup(orders: InitOrders) -> tuple[Cluster, Dump, Sequence[Node]]:
+def _read_backup(orders: InitConfig) -> tuple[Cluster, StoreSnapshot, Sequence[Node]]:
     """Return a backup's cluster, its whole state, and the nodes of its managers.
 
     Errors:  BadBackup, BadBackupKey.
@@ -128,7 +134,7 @@ def _read_backup(orders: InitOrders) -> tuple[Cluster, Dump, Sequence[Node]]:
     cluster = next(iter(view.clusters), None)
     if cluster is None:
         raise BadBackup("it holds no cluster")
-    return cluster, Dump(pieces, view.version), lost_managers(view.nodes)
+    return cluster, StoreSnapshot(pieces, view.version), former_managers(view.nodes)
 
 
 async def _first_credentials(cluster: Cluster, identity: Identity, issuer: Issuer) -> Credentials:

@@ -13,19 +13,19 @@ from typing import Any, Final
 # So many objects more than were freed before the collector looks at the young ones. Nearly all
 # that a manager makes holds no cycles, and Python's own 700 cost a tenth of its time under load.
 _YOUNG_OBJECTS: Final = 20_000
-SPARED_CHANGES: Final = 2_000
+FREEZE_AFTER_CHANGES: Final = 2_000
 """After so many changes what survived a look is left alone. What is no object of the store, and
 lives at that moment, is left alone as well: so it is not done more often than it is worth."""
 
 
 @contextmanager
-def spared(changes: Callable[[], int]) -> Iterator[None]:
+def tuned_gc(changes: Callable[[], int]) -> Iterator[None]:
     """Spare the collector while the block runs; `changes` tells how many there were so far."""
     done = 0
 
     def follow(phase: str, about: Mapping[str, Any]) -> None:
         nonlocal done
-        if phase == "stop" and not about["generation"] and changes() - done >= SPARED_CHANGES:
+        if phase == "stop" and not about["generation"] and changes() - done >= FREEZE_AFTER_CHANGES:
             done = changes()
             gc.freeze()
 

@@ -9,7 +9,7 @@ import structlog
 
 from api.errors import Expired, Unavailable
 from manager.adapters.membership_client import MembershipClient
-from manager.consensus.roster import Seat
+from manager.consensus.roster import MemberAddress
 from manager.ports.members import Member
 from pki.channels import Credentials, open_channel
 from pki.tokens import parse_unlock_key
@@ -48,7 +48,11 @@ async def fetch_unlock_key(
 
 
 async def join_cluster(
-    client: MembershipClient, managers: Sequence[str], raft_id: int, seat: Seat, clock: Clock
+    client: MembershipClient,
+    managers: Sequence[str],
+    raft_id: int,
+    local_member: MemberAddress,
+    clock: Clock,
 ) -> None:
     """Become a member, at first as a learner; retry until it succeeds.
 
@@ -58,8 +62,10 @@ async def join_cluster(
 
     async def ask(through: str) -> None:
         members = await client.list(through, _ASK_LIMIT_S)
-        known.extend(each.address for each in members if each.address not in (*known, seat.address))
-        await client.join(_leader(members, through), raft_id, seat.address)
+        known.extend(
+            each.address for each in members if each.address not in (*known, local_member.address)
+        )
+        await client.join(_leader(members, through), raft_id, local_member.address)
         log.info("manager.joined", through=through)
 
     await _first_answer(known, ask, clock, "manager.not_joined_yet")

@@ -20,7 +20,7 @@ _PORT_LIMIT = 65536
 
 
 @dataclass(frozen=True, slots=True)
-class Options:
+class ManagerOptions:
     """Where a manager keeps its state, where it serves, and how it starts.
 
     join:    managers of the cluster to join; none if the state is complete.
@@ -49,7 +49,7 @@ class Options:
     health: str = ""
 
 
-class InitOrders(msgspec.Struct, frozen=True, kw_only=True):
+class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The input of an init on standard input, as JSON.
 
     Backup: the path of a backup to start from instead of an empty cluster, and its key.
@@ -61,7 +61,7 @@ class InitOrders(msgspec.Struct, frozen=True, kw_only=True):
     BackupKey: str = ""
 
 
-def parse(arguments: Sequence[str]) -> Options:
+def parse(arguments: Sequence[str]) -> ManagerOptions:
     """Return the options of a command line. An invalid one ends the process, as argparse does."""
     parser = argparse.ArgumentParser(
         prog="manager", description="One manager of a cluster: state, API on a unix socket, gRPC."
@@ -115,7 +115,7 @@ def parse(arguments: Sequence[str]) -> Options:
     if found["peers"] and found["advertise"] not in found["peers"]:
         parser.error(f"--peer must name this manager too, as {found['advertise']}")
     found["tls"] = _tls(parser, [found.pop(name) for name in ("tlscert", "tlskey", "tlscacert")])
-    return Options(**found)
+    return ManagerOptions(**found)
 
 
 def _add_alone(parser: argparse.ArgumentParser) -> None:
@@ -170,10 +170,10 @@ def _tls(parser: argparse.ArgumentParser, files: Sequence[Path | None]) -> TlsFi
     return TlsFiles(certificate, key, authority, verify=True)
 
 
-def read_orders(raw: bytes) -> InitOrders:
+def parse_init_config(raw: bytes) -> InitConfig:
     """Return the orders for an init, the defaults for b"". Errors: InvalidArgument."""
     try:
-        return msgspec.json.decode(raw, type=InitOrders) if raw.strip() else InitOrders()
+        return msgspec.json.decode(raw, type=InitConfig) if raw.strip() else InitConfig()
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"invalid orders for an init: {error}") from error
 

@@ -13,10 +13,14 @@ import structlog
 from api.errors import Conflict
 from manager.adapters.cipher import RingCipher
 from manager.adapters.keys import Keys
-from manager.adapters.raft_log import RaftLog, create_log, has_log, open_log
-from manager.consensus.bootstrap import begin_cluster, begin_with_dump, force_new_cluster
-from manager.consensus.roster import Seat
-from manager.ports.log import Stored
+from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
+from manager.consensus.bootstrap import (
+    bootstrap_cluster,
+    bootstrap_from_snapshot,
+    force_new_cluster,
+)
+from manager.consensus.roster import MemberAddress
+from manager.ports.log import StoredLog
 from pki.certificate_files import CertificateFiles
 from pki.certificates import Identity, identity_of, load_certificate
 from pki.channels import Credentials
@@ -35,7 +39,7 @@ _RAFT_IDS = 1 << 63
 
 
 @dataclass(frozen=True, slots=True)
-class Dump:
+class StoreSnapshot:
     """An initial state in pieces, and its version."""
 
     pieces: tuple[bytes, ...]
@@ -46,13 +50,13 @@ class Dump:
 class OpenLog:
     """The log and its content. is_joining: this member has not joined a cluster yet."""
 
-    log: RaftLog
-    stored: Stored
-    seat: Seat
+    log: SqliteRaftStorage
+    stored: StoredLog
+    local_member: MemberAddress
     is_joining: bool = False
 
 
-class State:
+class StateDirectory:
     """A manager's files in one directory. `keys` must be open before other calls."""
 
     def __init__(self, directory: Path, keys: Keys) -> None:
@@ -92,7 +96,11 @@ class State:
         return await asyncio.to_thread(self.certificates.load)
 
     async def make_cluster(
-        self, seat: Seat, credentials: Credentials, unlock_key: bytes | None, dump: Dump | None
+        self,
+        local_member: MemberAddress,
+        credentials: Credentials,
+        unlock_key: bytes | None,
+        dump: StoreSnapshot | None,
     ) -> OpenLog:
         """Create the state of a new cluster's first manager.
 
@@ -106,11 +114,11 @@ class State:
         await finish_in_thread(self.certificates.replace, credentials, node_key)
         found, stored = await self._new_log()
         if dump is None:
-            await begin_cluster(found, stored, seat)
+            await bootstrap_cluster(found, stored, local_member)
         else:
-            await begin_with_dump(found, stored, seat, dump.pieces, dump.index)
+            await bootstrap_from_snapshot(found, stored, local_member, dump.pieces, dump.index)
         await found.close()
-        return await self.open(seat)
+        return await self.open(local_member)
 
     def mark_unfinished(self) -> None:
         """Have the next start remove the state, unless `keep` is called before."""
@@ -154,7 +162,7 @@ class State:
         ):
             self.directory.joinpath(name).unlink(missing_ok=True)
 
-    async def make_member(self, seat: Seat, unlock_key: bytes | None) -> OpenLog:
+    async def make_member(self, local_member: MemberAddress, unlock_key: bytes | None) -> OpenLog:
         """Create keys and an empty log for a joining manager, unless they exist."""
         if not await has_log(self._path):
             with suppress(FileExistsError):
@@ -162,25 +170,27 @@ class State:
             found, stored = await self._new_log()
         else:
             found, stored = await open_log(self._path, self.cipher)
-        return OpenLog(found, stored, seat, is_joining=stored.is_empty)
+        return OpenLog(found, stored, local_member, is_joining=stored.is_empty)
 
-    async def open(self, seat: Seat, *, force_new_cluster_: bool = False) -> OpenLog:
+    async def open(
+        self, local_member: MemberAddress, *, force_new_cluster_: bool = False
+    ) -> OpenLog:
         """Open the log of a former participant. Errors: LogDamaged."""
         found, stored = await open_log(self._path, self.cipher)
         if force_new_cluster_:
             try:
-                await force_new_cluster(found, stored, seat)
+                await force_new_cluster(found, stored, local_member)
             finally:
                 await found.close()
             await asyncio.to_thread(self.forget_forced)
             found, stored = await open_log(self._path, self.cipher)
-        return OpenLog(found, stored, seat, is_joining=stored.is_empty)
+        return OpenLog(found, stored, local_member, is_joining=stored.is_empty)
 
     @property
     def _path(self) -> Path:
         return self.directory / RAFT_FILE
 
-    async def _new_log(self) -> tuple[RaftLog, Stored]:
+    async def _new_log(self) -> tuple[SqliteRaftStorage, StoredLog]:
         await create_log(self._path, self.cipher, random.SystemRandom().randrange(1, _RAFT_IDS))
         return await open_log(self._path, self.cipher)
 

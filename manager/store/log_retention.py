@@ -8,10 +8,10 @@ from manager.consensus.consensus import Consensus
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
 from manager.core.store.watch import Match
-from manager.store.replicated_store import Store
+from manager.store.replicated_store import ReplicatedStore
 
 
-async def follow_raft_spec(store: Store, consensus: Consensus) -> None:
+async def watch_raft_config(store: ReplicatedStore, consensus: Consensus) -> None:
     """Keep SnapshotInterval and LogEntriesForSlowFollowers in force until cancelled."""
     while True:
         with suppress(LaggedBehind), store.watch(Match(CLUSTERS)) as changes:

@@ -52,7 +52,7 @@ class _Overtaken(NotDone):
         super().__init__("the state changed under this change again and again")
 
 
-class Store:
+class ReplicatedStore:
     """The cluster's state on this manager, and the only way to change it.
 
     Consensus applies committed entries to it. Updates complete only while `run` is running.
@@ -197,7 +197,7 @@ class Store:
         self._time.note(command.time_ns)
         return apply(self._state, command, index, self._reader)
 
-    def dump(self) -> Iterator[bytes]:
+    def snapshot(self) -> Iterator[bytes]:
         """Return the present state in pieces, which another thread may read."""
         return dump(self._state)
 
@@ -255,12 +255,12 @@ class Subscription:
         return self
 
     async def __anext__(self) -> list[Event]:
-        while not (events := self.take()):
+        while not (events := self.poll()):
             self._news.clear()
             await self._news.wait()
         return events
 
-    def take(self) -> list[Event]:
+    def poll(self) -> list[Event]:
         """Return the next list without waiting; [] if there is none."""
         return self._mailbox.take()
 

@@ -24,15 +24,15 @@ import uvloop
 
 from api.errors import SkepError
 from manager.adapters.membership_client import MembershipClient
-from manager.adapters.raft_log import RaftLog, create_log, has_log, open_log
-from manager.adapters.raft_transport import GrpcPeers
+from manager.adapters.raft_log import SqliteRaftStorage, create_log, has_log, open_log
+from manager.adapters.raft_transport import GrpcRaftTransport
 from manager.adapters.tls import ServerTLS
-from manager.consensus.bootstrap import begin_cluster, force_new_cluster
+from manager.consensus.bootstrap import bootstrap_cluster, force_new_cluster
 from manager.consensus.consensus import Consensus
-from manager.consensus.roster import Seat
-from manager.consensus.settings import Settings
-from manager.ports.log import Stored
-from manager.rpc.auth import Guard
+from manager.consensus.roster import MemberAddress
+from manager.consensus.settings import ConsensusSettings
+from manager.ports.log import StoredLog
+from manager.rpc.auth import AuthInterceptor
 from manager.rpc.membership import MembershipService
 from manager.rpc.raft import RaftService
 from pki.certificates import load_certificate
@@ -69,7 +69,9 @@ async def join(client: MembershipClient, through: str, raft_id: int, address: st
             return
 
 
-async def opened(options: argparse.Namespace, seat: Seat) -> tuple[RaftLog, Stored, bool]:
+async def opened(
+    options: argparse.Namespace, local_member: MemberAddress
+) -> tuple[SqliteRaftStorage, StoredLog, bool]:
     """Return the log, what is in it, and whether the member is new."""
     path = options.folder / "raft.db"
     cipher = OneKeyCipher()
@@ -78,9 +80,9 @@ async def opened(options: argparse.Namespace, seat: Seat) -> tuple[RaftLog, Stor
         await create_log(path, cipher, random.randrange(1, _RAFT_IDS))
     log, stored = await open_log(path, cipher)
     if options.force:
-        await force_new_cluster(log, stored, seat)
+        await force_new_cluster(log, stored, local_member)
     elif options.begin and stored.is_empty:
-        await begin_cluster(log, stored, seat)
+        await bootstrap_cluster(log, stored, local_member)
     else:
         return log, stored, stored.is_empty
     await log.close()
@@ -125,7 +127,7 @@ class Clients:
             case "remove":
                 await self._consensus.membership.remove(given["raft_id"])
             case "dump":
-                await self._consensus.dump()
+                await self._consensus.take_snapshot()
             case "status":
                 return self._status()
         return {}
@@ -146,7 +148,7 @@ class Clients:
             "last": status.last_index,
             "snapshot": status.snapshot_index,
             "removed": self._consensus.removed.is_set(),
-            "is_voter": self._consensus.membership.is_voter,
+            "is_voter": status.raft_id in status.raft.conf.voters,
             "members": [msgspec.to_builtins(member) for member in status.members],
         }
 
@@ -154,7 +156,7 @@ class Clients:
 async def serve_peers(consensus: Consensus, shown: Credentials, address: str) -> grpc.aio.Server:
     """Serve the other members."""
     trust = Trust((load_certificate(shown.roots),))
-    guard = Guard(CLUSTER, FakeMembers(), trust)
+    guard = AuthInterceptor(CLUSTER, FakeMembers(), trust)
     server = grpc.aio.server(interceptors=[guard], options=SERVER_OPTIONS)
     add_RaftServicer_to_server(RaftService(consensus.inbound), server)
     add_MembershipServicer_to_server(MembershipService(consensus.membership, lambda: 1), server)
@@ -166,24 +168,24 @@ async def serve_peers(consensus: Consensus, shown: Credentials, address: str) ->
 async def main(options: argparse.Namespace) -> None:
     """Take part until killed, or until consensus must stop."""
     address = options.address
-    seat = Seat(options.node, address)
+    local_member = MemberAddress(options.node, address)
     shown = credentials(options.folder)
     open_to = partial(open_channel, credentials=shown)
-    log, stored, is_new = await opened(options, seat)
+    log, stored, is_new = await opened(options, local_member)
     registers = Registers()
     consensus = Consensus(
-        seat=seat,
+        local_member=local_member,
         log=log,
         stored=stored,
-        peers=GrpcPeers(stored.raft_id, address, open_to),
+        transport=GrpcRaftTransport(stored.raft_id, address, open_to),
         machine=registers,
         clock=SystemClock(),
         random_below=random.randrange,
-        settings=msgspec.convert(json.loads(options.settings), Settings),
+        settings=msgspec.convert(json.loads(options.settings), ConsensusSettings),
     )
     async with asyncio.TaskGroup() as group:
         running = group.create_task(consensus.run())
-        await consensus.running()
+        await consensus.wait_started()
         server = await serve_peers(consensus, shown, address)
         if is_new:
             await join(MembershipClient(open_to), options.join, stored.raft_id, address)

@@ -44,7 +44,7 @@ class Registers:
         """Tell whether the command of an index, applied lately, changed its register."""
         return self._outcomes[index]
 
-    def dump(self) -> Iterator[bytes]:
+    def snapshot(self) -> Iterator[bytes]:
         return _encoded(dict(self.values))
 
     def load(self, pieces: Iterable[bytes]) -> Callable[[int], None]:

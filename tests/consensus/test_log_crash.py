@@ -15,7 +15,7 @@ import pytest
 
 from manager.adapters.raft_log import open_log
 from manager.core.raft.messages import SnapshotMeta
-from manager.ports.log import Stored
+from manager.ports.log import StoredLog
 from tests.consensus.log_model import Model, after, at, pieces
 from tests.fakes.cipher import OneKeyCipher
 
@@ -33,7 +33,7 @@ def acknowledged(output: bytes) -> int:
     return int((output.split() or [b"0"])[-1])
 
 
-async def read(path: Path) -> tuple[Stored, list[bytes]]:
+async def read(path: Path) -> tuple[StoredLog, list[bytes]]:
     """Open the log; return it with the snapshot's pieces."""
     log, stored = await open_log(path, OneKeyCipher())
     try:

@@ -19,7 +19,7 @@ from manager.adapters.external_issuer import CfsslIssuer, ExternalIssuerFailed
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import Signer
 from manager.core.objects.cluster import RootCA
-from manager.ports.issuer import Root
+from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
     Identity,
     Role,
@@ -58,7 +58,7 @@ class Cfssl:
         """Sign as ordered."""
         return signed(self.issue(order, by=self.root))
 
-    def issue(self, order: dict[str, Any], by: Root) -> str:
+    def issue(self, order: dict[str, Any], by: RootKeyPair) -> str:
         """Return the certificate that an order is for, by any root."""
         subject = order["subject"]
         names = subject["names"][0]
@@ -146,7 +146,7 @@ async def test_certificate_by_another_root_is_refused(cfssl: Cfssl) -> None:
         await ask(cfssl)
 
 
-def altered(cfssl: Cfssl, by: Root, **changes: Any) -> Answer:
+def altered(cfssl: Cfssl, by: RootKeyPair, **changes: Any) -> Answer:
     """Return an authority that signs something else than what was ordered."""
 
     async def answer(order: dict[str, Any]) -> web.Response:
@@ -296,7 +296,7 @@ async def over_tls(cfssl: Cfssl, context: ssl.SSLContext) -> AsyncIterator[list[
         await runner.cleanup()
 
 
-def credentials(issuer: LocalIssuer, root: Root, identity: Identity) -> Credentials:
+def credentials(issuer: LocalIssuer, root: RootKeyPair, identity: Identity) -> Credentials:
     """Return what a node with this identity shows."""
     key = new_key()
     signer = Signer(root.certificate, root.key)

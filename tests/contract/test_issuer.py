@@ -13,7 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from api.cluster_errors import InvalidSpec
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import Signer
-from manager.ports.issuer import Root
+from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
     Identity,
     Role,
@@ -41,7 +41,7 @@ def issuer() -> LocalIssuer:
     return LocalIssuer(lambda: NOW)
 
 
-def signer(root: Root) -> Signer:
+def signer(root: RootKeyPair) -> Signer:
     """Return a signer by the root itself."""
     return Signer(root.certificate, root.key)
 
@@ -172,13 +172,13 @@ def test_token_pins_the_roots_digest(issuer: LocalIssuer) -> None:
 def test_root_of_users_is_taken_as_it_is(issuer: LocalIssuer) -> None:
     given = issuer.new_root()
 
-    assert given == issuer.checked_root(f"\n comment\n{given.certificate}", given.key)
-    assert Root(given.certificate) == issuer.checked_root(given.certificate, "")
+    assert given == issuer.validate_root(f"\n comment\n{given.certificate}", given.key)
+    assert RootKeyPair(given.certificate) == issuer.validate_root(given.certificate, "")
 
 
 def test_rsa_roots_sign_too(issuer: LocalIssuer) -> None:
     key = rsa.generate_private_key(65537, 2048)
-    root = issuer.checked_root(self_signed(key), pem_of(key))
+    root = issuer.validate_root(self_signed(key), pem_of(key))
 
     chain = issuer.issue(signer(root), new_request(new_key()), WORKER, NINETY_DAYS_NS)
 
@@ -238,6 +238,6 @@ def test_unusable_root_is_refused_and_says_why(
     issuer: LocalIssuer, words: str, given: tuple[str, str]
 ) -> None:
     with pytest.raises(InvalidSpec, match=words) as raised:
-        issuer.checked_root(*given)
+        issuer.validate_root(*given)
 
     assert "PRIVATE KEY-----" not in raised.value.message

@@ -12,7 +12,7 @@ from api.swarm_errors import InvalidUnlockKey, SwarmLocked, SwarmNotLocked
 from manager.adapters.cipher import OVERHEAD_BYTES, RingCipher, key_number
 from manager.adapters.keys import Keys
 from manager.core.ca.unlock_rate import TooManyTries
-from manager.ports.cipher import CannotOpen
+from manager.ports.cipher import DecryptionFailed
 from pki.keyring import DamagedKeys
 from pki.tokens import new_unlock_key
 from tests.kill import killed_at_every_stage
@@ -89,18 +89,18 @@ def test_lock_is_put_on_changed_and_taken_off(tmp_path: Path) -> None:
     keys = created(tmp_path)
     sealed = RingCipher(lambda: keys.ring).seal(b"before", b"")
 
-    assert keys.follow(first)
-    assert not keys.follow(first)
+    assert keys.set_unlock_key(first)
+    assert not keys.set_unlock_key(first)
     assert not Keys(tmp_path, Clock()).open()
 
     assert opened(tmp_path, first).is_locked_by(first)
-    assert opened(tmp_path, first).follow(second)
+    assert opened(tmp_path, first).set_unlock_key(second)
     with pytest.raises(InvalidUnlockKey):
         opened(tmp_path, first)
 
-    assert opened(tmp_path, second).follow(None)
+    assert opened(tmp_path, second).set_unlock_key(None)
     content = (tmp_path / "keys.json").read_text()
-    assert not opened(tmp_path).follow(None)
+    assert not opened(tmp_path).set_unlock_key(None)
     assert not opened(tmp_path).is_locked_by(second)
     assert second.hex() not in content
     ring = opened(tmp_path).ring
@@ -125,7 +125,7 @@ def test_kill_at_any_stage_of_a_change_opens_by_the_old_key_or_the_new(
 
 
 def _follow(folder: Path, old: bytes | None, new: bytes | None) -> None:
-    opened(folder, old).follow(new)
+    opened(folder, old).set_unlock_key(new)
 
 
 def _opened_by_either(folder: Path, old: bytes | None, new: bytes | None) -> Keys:
@@ -189,15 +189,15 @@ def test_cipher_opens_what_it_sealed_in_its_place_alone(tmp_path: Path) -> None:
     assert b"plain" == cipher.open(sealed, b"record 7")
     assert len(b"plain") + OVERHEAD_BYTES == len(sealed)
     assert b"plain" not in sealed
-    with pytest.raises(CannotOpen):
+    with pytest.raises(DecryptionFailed):
         cipher.open(sealed, b"record 8")
     for place in range(len(sealed)):
         damaged = bytearray(sealed)
         damaged[place] ^= 1
-        with pytest.raises(CannotOpen):
+        with pytest.raises(DecryptionFailed):
             cipher.open(bytes(damaged), b"record 7")
     for cut in (b"", sealed[:-1], sealed[:20]):
-        with pytest.raises(CannotOpen):
+        with pytest.raises(DecryptionFailed):
             cipher.open(cut, b"record 7")
 
 
@@ -206,22 +206,23 @@ def test_data_keys_rotate_and_old_ones_are_forgotten_when_told(tmp_path: Path) -
     cipher = RingCipher(lambda: keys.ring)
     old = cipher.seal(b"x", b"")
 
-    keys.rotate_data_key()
+    keys.set_unlock_key(bytes(32))
+    keys.set_unlock_key(None)  # each change of the unlock key creates a data key
     new = cipher.seal(b"x", b"")
 
-    assert (1, 2) == (key_number(old), key_number(new))
+    assert (1, 3) == (key_number(old), key_number(new))
     assert b"x" == cipher.open(old, b"")
-    keys.forget_before(key_number(new))
+    keys.delete_keys_before(key_number(new))
     fresh = RingCipher(lambda: opened(tmp_path).ring)
     assert b"x" == fresh.open(new, b"")
-    with pytest.raises(CannotOpen):
+    with pytest.raises(DecryptionFailed):
         fresh.open(old, b"")
 
 
 def test_newest_data_key_is_never_forgotten(tmp_path: Path) -> None:
     keys = created(tmp_path)
 
-    keys.forget_before(99)
+    keys.delete_keys_before(99)
 
     assert {1} == set(keys.ring.data)
 

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from api.errors import InvalidArgument, SkepError, Unavailable
-from manager.adapters.http_metrics_provider import HttpMeasurements
+from manager.adapters.http_metrics_provider import HttpMetricsProvider
 
 
 @asynccontextmanager
@@ -50,7 +50,7 @@ def vector(*values: str) -> dict[str, object]:
 )
 async def test_a_query_is_a_number_or_no_data(answer: object, expected: float | None) -> None:
     async with server(200, answer) as (address, heard):
-        assert expected == await HttpMeasurements().value(f"{address}/", "sum(a)")
+        assert expected == await HttpMetricsProvider().query(f"{address}/", "sum(a)")
 
     assert heard[0].startswith(b"GET /api/v1/query?query=sum%28a%29 ")
 
@@ -58,15 +58,15 @@ async def test_a_query_is_a_number_or_no_data(answer: object, expected: float | 
 async def test_several_values_are_refused_with_the_cure() -> None:
     async with server(200, vector("1", "2")) as (address, _):
         with pytest.raises(InvalidArgument, match=r"wrap it in sum\(\)"):
-            await HttpMeasurements().value(address, "a")
+            await HttpMetricsProvider().query(address, "a")
 
 
 async def test_what_is_no_prometheus_is_told() -> None:
     async with server(200, []) as (address, _):
         with pytest.raises(Unavailable, match="is no Prometheus"):
-            await HttpMeasurements().value(address, "a")
+            await HttpMetricsProvider().query(address, "a")
     with pytest.raises(Unavailable):
-        await HttpMeasurements().value(address, "a")
+        await HttpMetricsProvider().query(address, "a")
 
 
 @pytest.mark.parametrize(
@@ -74,20 +74,20 @@ async def test_what_is_no_prometheus_is_told() -> None:
 )
 async def test_a_webhook_approves_by_its_status(status: int, refusal: str) -> None:
     async with server(status, {}) as (address, _):
-        assert await HttpMeasurements().call_webhook(address, {"Share": 10}) == refusal
+        assert await HttpMetricsProvider().call_webhook(address, {"Share": 10}) == refusal
 
 
 @pytest.mark.parametrize("status", [408, 429, 502, 503, 504])
 async def test_overloaded_webhook_gives_no_verdict(status: int) -> None:
     async with server(status, {}) as (address, _):
         with pytest.raises(Unavailable, match=f"status {status}"):
-            await HttpMeasurements().call_webhook(address, {})
+            await HttpMetricsProvider().call_webhook(address, {})
 
 
 async def test_webhook_gets_its_address_as_written_and_its_credentials() -> None:
     async with server(200, {}) as (address, heard):
         webhook = address.replace("//", "//ci:p%40ss@") + "/a%2Fb?sig=c%2Fd%3A"
-        await HttpMeasurements().call_webhook(webhook, {})
+        await HttpMetricsProvider().call_webhook(webhook, {})
 
     assert heard[0].startswith(b"POST /a%2Fb?sig=c%2Fd%3A ")
     assert b"Authorization: Basic " + base64.b64encode(b"ci:p@ss") in heard[0]
@@ -105,9 +105,9 @@ async def test_webhook_gets_its_address_as_written_and_its_credentials() -> None
 async def test_errors_contain_neither_password_nor_path(form: str) -> None:
     async def collect_errors(url: str) -> list[str]:
         with pytest.raises(SkepError) as query:
-            await HttpMeasurements().value(url, "a")
+            await HttpMetricsProvider().query(url, "a")
         with pytest.raises(SkepError) as webhook:
-            await HttpMeasurements().call_webhook(url, {})
+            await HttpMetricsProvider().call_webhook(url, {})
         return [query.value.message, webhook.value.message]
 
     async with server(503, []) as (address, _):
@@ -122,13 +122,13 @@ async def test_errors_contain_neither_password_nor_path(form: str) -> None:
 async def test_partial_data_is_no_result(mark: dict[str, object]) -> None:
     async with server(200, vector("0") | mark) as (address, _):
         with pytest.raises(Unavailable, match="the data is incomplete"):
-            await HttpMeasurements().value(address, "a")
+            await HttpMetricsProvider().query(address, "a")
 
 
 async def test_advice_among_warnings_is_ignored() -> None:
     answer = vector("2") | {"warnings": ["PromQL info: metric might not be a counter"]}
     async with server(200, answer) as (address, _):
-        assert await HttpMeasurements().value(address, "a") == 2
+        assert await HttpMetricsProvider().query(address, "a") == 2
 
 
 @pytest.mark.parametrize(
@@ -147,12 +147,12 @@ async def test_result_that_is_no_number_is_explained(
 ) -> None:
     async with server(200, {"data": {"resultType": kind, "result": result}}) as (address, _):
         with pytest.raises(SkepError, match=message):
-            await HttpMeasurements().value(address, "a")
+            await HttpMetricsProvider().query(address, "a")
 
 
 async def test_long_query_is_sent_by_post() -> None:
     async with server(200, vector("1")) as (address, heard):
-        assert await HttpMeasurements().value(address, "a" * 9000) == 1
+        assert await HttpMetricsProvider().query(address, "a" * 9000) == 1
 
     assert heard[0].startswith(b"POST /api/v1/query ")
     assert heard[0].endswith(b"\r\n\r\nquery=" + b"a" * 9000)

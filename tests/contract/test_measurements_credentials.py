@@ -12,7 +12,7 @@ import pytest
 from aiohttp import web
 
 from api.errors import InvalidArgument, SkepError, Unavailable
-from manager.adapters.http_metrics_provider import HttpMeasurements
+from manager.adapters.http_metrics_provider import HttpMetricsProvider
 from manager.core.credentials import NO_CREDENTIALS, parse_credentials
 from tests.contract.test_measurements import server, vector
 from tests.integration.cluster.receiver import server_context, write_certificate
@@ -46,33 +46,33 @@ async def test_https_server_needs_its_own_authority_and_the_token(tmp_path: Path
     for name in ("own", "other"):
         write_certificate(tmp_path, name)
     authority, other_authority = ((tmp_path / f"{n}.pem").read_bytes() for n in ("own", "other"))
-    http = HttpMeasurements()
+    http = HttpMetricsProvider()
 
     async with guarded_server(server_context(tmp_path, "own")) as address:
         credentials = parse_credentials(authority + b"s3cret")
-        assert await http.value(address, "a", credentials) == 1
+        assert await http.query(address, "a", credentials) == 1
         assert await http.call_webhook(address, {}, credentials) == ""
         await http.notify(address, {}, credentials)
 
         with pytest.raises(Unavailable, match="refuses access with status 401"):
-            await http.value(address, "a", parse_credentials(authority))
+            await http.query(address, "a", parse_credentials(authority))
         for untrusting in (TOKEN, parse_credentials(other_authority + b"s3cret")):
             with pytest.raises(Unavailable, match="certificate verify failed"):
-                await http.value(address, "a", untrusting)
+                await http.query(address, "a", untrusting)
 
 
 async def test_secret_replaces_the_password_in_an_address() -> None:
     async with guarded_server() as address:
         with_password = address.replace("//", "//ann:old@")
 
-        assert await HttpMeasurements().value(with_password, "a", TOKEN) == 1
+        assert await HttpMetricsProvider().query(with_password, "a", TOKEN) == 1
 
 
 async def test_credentials_do_not_follow_a_redirect() -> None:
-    http = HttpMeasurements()
+    http = HttpMetricsProvider()
     async with server(200, vector("1")) as (other, heard), guarded_server(None, other) as address:
         assert await http.call_webhook(address, {}, TOKEN) == "status 307"
-        for call in (http.value(address, "a", TOKEN), http.notify(address, {}, TOKEN)):
+        for call in (http.query(address, "a", TOKEN), http.notify(address, {}, TOKEN)):
             with pytest.raises(SkepError, match="status 307"):
                 await call
 
@@ -82,7 +82,7 @@ async def test_credentials_do_not_follow_a_redirect() -> None:
 async def test_token_that_a_server_quotes_stays_out_of_the_message() -> None:
     async with server(400, {"error": "invalid token s3cret"}) as (address, heard):
         with pytest.raises(InvalidArgument, match=r"invalid token \*\*\*$"):
-            await HttpMeasurements().value(address, "a", TOKEN)
+            await HttpMetricsProvider().query(address, "a", TOKEN)
 
     assert b"\r\nX-Scope-OrgID: shop\r\n" in heard[0]
 
@@ -95,7 +95,7 @@ async def test_refused_notification_says_whether_to_retry_and_hides_the_path(
 ) -> None:
     async with server(status, "") as (address, heard):
         with pytest.raises(expected, match=f"status {status}") as refusal:
-            await HttpMeasurements().notify(f"{address}/s3cret", {"text": "é"}, NO_CREDENTIALS)
+            await HttpMetricsProvider().notify(f"{address}/s3cret", {"text": "é"}, NO_CREDENTIALS)
 
     assert "s3cret" not in refusal.value.message
     assert json.loads(heard[0].partition(b"\r\n\r\n")[2]) == {"text": "é"}

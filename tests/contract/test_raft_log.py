@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from manager.adapters.raft_log import RaftLog, create_log, open_log
+from manager.adapters.raft_log import SqliteRaftStorage, create_log, open_log
 from manager.core.raft.messages import (
     ConfState,
     Entry,
@@ -21,8 +21,8 @@ from manager.core.raft.messages import (
     HardState,
     SnapshotMeta,
 )
-from manager.ports.cipher import CannotOpen
-from manager.ports.log import Batch, LogDamaged, LogFailed, Stored, StoredSnapshot
+from manager.ports.cipher import DecryptionFailed
+from manager.ports.log import LogDamaged, LogFailed, StoredLog, StoredSnapshot, WriteBatch
 from tests.fakes.cipher import OneKeyCipher
 
 RAFT_ID = 2**64 - 17
@@ -43,7 +43,7 @@ async def path(tmp_path: Path) -> Path:
 
 
 @asynccontextmanager
-async def opened(path: Path) -> AsyncIterator[tuple[RaftLog, Stored]]:
+async def opened(path: Path) -> AsyncIterator[tuple[SqliteRaftStorage, StoredLog]]:
     """Open the log for the time of a block."""
     log, stored = await open_log(path, OneKeyCipher())
     try:
@@ -52,20 +52,22 @@ async def opened(path: Path) -> AsyncIterator[tuple[RaftLog, Stored]]:
         await log.close()
 
 
-async def read(path: Path) -> Stored:
+async def read(path: Path) -> StoredLog:
     """Return what a fresh start would find."""
     async with opened(path) as (_, stored):
         return stored
 
 
-async def take_snapshot(log: RaftLog, index: int, pieces: Sequence[bytes]) -> StoredSnapshot:
+async def take_snapshot(
+    log: SqliteRaftStorage, index: int, pieces: Sequence[bytes]
+) -> StoredSnapshot:
     """Store and keep a snapshot as of an entry of term 1."""
-    handle = await log.stage()
+    handle = await log.stage_snapshot()
     for number, piece in enumerate(pieces):
         await log.write_piece(handle, number, piece)
     meta = SnapshotMeta(index=index, term=1, conf=CONF)
     snapshot = StoredSnapshot(meta=meta, about=b"roster", pieces=len(pieces), handle=handle)
-    await log.keep(snapshot)
+    await log.save_snapshot(snapshot)
     return snapshot
 
 
@@ -79,8 +81,8 @@ async def test_new_log_is_empty_and_knows_its_member(path: Path) -> None:
 async def test_what_was_written_is_read_back(path: Path) -> None:
     change = Entry(term=2, index=3, kind=EntryKind.CHANGE, data=b"change", key=b"the key")
     async with opened(path) as (log, _):
-        await log.write(Batch(entries(1, 2), HardState(term=2, vote=RAFT_ID, commit=1)))
-        await log.write(Batch([change]))
+        await log.write(WriteBatch(entries(1, 2), HardState(term=2, vote=RAFT_ID, commit=1)))
+        await log.write(WriteBatch([change]))
 
     stored = await read(path)
 
@@ -90,15 +92,15 @@ async def test_what_was_written_is_read_back(path: Path) -> None:
 
 async def test_later_entries_replace_from_their_first_index_on(path: Path) -> None:
     async with opened(path) as (log, _):
-        await log.write(Batch(entries(1, 9), HardState(term=1)))
-        await log.write(Batch(entries(4, 5, term=2), HardState(term=2)))
+        await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
+        await log.write(WriteBatch(entries(4, 5, term=2), HardState(term=2)))
 
     assert [*entries(1, 3), *entries(4, 5, term=2)] == (await read(path)).entries
 
 
 async def test_snapshot_then_compaction_keeps_the_tail(path: Path) -> None:
     async with opened(path) as (log, _):
-        await log.write(Batch(entries(1, 2000), HardState(term=1, commit=2000)))
+        await log.write(WriteBatch(entries(1, 2000), HardState(term=1, commit=2000)))
         snapshot = await take_snapshot(log, 1900, [b"one", b"two"])
         await log.compact(EntryId(index=1500, term=1))
 
@@ -112,12 +114,12 @@ async def test_snapshot_then_compaction_keeps_the_tail(path: Path) -> None:
 async def test_received_snapshot_takes_the_place_of_the_log(path: Path) -> None:
     meta = SnapshotMeta(index=50, term=3, conf=CONF)
     async with opened(path) as (log, _):
-        await log.write(Batch(entries(1, 9), HardState(term=1)))
-        handle = await log.stage()
+        await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
+        handle = await log.stage_snapshot()
         await log.write_piece(handle, 0, b"state")
         snapshot = StoredSnapshot(meta=meta, pieces=1, handle=handle)
         after = Entry(term=3, index=51, data=b"after")
-        await log.write(Batch([after], HardState(term=3, commit=50), snapshot))
+        await log.write(WriteBatch([after], HardState(term=3, commit=50), snapshot))
 
     stored = await read(path)
 
@@ -129,7 +131,7 @@ async def test_received_snapshot_takes_the_place_of_the_log(path: Path) -> None:
 async def test_older_pieces_can_be_read_until_dropped(path: Path) -> None:
     """A snapshot on its way to a slow follower outlives the next one."""
     async with opened(path) as (log, _):
-        await log.write(Batch(entries(1, 9), HardState(term=1)))
+        await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         old = await take_snapshot(log, 3, [b"x"] * 10)
         await take_snapshot(log, 6, [b"y"])
 
@@ -142,8 +144,8 @@ async def test_older_pieces_can_be_read_until_dropped(path: Path) -> None:
 
 async def test_pieces_of_an_unfinished_snapshot_are_gone_after_a_restart(path: Path) -> None:
     async with opened(path) as (log, _):
-        await log.write(Batch(entries(1, 9), HardState(term=1)))
-        handle = await log.stage()
+        await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
+        handle = await log.stage_snapshot()
         await log.write_piece(handle, 0, b"half")
 
     async with opened(path) as (log, stored):
@@ -196,11 +198,11 @@ async def test_newer_schema_is_refused(path: Path) -> None:
 
 async def test_resealed_log_needs_the_old_key_no_more(path: Path) -> None:
     async with opened(path) as (log, _):
-        await log.write(Batch(entries(1, 400), HardState(term=1)))
+        await log.write(WriteBatch(entries(1, 400), HardState(term=1)))
         snapshot = await take_snapshot(log, 300, [b"one", b"two"])
     ring = TwoKeyCipher()
     log, _ = await open_log(path, ring)
-    await log.write(Batch(entries(401, 402)))
+    await log.write(WriteBatch(entries(401, 402)))
     await log.reseal()
     await log.close()
 
@@ -222,14 +224,14 @@ class TwoKeyCipher:
     def open(self, sealed: bytes, associated: bytes) -> bytes:
         try:
             return OneKeyCipher(self.new).open(sealed, associated)
-        except CannotOpen:
+        except DecryptionFailed:
             return OneKeyCipher().open(sealed, associated)
 
 
 async def test_nothing_readable_is_on_disk(path: Path) -> None:
     async with opened(path) as (log, _):
-        await log.write(Batch([Entry(term=1, index=1, data=b"secret")], HardState(term=1)))
-        handle = await log.stage()
+        await log.write(WriteBatch([Entry(term=1, index=1, data=b"secret")], HardState(term=1)))
+        handle = await log.stage_snapshot()
         await log.write_piece(handle, 0, b"secret")
 
     assert not any(b"secret" in file.read_bytes() for file in path.parent.iterdir())
@@ -269,7 +271,7 @@ def edit(path: Path, statement: str) -> None:
 )
 async def test_damage_is_refused_by_name(path: Path, statement: str, words: str) -> None:
     async with opened(path) as (log, _):
-        await log.write(Batch(entries(1, 9), HardState(term=1)))
+        await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         await take_snapshot(log, 6, [b"one", b"two"])
         await log.compact(EntryId(index=3, term=1))
     edit(path, statement)
@@ -285,7 +287,7 @@ async def test_damage_is_refused_by_name(path: Path, statement: str, words: str)
 async def test_records_swapped_with_one_another_are_refused(path: Path) -> None:
     """Each is whole by itself; what it was sealed with says where it belongs."""
     async with opened(path) as (log, _):
-        await log.write(Batch(entries(1, 2), HardState(term=1)))
+        await log.write(WriteBatch(entries(1, 2), HardState(term=1)))
     edit(path, "UPDATE log SET position = 3 - position + 10")
     edit(path, "UPDATE log SET position = position - 10")
 
@@ -295,7 +297,7 @@ async def test_records_swapped_with_one_another_are_refused(path: Path) -> None:
 
 async def test_damaged_piece_is_refused_when_read(path: Path) -> None:
     async with opened(path) as (log, _):
-        await log.write(Batch(entries(1, 9), HardState(term=1)))
+        await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
         snapshot = await take_snapshot(log, 6, [b"one", b"two"])
     edit(path, "UPDATE piece SET payload = zeroblob(33) WHERE number = 1")
 
@@ -307,7 +309,7 @@ async def test_damaged_piece_is_refused_when_read(path: Path) -> None:
 async def test_lost_write_ahead_log_is_noticed(path: Path) -> None:
     """SQLite itself would open without a word what came before it."""
     log, _ = await open_log(path, OneKeyCipher())
-    await log.write(Batch(entries(1, 9), HardState(term=1)))
+    await log.write(WriteBatch(entries(1, 9), HardState(term=1)))
     copy = path.parent.with_name("copy")
     shutil.copytree(path.parent, copy)
     await log.close()
@@ -335,7 +337,7 @@ def test_damaged_mark_is_refused(path: Path) -> None:
 async def test_every_flipped_byte_is_harmless_or_refused(path: Path) -> None:
     """A sample of all bytes of the database and of its write-ahead log."""
     log, _ = await open_log(path, OneKeyCipher())
-    await log.write(Batch(entries(1, 40), HardState(term=1)))
+    await log.write(WriteBatch(entries(1, 40), HardState(term=1)))
     await take_snapshot(log, 30, [b"state" * 100] * 2)
     live = path.parent.with_name("live")
     shutil.copytree(path.parent, live)
@@ -347,7 +349,7 @@ async def test_every_flipped_byte_is_harmless_or_refused(path: Path) -> None:
             await asyncio.to_thread(flip_all, folder, name, expected)
 
 
-def flip_all(folder: Path, name: str, expected: Stored) -> None:
+def flip_all(folder: Path, name: str, expected: StoredLog) -> None:
     """Open copies of a folder in which one byte of a file differs."""
     size = (folder / name).stat().st_size
     for offset in range(0, size, max(1, size // 60)):
@@ -372,11 +374,11 @@ async def test_first_failed_write_is_the_last(path: Path, monkeypatch: pytest.Mo
     async with opened(path) as (log, _):
         monkeypatch.setattr(os, "pwrite", failing)
         with pytest.raises(LogFailed, match="No space left"):
-            await log.write(Batch(entries(1, 1), HardState(term=1)))
+            await log.write(WriteBatch(entries(1, 1), HardState(term=1)))
         monkeypatch.undo()
 
         with pytest.raises(LogFailed, match="No space left"):
-            await log.write(Batch(entries(2, 2), HardState(term=1)))
+            await log.write(WriteBatch(entries(2, 2), HardState(term=1)))
 
 
 def failing(*_: object) -> int:
@@ -392,7 +394,7 @@ async def test_write_ahead_log_stays_small_though_writes_never_pause(tmp_path: P
     data = bytes(200_000)
 
     for index in range(1, 301):
-        await log.write(Batch([Entry(term=1, index=index, data=data)], HardState(term=1)))
+        await log.write(WriteBatch([Entry(term=1, index=index, data=data)], HardState(term=1)))
         if index % 20 == 0:
             await log.compact(EntryId(term=1, index=index - 10))
 

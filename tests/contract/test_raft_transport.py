@@ -14,7 +14,7 @@ import pytest_asyncio
 
 from api.errors import InvalidArgument
 from manager.adapters.raft_stream import Outbox
-from manager.adapters.raft_transport import GrpcPeers
+from manager.adapters.raft_transport import GrpcRaftTransport
 from manager.core.raft.messages import Entry, Message, MessageKind, Snapshot, SnapshotMeta
 from manager.ports.transport import MemberRemoved, SnapshotNotSent
 from manager.rpc.raft import RaftService
@@ -95,7 +95,7 @@ class Sender:
     """A transport that runs."""
 
     def __init__(self) -> None:
-        self.peers = GrpcPeers(1, "here:1", grpc.aio.insecure_channel)
+        self.peers = GrpcRaftTransport(1, "here:1", grpc.aio.insecure_channel)
         self.events = Events()
 
     def send(self, index: int, size: int = 0) -> None:
@@ -126,7 +126,7 @@ async def until(condition: Any, what: str) -> None:
 async def test_messages_arrive_in_order_after_a_greeting(sender: Sender) -> None:
     receiver = Receiver()
     async with served(receiver) as port:
-        sender.peers.update({1: "here:1", 2: f"127.0.0.1:{port}"})
+        sender.peers.set_addresses({1: "here:1", 2: f"127.0.0.1:{port}"})
         for index in range(3000):
             sender.send(index)
         await until(lambda: len(receiver.got) == 3000, "all messages")
@@ -140,7 +140,7 @@ async def test_who_has_nothing_to_say_tells_where_it_is(sender: Sender) -> None:
     receiver = Receiver()
     async with served(receiver) as port:
         pass
-    sender.peers.hint(2, f"127.0.0.1:{port}")
+    sender.peers.set_address(2, f"127.0.0.1:{port}")
     await until(lambda: bool(sender.events.unreachable), "a first try")
 
     async with served(receiver, port):
@@ -152,7 +152,7 @@ async def test_who_has_nothing_to_say_tells_where_it_is(sender: Sender) -> None:
 async def test_large_messages_pass(sender: Sender) -> None:
     receiver = Receiver()
     async with served(receiver) as port:
-        sender.peers.hint(2, f"127.0.0.1:{port}")
+        sender.peers.set_address(2, f"127.0.0.1:{port}")
         for index in range(6):
             sender.send(index, size=1_500_000)
         await until(lambda: len(receiver.got) == 6, "all messages")
@@ -162,7 +162,7 @@ async def test_nobody_there_is_told_and_found_again_later(sender: Sender) -> Non
     receiver = Receiver()
     async with served(receiver) as port:
         pass
-    sender.peers.hint(2, f"127.0.0.1:{port}")
+    sender.peers.set_address(2, f"127.0.0.1:{port}")
     sender.send(1)
     await until(lambda: 2 in sender.events.unreachable, "the loss to be told")
 
@@ -186,7 +186,7 @@ async def test_full_queue_is_told_and_nobody_waits(sender: Sender) -> None:
     """A member that does not read holds up nothing but itself."""
     silent = await asyncio.start_server(lambda *_: asyncio.sleep(3600), "127.0.0.1", 0)
     port = silent.sockets[0].getsockname()[1]
-    sender.peers.hint(2, f"127.0.0.1:{port}")
+    sender.peers.set_address(2, f"127.0.0.1:{port}")
     for index in range(20):
         sender.send(index, size=1_500_000)
 
@@ -199,10 +199,10 @@ async def test_full_queue_is_told_and_nobody_waits(sender: Sender) -> None:
 async def test_member_that_moved_is_followed(sender: Sender) -> None:
     old, new = Receiver(), Receiver()
     async with served(old) as old_port, served(new) as new_port:
-        sender.peers.hint(2, f"127.0.0.1:{old_port}")
+        sender.peers.set_address(2, f"127.0.0.1:{old_port}")
         sender.send(1)
         await until(lambda: bool(old.got), "the first message")
-        sender.peers.hint(2, f"127.0.0.1:{new_port}")
+        sender.peers.set_address(2, f"127.0.0.1:{new_port}")
 
         def arrives() -> bool:
             sender.send(2)
@@ -215,10 +215,10 @@ async def test_member_that_moved_is_followed(sender: Sender) -> None:
 async def test_member_that_is_none_any_more_is_forgotten(sender: Sender) -> None:
     receiver = Receiver()
     async with served(receiver) as port:
-        sender.peers.update({2: f"127.0.0.1:{port}"})
+        sender.peers.set_addresses({2: f"127.0.0.1:{port}"})
         sender.send(1)
         await until(lambda: bool(receiver.got), "a message")
-        sender.peers.update({})
+        sender.peers.set_addresses({})
         sender.send(2)
 
     assert [2] == sender.events.unreachable
@@ -229,7 +229,7 @@ async def test_removed_sender_is_told(sender: Sender) -> None:
     receiver = Receiver()
     receiver.refuses = MemberRemoved(1)
     async with served(receiver) as port:
-        sender.peers.hint(2, f"127.0.0.1:{port}")
+        sender.peers.set_address(2, f"127.0.0.1:{port}")
         sender.send(1)
         await until(lambda: sender.events.is_removed, "the word of it")
 
@@ -238,7 +238,7 @@ async def test_who_refuses_is_not_called_all_the_time(sender: Sender) -> None:
     receiver = Receiver()
     receiver.refuses = InvalidArgument("go away")
     async with served(receiver) as port:
-        sender.peers.hint(2, f"127.0.0.1:{port}")
+        sender.peers.set_address(2, f"127.0.0.1:{port}")
         end = time.monotonic() + 2
         while time.monotonic() < end:
             sender.send(1)
@@ -262,7 +262,7 @@ def snapshot() -> Message:
 async def test_snapshot_arrives_piece_by_piece(sender: Sender) -> None:
     receiver = Receiver()
     async with served(receiver) as port:
-        sender.peers.hint(2, f"127.0.0.1:{port}")
+        sender.peers.set_address(2, f"127.0.0.1:{port}")
         await sender.peers.send_snapshot(snapshot(), pieces(b"one", bytes(1 << 20), b"three"))
 
     assert [b"one", bytes(1 << 20), b"three"] == receiver.pieces
@@ -272,7 +272,7 @@ async def test_snapshot_arrives_piece_by_piece(sender: Sender) -> None:
 async def test_snapshot_of_no_pieces_arrives(sender: Sender) -> None:
     receiver = Receiver()
     async with served(receiver) as port:
-        sender.peers.hint(2, f"127.0.0.1:{port}")
+        sender.peers.set_address(2, f"127.0.0.1:{port}")
         await sender.peers.send_snapshot(snapshot(), pieces())
 
     assert [snapshot()] == receiver.got
@@ -284,7 +284,7 @@ async def test_snapshot_that_does_not_arrive_is_told(sender: Sender) -> None:
         await sender.peers.send_snapshot(snapshot(), pieces(b"one"))
     receiver.refuses = InvalidArgument("go away")
     async with served(receiver) as port:
-        sender.peers.hint(2, f"127.0.0.1:{port}")
+        sender.peers.set_address(2, f"127.0.0.1:{port}")
         with pytest.raises(SnapshotNotSent, match="go away"):
             await sender.peers.send_snapshot(snapshot(), pieces(b"one"))
 

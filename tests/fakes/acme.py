@@ -18,7 +18,7 @@ from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_contents
 from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.core.objects.certificate import Certificate, certificate_id
-from manager.gateway.acme_server import ConnectAuthority
+from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalAdvice
 from manager.gateway.core.routes import route_of
@@ -40,7 +40,7 @@ class FakeOrder:
     chain: bytes = b""
 
 
-class FakeAuthority:
+class FakeAcmeServer:
     """Fulfils `AcmeAuthority`. It issues certificates for 90 days.
 
     outage: the error of every request. failing: names whose challenges fail.
@@ -105,8 +105,8 @@ class HttpsCluster:
     def __init__(self, services: ServiceCluster) -> None:
         self.services = services
         self.env = services.cluster.env
-        self.authority = FakeAuthority(services.now_ns)
-        self.connect: ConnectAuthority = lambda *_: self.authority
+        self.authority = FakeAcmeServer(services.now_ns)
+        self.connect: ConnectAcme = lambda *_: self.authority
         self.confirms = asyncio.Event()
         self.confirms.set()
         self._running: list[asyncio.Task[None]] = []

@@ -7,7 +7,7 @@ import os
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from manager.ports.cipher import CannotOpen
+from manager.ports.cipher import DecryptionFailed
 
 _NONCE_BYTES = 12
 
@@ -26,4 +26,4 @@ class OneKeyCipher:
         try:
             return self._aead.decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], associated)
         except (InvalidTag, ValueError) as error:
-            raise CannotOpen from error
+            raise DecryptionFailed from error

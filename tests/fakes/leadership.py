@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from api.swarm_errors import NoLeader
-from manager.ports.leadership import Reply, Request
+from manager.ports.leadership import ApiRequest, ApiResponse
 
-Serve = Callable[[Request], Awaitable[Reply]]
+Serve = Callable[[ApiRequest], Awaitable[ApiResponse]]
 
 
 class FakeLeadership:
@@ -26,7 +26,7 @@ class FakeLeadership:
         self._moved.set()
         self._moved = asyncio.Event()
 
-    async def lost(self, address: str) -> None:
+    async def wait_leader_lost(self, address: str) -> None:
         """Return when the leader is elsewhere."""
         while self.leader_address == address:
             await self._moved.wait()
@@ -43,14 +43,14 @@ class FakeLeader:
 
     def __init__(self, managers: dict[str, Serve] | None = None) -> None:
         self.managers = managers or {}
-        self.asked: list[tuple[str, Request]] = []
+        self.asked: list[tuple[str, ApiRequest]] = []
 
     async def connect(self, address: str) -> None:
         """Return at once for a manager that there is, never for another one."""
         if address not in self.managers:
             await asyncio.Event().wait()
 
-    async def forward(self, address: str, request: Request) -> Reply:
+    async def forward(self, address: str, request: ApiRequest) -> ApiResponse:
         """Let the manager serve it."""
         self.asked.append((address, request))
         return await self.managers[address](request)

@@ -6,9 +6,9 @@ from typing import Any
 
 import msgspec
 
-from manager.ports.leadership import Request
+from manager.ports.leadership import ApiRequest
 from manager.routes import nodes, secrets_and_configs, services, swarm, tasks, traefik
-from manager.routes.app import ManagerApi
+from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_own
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
@@ -20,7 +20,7 @@ class ManagerApp:
     """Asks the routes of one manager, which leads."""
 
     def __init__(self, cluster: SmallCluster) -> None:
-        self.app = ManagerApi(FakeLeadership(), FakeLeader(), cluster.store)
+        self.app = ManagerHttpApi(FakeLeadership(), FakeLeader(), cluster.store)
         self.app.state.cluster_env = cluster.env
         for routes in (secrets_and_configs, nodes, traefik, services, swarm, tasks):
             self.app.include_router(routes.router)
@@ -33,7 +33,7 @@ class ManagerApp:
         body = b"" if content is None else msgspec.json.encode(content)
         more = ((name.replace("_", "-").encode(), text.encode()) for name, text in headers.items())
         sent = (*(_JSON if body else ()), *more)
-        request = Request(method, path, query.encode(), sent, body)
+        request = ApiRequest(method, path, query.encode(), sent, body)
         reply = await serve_own(self.app, request)
         return reply.status, msgspec.json.decode(reply.body) if reply.body else None
 

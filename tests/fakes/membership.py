@@ -29,11 +29,11 @@ class FakeMembership:
         self.refusal: Exception | None = None
         self.on_removal: Callable[[], Awaitable[None]] | None = None
 
-    def known(self) -> Sequence[Member]:
+    def list_local(self) -> Sequence[Member]:
         """Return what the log has: nothing of who is reachable."""
         return [replace(each, is_reachable=None) for each in self.members]
 
-    async def seen(self) -> Sequence[Member]:
+    async def list_from_leader(self) -> Sequence[Member]:
         """Return all of it."""
         return list(self.members)
 

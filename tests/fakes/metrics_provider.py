@@ -9,7 +9,7 @@ from api.errors import SkepError, Unavailable
 from manager.core.credentials import HttpCredentials
 
 
-class FakeMeasurements:
+class FakeMetricsProvider:
     """Fulfils `Measurements`; `values` are by a word of the query, and None is no data."""
 
     def __init__(self, **values: float | None) -> None:
@@ -24,7 +24,7 @@ class FakeMeasurements:
         self.notify_errors: list[SkepError] = []
         self.hanging: set[str] = set()
 
-    async def value(self, server: str, query: str, credentials: HttpCredentials) -> float | None:
+    async def query(self, server: str, query: str, credentials: HttpCredentials) -> float | None:
         """Return the value whose word is in the query; a number is itself."""
         self.asked.append(query)
         self.credentials[server] = credentials

@@ -7,29 +7,29 @@ import random
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 
-from manager.consensus.bootstrap import begin_cluster
+from manager.consensus.bootstrap import bootstrap_cluster
 from manager.consensus.consensus import Consensus
-from manager.consensus.roster import Seat
-from manager.consensus.settings import Settings
+from manager.consensus.roster import MemberAddress
+from manager.consensus.settings import ConsensusSettings
 from manager.core.raft.messages import Message
-from manager.ports.transport import MemberRemoved, PeerEvents, SnapshotNotSent
+from manager.ports.transport import MemberRemoved, SnapshotNotSent, TransportEvents
 from tests.consensus.registers import Registers
 from tests.fakes.clock import FakeClock
 from tests.fakes.raft_log import FakeLog
 
 
-class FakePeers:
+class FakeTransport:
     """Fulfils `Peers`: hands messages to the other members of an exchange."""
 
-    def __init__(self, exchange: Exchange, raft_id: int) -> None:
+    def __init__(self, exchange: RaftNetwork, raft_id: int) -> None:
         self._exchange = exchange
         self._raft_id = raft_id
-        self._events: PeerEvents | None = None
+        self._events: TransportEvents | None = None
 
-    def update(self, addresses: Mapping[int, str]) -> None:
+    def set_addresses(self, addresses: Mapping[int, str]) -> None:
         pass
 
-    def hint(self, raft_id: int, address: str) -> None:
+    def set_address(self, raft_id: int, address: str) -> None:
         pass
 
     def send(self, message: Message) -> None:
@@ -41,7 +41,7 @@ class FakePeers:
             raise SnapshotNotSent("cut off")
         await to.inbound.receive_snapshot(self._raft_id, message, pieces)
 
-    async def run(self, events: PeerEvents) -> None:
+    async def run(self, events: TransportEvents) -> None:
         self._events = events
         await asyncio.Event().wait()
 
@@ -58,11 +58,11 @@ class FakePeers:
             self._events.on_unreachable(message.to)
 
 
-class Exchange:
+class RaftNetwork:
     """The members by raft id: their logs, their registers, and who is cut off."""
 
-    def __init__(self, settings: Settings | None = None) -> None:
-        self.settings = settings or Settings()
+    def __init__(self, settings: ConsensusSettings | None = None) -> None:
+        self.settings = settings or ConsensusSettings()
         self.clock = FakeClock()
         self.logs: dict[int, FakeLog] = {}
         self.members: dict[int, Consensus] = {}
@@ -76,17 +76,17 @@ class Exchange:
         log = self.logs.setdefault(raft_id, FakeLog(raft_id))
         self.registers[raft_id] = Registers()
         member = self.members[raft_id] = Consensus(
-            seat=seat(raft_id),
+            local_member=member_address(raft_id),
             log=log,
             stored=log.stored(),
-            peers=FakePeers(self, raft_id),
+            transport=FakeTransport(self, raft_id),
             machine=self.registers[raft_id],
             clock=self.clock,
             random_below=random.Random(raft_id).randrange,
             settings=self.settings,
         )
         self._running[raft_id] = asyncio.create_task(member.run())
-        await member.running()
+        await member.wait_started()
         return member
 
     async def stop(self, raft_id: int) -> None:
@@ -130,28 +130,31 @@ class Exchange:
         return leading()[0]
 
 
-def seat(raft_id: int) -> Seat:
+def member_address(raft_id: int) -> MemberAddress:
     """Return where a member sits."""
-    return Seat(f"node{raft_id}", f"host{raft_id}:2377")
+    return MemberAddress(f"node{raft_id}", f"host{raft_id}:2377")
 
 
 @asynccontextmanager
-async def exchange(count: int, settings: Settings | None = None) -> AsyncIterator[Exchange]:
+async def raft_network(
+    count: int, settings: ConsensusSettings | None = None
+) -> AsyncIterator[RaftNetwork]:
     """Lend so many voters, numbered from 1; 1 leads at first."""
-    made = Exchange(settings)
+    made = RaftNetwork(settings)
     try:
         made.logs[1] = FakeLog(1)
-        await begin_cluster(made.logs[1], made.logs[1].stored(), seat(1))
+        await bootstrap_cluster(made.logs[1], made.logs[1].stored(), member_address(1))
         first = await made.start(1)
         await made.leader()
         for raft_id in range(2, count + 1):
             await made.start(raft_id)
-            adding = asyncio.create_task(first.membership.add(raft_id, seat(raft_id)))
+            adding = asyncio.create_task(first.membership.add(raft_id, member_address(raft_id)))
             await made.until(adding.done, "a member to be added")
             await adding
         await made.until(
             lambda: all(
-                member.membership.is_voter and len(member.membership.known()) == count
+                member.status().raft_id in member.status().raft.conf.voters
+                and len(member.membership.list_local()) == count
                 for member in made.members.values()
             ),
             "all to vote",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from manager.core.raft.messages import Entry, EntryId, HardState
-from manager.ports.log import Batch, LogFailed, Stored, StoredSnapshot
+from manager.ports.log import LogFailed, StoredLog, StoredSnapshot, WriteBatch
 
 
 class FakeLog:
@@ -18,7 +18,7 @@ class FakeLog:
         self.entries: list[Entry] = []
         self.snapshot = StoredSnapshot()
         self.pieces: dict[tuple[int, int], bytes] = {}
-        self.batches: list[Batch] = []
+        self.batches: list[WriteBatch] = []
         self.fails = False
         self._handles = 0
         self._open = asyncio.Event()
@@ -32,11 +32,13 @@ class FakeLog:
         """Let writes end."""
         self._open.set()
 
-    def stored(self) -> Stored:
+    def stored(self) -> StoredLog:
         """Return what a start finds."""
-        return Stored(self.raft_id, self.hard_state, self.start, list(self.entries), self.snapshot)
+        return StoredLog(
+            self.raft_id, self.hard_state, self.start, list(self.entries), self.snapshot
+        )
 
-    async def write(self, batch: Batch) -> None:
+    async def write(self, batch: WriteBatch) -> None:
         await self._written()
         self.batches.append(batch)
         if batch.snapshot is not None:
@@ -48,7 +50,7 @@ class FakeLog:
             self.entries.extend(batch.entries)
         self.hard_state = batch.hard_state or self.hard_state
 
-    async def stage(self) -> int:
+    async def stage_snapshot(self) -> int:
         self._handles += 1
         return self._handles
 
@@ -60,7 +62,7 @@ class FakeLog:
         await self._written()
         self.pieces = {key: piece for key, piece in self.pieces.items() if key[0] != handle}
 
-    async def keep(self, snapshot: StoredSnapshot) -> bool:
+    async def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         await self._written()
         if snapshot.meta.index < self.start.index:
             return False

@@ -22,17 +22,17 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.rollout.results import CheckBoard
-from manager.gateway.analyse_requests import RequestLoop
+from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
 from manager.gateway.record_results import ResultLoop
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.allocate import AllocateLoop
 from manager.loops.analyse import AnalysisLoop
-from manager.loops.analyse_connections import ConnectionLoop
-from manager.loops.cron_jobs import TimetableLoop
+from manager.loops.analyse_connections import ConnectionAnalysisLoop
+from manager.loops.cron_jobs import CronJobLoop
 from manager.loops.dispatch import DispatchLoop
-from manager.loops.enforce_constraints import EnforceLoop
+from manager.loops.enforce_constraints import ConstraintEnforcerLoop
 from manager.loops.orchestrate import OrchestrateLoop
 from manager.loops.orphans import OrphanLoop
 from manager.loops.reap import ReapLoop
@@ -41,19 +41,19 @@ from manager.loops.schedule import ScheduleLoop
 from manager.notifications.loop import NotificationLoop
 from process.times import to_api_time
 from tests.fakes.clock import FakeClock
-from tests.fakes.metrics_provider import FakeMeasurements
+from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.small_cluster import NOW_NS, SmallCluster, small_cluster
 
 S = TaskState
 
 
-class PretendAgent:
-    """A node whose tasks do as the test says: `becomes` tells where a task that is to run ends."""
+class SimulatedAgent:
+    """A node whose tasks do as the test says: `outcome` tells where a task that is to run ends."""
 
     def __init__(self, cluster: ServiceCluster, node_id: str) -> None:
         self.cluster = cluster
         self.node_id = node_id
-        self.becomes: Callable[[AssignedTask], TaskState] = lambda _: S.RUNNING
+        self.outcome: Callable[[AssignedTask], TaskState] = lambda _: S.RUNNING
         self.holds_stops = False
         self.changes: list[AssignmentChange] = []
         self.assigned: dict[Key, Item] = {}
@@ -68,7 +68,7 @@ class PretendAgent:
         self.session_id = await self.cluster.sessions.register(self.node_id, arrival)
         self._running = asyncio.create_task(self._listen(self.session_id))
 
-    async def leave(self) -> None:
+    async def disconnect(self) -> None:
         """Fall silent."""
         if self._running is not None:
             self._running.cancel()
@@ -79,7 +79,7 @@ class PretendAgent:
         """Return the tasks that the node was told of."""
         return [each for each in self.assigned.values() if isinstance(each, AssignedTask)]
 
-    async def say(self, task_id: str, state: TaskState, message: str = "") -> None:
+    async def report(self, task_id: str, state: TaskState, message: str = "") -> None:
         """Report a task."""
         self.states[task_id] = state
         status = TaskStatus(
@@ -95,12 +95,12 @@ class PretendAgent:
                 continue
             if task.DesiredState > S.COMPLETE:
                 if not self.holds_stops:
-                    await self.say(task.ID, S.SHUTDOWN)
+                    await self.report(task.ID, S.SHUTDOWN)
             elif task.DesiredState is S.READY:
                 if state < S.READY:
-                    await self.say(task.ID, S.READY)
-            elif state is not self.becomes(task):
-                await self.say(task.ID, self.becomes(task))
+                    await self.report(task.ID, S.READY)
+            elif state is not self.outcome(task):
+                await self.report(task.ID, self.outcome(task))
 
     async def _listen(self, session_id: str) -> None:
         with suppress(SkepError):
@@ -130,8 +130,8 @@ class ServiceCluster:
         self.sessions = AgentSessions("m1", cluster.store, self.clock)
         self.dispatch = DispatchLoop(cluster.store, self.clock, self.sessions)
         self.board = CheckBoard()
-        self.measurements = FakeMeasurements()
-        self.agents: dict[str, PretendAgent] = {}
+        self.metrics_provider = FakeMetricsProvider()
+        self.agents: dict[str, SimulatedAgent] = {}
         self._running: list[asyncio.Task[None]] = []
 
     def now_ns(self) -> int:
@@ -142,7 +142,7 @@ class ServiceCluster:
         """Lead, and let the nodes connect."""
         self.lead()
         for node_id in nodes:
-            self.agents[node_id] = PretendAgent(self, node_id)
+            self.agents[node_id] = SimulatedAgent(self, node_id)
             await self.agents[node_id].connect()
 
     def lead(self) -> None:
@@ -157,16 +157,18 @@ class ServiceCluster:
             AllocateLoop(store, clock).run,
             ScheduleLoop(store, clock, store.now_ns).run,
             ReapLoop(store, clock).run,
-            EnforceLoop(store, clock).run,
+            ConstraintEnforcerLoop(store, clock).run,
             OrphanLoop(store, clock, store.now_ns).run,
-            TimetableLoop(store, clock, store.now_ns).run,
+            CronJobLoop(store, clock, store.now_ns).run,
             RolloutLoop(store, clock, store.now_ns, self.reports).run,
-            RequestLoop(store, clock, self.reports).run,
-            ConnectionLoop(store, clock, store.now_ns, self.sessions.connections, self.board).run,
+            RequestAnalysisLoop(store, clock, self.reports).run,
+            ConnectionAnalysisLoop(
+                store, clock, store.now_ns, self.sessions.connections, self.board
+            ).run,
             ResultLoop(store, clock, monitor).run,
-            NotificationLoop(store, clock, self.measurements).run,
+            NotificationLoop(store, clock, self.metrics_provider).run,
             AnalysisLoop(
-                store, clock, self.measurements, self.sessions.connections, self.board
+                store, clock, self.metrics_provider, self.sessions.connections, self.board
             ).run,
         ]
         self._running = [asyncio.create_task(loop()) for loop in loops]
@@ -183,7 +185,7 @@ class ServiceCluster:
     async def end(self) -> None:
         """End all of it; a loop that failed is told of."""
         for agent in self.agents.values():
-            await agent.leave()
+            await agent.disconnect()
         await self.depose()
 
     def advance(self, seconds: float) -> None:
@@ -198,7 +200,7 @@ class ServiceCluster:
                 await asyncio.sleep(0.001)
                 self.advance(0.1)
 
-    async def settle_restlessly(self, is_so: Callable[[], bool]) -> None:
+    async def settle_with_failovers(self, is_so: Callable[[], bool]) -> None:
         """Do as `settle`, and change the leader whenever a rollout went on.
 
         The time of day of every other leader is five minutes behind.

@@ -19,7 +19,7 @@ from manager.cluster.swarm.init import new_cluster
 from manager.core.objects.node import ManagerMember, Node
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.transaction import Transaction
-from manager.store.replicated_store import Store
+from manager.store.replicated_store import ReplicatedStore
 from tests.fakes.membership import FakeMembership, member
 from tests.fakes.proposer import FakeProposer
 
@@ -59,7 +59,7 @@ class SmallCluster:
 
     def __init__(self) -> None:
         self.now_ns = NOW_NS
-        self.store = Store(lambda: self.now_ns)
+        self.store = ReplicatedStore(lambda: self.now_ns)
         self.log = FakeProposer(self.store.apply)
         self.members = FakeMembership()
         self.issuer = LocalIssuer()
@@ -69,7 +69,7 @@ class SmallCluster:
             members=self.members,
             issuer=self.issuer,
             external_issuer=CfsslIssuer(lambda: None),
-            note_key_shown=lambda: None,
+            on_unlock_key_shown=lambda: None,
             logs=LeaderLogs(lambda: None, lambda: None, _no_channel),
         )
 

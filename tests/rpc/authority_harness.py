@@ -20,7 +20,7 @@ from agent.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
 from api.types.nodes import NodeRole
 from api.types.swarm import CAConfig
-from manager.adapters.leader_ca import GrpcLeaderAuthority
+from manager.adapters.leader_ca import GrpcLeaderCA
 from manager.adapters.tls import ServerTLS
 from manager.cluster.ca.sign import sign
 from manager.cluster.swarm.update import Rotations, update_swarm
@@ -30,9 +30,9 @@ from manager.core.objects.node import IssuanceState, Node
 from manager.core.store.tables import CLUSTERS, NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.rotate_ca import RotationLoop
-from manager.rpc.auth import Guard
-from manager.rpc.ca import Authority
+from manager.loops.rotate_ca import RootRotationLoop
+from manager.rpc.auth import AuthInterceptor
+from manager.rpc.ca import CAService
 from pki.certificates import Identity, Role, load_certificate, new_request
 from pki.channels import SERVER_OPTIONS, Credentials
 from pki.join import join_authority
@@ -124,10 +124,10 @@ class Server:
         trust = self._managers.trust()
         self._credentials = await self._managers.credentials(self.identity)
         self._tls = ServerTLS(self._credentials, trust)
-        self._guard = Guard(self.identity.cluster_id, self._managers, trust)
+        self._guard = AuthInterceptor(self.identity.cluster_id, self._managers, trust)
         server = grpc.aio.server(interceptors=[self._guard], options=SERVER_OPTIONS)
-        leader = GrpcLeaderAuthority(lambda: self._credentials)
-        add_CAServicer_to_server(Authority(self._managers.env, self.leadership, leader), server)
+        leader = GrpcLeaderCA(lambda: self._credentials)
+        add_CAServicer_to_server(CAService(self._managers.env, self.leadership, leader), server)
         port = server.add_secure_port("127.0.0.1:0", self._tls.credentials())
         self.address = f"127.0.0.1:{port}"
         await server.start()
@@ -137,7 +137,7 @@ class Server:
         """Show and trust what the cluster says now."""
         self._credentials = await self._managers.credentials(self.identity)
         trust = self._managers.trust()
-        self._guard.believe(trust)
+        self._guard.set_trust(trust)
         self._tls.update(self._credentials, trust)
         self.trusted = trust.roots
 
@@ -156,7 +156,7 @@ async def managers(directory: Path, number: int = 1) -> AsyncIterator[Managers]:
         for server in lent.servers[1:]:
             server.leadership.move(is_leader=False, leader_address=lent.leader)
         loops = [
-            asyncio.create_task(RotationLoop(lent.env.store, lent.env.issuer).run()),
+            asyncio.create_task(RootRotationLoop(lent.env.store, lent.env.issuer).run()),
             asyncio.create_task(_follow(lent)),
         ]
         try:

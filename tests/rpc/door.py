@@ -13,7 +13,7 @@ import grpc.aio
 
 from api.cluster_errors import NoSuchNode
 from manager.adapters.tls import ServerTLS
-from manager.rpc.auth import Guard, caller
+from manager.rpc.auth import AuthInterceptor, caller
 from pki.certificates import Identity, Role, to_der
 from pki.channels import SERVER_OPTIONS, Credentials, open_channel
 from pki.join import join_authority
@@ -68,7 +68,7 @@ class Door:
     credentials: Credentials
     trust: Trust
     members: FakeMembers
-    guard: Guard
+    guard: AuthInterceptor
     tls: ServerTLS
     address: str = ""
     now: datetime | None = None
@@ -77,7 +77,7 @@ class Door:
         """Let the server trust, and show, something else from now on."""
         self.credentials = credentials or self.credentials
         self.trust = trust
-        self.guard.believe(trust)
+        self.guard.set_trust(trust)
         self.tls.update(self.credentials, trust)
 
     async def call(self, credentials: Credentials, method: str = "/t/All") -> str:
@@ -112,7 +112,7 @@ async def opened(root: Authority | None = None) -> AsyncIterator[Door]:
     credentials = root.issue(MANAGER).credentials(root.certificate)
     trust = Trust((root.certificate,), (join_authority(token),))
     members = FakeMembers()
-    guard = Guard(CLUSTER, members, trust, METHODS, lambda: door.now or datetime.now(UTC))
+    guard = AuthInterceptor(CLUSTER, members, trust, METHODS, lambda: door.now or datetime.now(UTC))
     tls = ServerTLS(credentials, trust)
     door = Door(root, token, credentials, trust, members, guard, tls)
     server = grpc.aio.server(interceptors=[guard], options=SERVER_OPTIONS)

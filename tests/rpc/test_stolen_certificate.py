@@ -32,13 +32,13 @@ from manager.core.logs.selection import Selection
 from manager.core.objects.task import Task
 from manager.gateway.core.reports import GatewayReports
 from manager.loops.agent_sessions import NoSession
-from manager.loops.log_broker import LogBroker, LogOrder, NobodyReads
+from manager.loops.log_broker import LogBroker, NobodyReads, SubscriptionMessage
 from manager.loops.network_keys import NetworkKeyLoop
 from manager.loops.overlays import OverlayLoop
-from manager.rpc.auth import Guard
-from manager.rpc.dispatcher import Dispatcher as DispatcherService
-from manager.rpc.logs import Logs
-from manager.rpc.overlay import Overlays
+from manager.rpc.auth import AuthInterceptor
+from manager.rpc.dispatcher import DispatcherService
+from manager.rpc.logs import LogsService
+from manager.rpc.overlay import OverlayRpcService
 from pki.certificates import Identity, Role
 from pki.channels import SERVER_OPTIONS
 from pki.trust import Trust
@@ -88,7 +88,7 @@ async def bed() -> AsyncIterator[Bed]:
         authority, members = Authority(), FakeMembers()
         root = authority.certificate
         broker = LogBroker(cluster.store, cluster.clock, cluster.sessions)
-        guard = Guard(CLUSTER, members, Trust((root,)))
+        guard = AuthInterceptor(CLUSTER, members, Trust((root,)))
         server = grpc.aio.server(interceptors=[guard], options=SERVER_OPTIONS)
         _add_services(server, cluster, broker)
         shown = authority.issue(Identity("m1", Role.MANAGER, CLUSTER)).credentials(root)
@@ -120,10 +120,12 @@ def _add_services(server: grpc.aio.Server, cluster: ServiceCluster, broker: LogB
     add_DispatcherServicer_to_server(
         DispatcherService(lambda: cluster.sessions, lambda: cluster.dispatch, lambda: None), server
     )
-    add_LogsServicer_to_server(Logs(lambda: broker), server)
+    add_LogsServicer_to_server(LogsService(lambda: broker), server)
     keys = NetworkKeyLoop(cluster.store, cluster.clock, lambda: 0, lambda: bytes(32))
     add_OverlayServicer_to_server(
-        Overlays(lambda: overlays, lambda: keys, GatewayReports, cluster.store, cluster.clock),
+        OverlayRpcService(
+            lambda: overlays, lambda: keys, GatewayReports, cluster.store, cluster.clock
+        ),
         server,
     )
 
@@ -238,7 +240,7 @@ async def test_removed_node_is_shown_the_door(bed: Bed) -> None:
         await bed.thief.heartbeat(session, 5)
 
 
-async def _orders(bed: Bed) -> LogOrder:
+async def _orders(bed: Bed) -> SubscriptionMessage:
     """Return the first order that w1 hears."""
     async for order in bed.broker.listen("w1", bed.victims_session):
         return order

@@ -16,7 +16,7 @@ from manager.core.dispatcher.assign import Item, Key
 from manager.core.dispatcher.node_status import Arrival
 from process.tasks import wait_first
 from tests.stateful.leader import Leader
-from tests.unit.manager.loops.test_overlays import Ear
+from tests.unit.manager.loops.test_overlays import NodeView
 
 S = TaskState
 _START_S = 0.4
@@ -43,7 +43,7 @@ class Agent:
     def __init__(self, node_id: str, crashes: Callable[[str], bool]) -> None:
         self.node_id = node_id
         self.containers: dict[str, Container] = {}
-        self.overlays = Ear()
+        self.overlays = NodeView()
         self.errors: list[str] = []
         self.is_cut_off = False
         self._crashes = crashes
@@ -63,7 +63,7 @@ class Agent:
         self.check()
         if self._session is not None:
             self._session.cancel()
-        self._session, self.overlays = None, Ear()
+        self._session, self.overlays = None, NodeView()
 
     def kill_all(self) -> None:
         """Let the running containers fail."""
@@ -86,12 +86,12 @@ class Agent:
 
     async def _beat(self, leader: Leader, session_id: str) -> None:
         while True:
-            await leader.clock.sleep(leader.sessions.beat(self.node_id, session_id))
+            await leader.clock.sleep(leader.sessions.heartbeat(self.node_id, session_id))
 
     async def _take_overlays(self, leader: Leader, session_id: str) -> None:
         async for update in leader.overlays.changes(self.node_id, session_id):
             if update.is_complete:
-                self.overlays = Ear()
+                self.overlays = NodeView()
             for network in update.networks:
                 self.overlays.hear(network)
 

@@ -11,12 +11,12 @@ from typing import Any
 from manager.core.rollout.results import CheckBoard
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
-from manager.leader.service_loops import services_loops
+from manager.leader.service_loops import create_service_loops
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.loops.overlays import OverlayLoop
-from manager.store.replicated_store import Store
-from tests.fakes.metrics_provider import FakeMeasurements
+from manager.store.replicated_store import ReplicatedStore
+from tests.fakes.metrics_provider import FakeMetricsProvider
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import SmallCluster
 from tests.stateful.virtual_time import VirtualLoop
@@ -38,7 +38,7 @@ class Leader(SmallCluster):
     def __init__(self, clock: VirtualLoop) -> None:
         super().__init__()
         self.clock = clock
-        self.store = Store(clock.now_ns)
+        self.store = ReplicatedStore(clock.now_ns)
         self.log = SlowLog(self.store.apply)
         self.env = replace(self.env, store=self.store)
         self._snapshot: tuple[list[bytes], int] | None = None
@@ -54,7 +54,7 @@ class Leader(SmallCluster):
         self.reports = GatewayReports()
         monitor = RolloutMonitor(self.reports, self.sessions.connections, CheckBoard())
         self.env = replace(self.env, rollout_monitor=lambda: monitor)
-        loops = services_loops(store, clock, store.now_ns, FakeMeasurements(), monitor)
+        loops = create_service_loops(store, clock, store.now_ns, FakeMetricsProvider(), monitor)
         for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):
             self._spawn(loop())
 
@@ -69,7 +69,7 @@ class Leader(SmallCluster):
 
     def take_snapshot(self) -> None:
         """Compact the log, so that a successor starts from a snapshot."""
-        self._snapshot, self.log.entries = ([*self.store.dump()], self.log.index), []
+        self._snapshot, self.log.entries = ([*self.store.snapshot()], self.log.index), []
 
     def successor(self) -> Leader:
         """Return a manager that has only what this one has replicated."""

@@ -36,7 +36,7 @@ from manager.cluster.secrets_and_configs import create_contents, remove_contents
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import return_to_revision
-from manager.cluster.services.rollout import retry_rollout, steer_rollout
+from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.cluster.services.update import roll_back_service, update_service
 from manager.core.objects.service import Service
 from manager.core.revisions import revisions_of
@@ -183,7 +183,7 @@ class ClusterMachine(RuleBasedStateMachine):
     def steer(self, pick: int, verb: Verb, pause_s: float) -> None:
         rollouts = [rollout for rollout in self.cluster.view.rollouts if not rollout.is_over]
         service_id = rollouts[pick % len(rollouts)].id
-        self.attempt(steer_rollout(self.cluster.env, service_id, verb), Conflict, NotFound)
+        self.attempt(control_rollout(self.cluster.env, service_id, verb), Conflict, NotFound)
         self.cluster.wait(pause_s)
 
     @precondition(lambda self: self.cluster.services and len(self.cluster.view.rollouts))
@@ -360,7 +360,7 @@ class ClusterMachine(RuleBasedStateMachine):
                     self.update(service, service.spec)
             elif invariants.waits_for_user(service, rollout) and finishes_rollouts:
                 verb = Verb.ABORT if invariants.has_no_replicas(service) else Verb.PROMOTE
-                self.cluster.call(steer_rollout(self.cluster.env, service.id, verb))
+                self.cluster.call(control_rollout(self.cluster.env, service.id, verb))
 
     # Properties
 

@@ -20,26 +20,26 @@ from manager.core.ca.rotation import (
 )
 from manager.core.ca.signer import authorities_of
 from manager.core.objects.cluster import RootCA
-from manager.ports.issuer import ExternalIssuer, Issuer, Root
+from manager.ports.issuer import ExternalIssuer, Issuer, RootKeyPair
 
 
-def founded(issuer: Issuer, config: CAConfig) -> RootCA:
+def create_root_ca(issuer: Issuer, config: CAConfig) -> RootCA:
     """Return the authority of a new cluster, with a new root or the one in the spec.
 
     The CACert of an external authority serves as root if the spec gives no other.
     Errors:  InvalidSpec, also if nobody could sign for a root without a key.
     """
-    config = normalised(issuer, config)
+    config = normalise_ca_config(issuer, config)
     named = [each.CACert for each in config.ExternalCAs if each.CACert]
     certificate = config.SigningCACert or (named[0] if named else "")
-    root = Root(certificate, config.SigningCAKey) if certificate else issuer.new_root()
+    root = RootKeyPair(certificate, config.SigningCAKey) if certificate else issuer.new_root()
     authority = RootCA(
         certificate=root.certificate,
         key=root.key,
         digest=issuer.digest(root.certificate),
         last_forced=config.ForceRotate,
     )
-    plan(authority, without_signer(config))
+    plan(authority, without_signing_key(config))
     return with_new_tokens(issuer, authority)
 
 
@@ -54,31 +54,31 @@ def with_new_tokens(
     return root
 
 
-def normalised(issuer: Issuer, config: CAConfig) -> CAConfig:
+def normalise_ca_config(issuer: Issuer, config: CAConfig) -> CAConfig:
     """Return the spec with checked certificates in comparable form.
 
     Errors:  InvalidSpec.
     """
     external = [
-        replace(each, CACert=issuer.checked_root(each.CACert, "").certificate)
+        replace(each, CACert=issuer.validate_root(each.CACert, "").certificate)
         if each.CACert.strip()
         else each
         for each in config.ExternalCAs
     ]
     if not config.SigningCACert.strip():
         return replace(config, ExternalCAs=external, SigningCACert="", SigningCAKey="")
-    root = issuer.checked_root(config.SigningCACert, config.SigningCAKey)
+    root = issuer.validate_root(config.SigningCACert, config.SigningCAKey)
     return replace(
         config, ExternalCAs=external, SigningCACert=root.certificate, SigningCAKey=root.key
     )
 
 
-def without_signer(config: CAConfig) -> CAConfig:
+def without_signing_key(config: CAConfig) -> CAConfig:
     """Return the spec for storage, without the signing key, which only the cluster's root has."""
     return replace(config, SigningCACert="", SigningCAKey="")
 
 
-async def changed(
+async def apply_ca_config(
     issuer: Issuer, external: ExternalIssuer, root: RootCA, config: CAConfig
 ) -> RootCA:
     """Return the authority for a normalised spec, with a rotation in progress if necessary.
@@ -96,14 +96,14 @@ async def changed(
         case GoOn(key=key):
             return gone_on(root, key, config.ForceRotate)
         case Begin(certificate=certificate, key=key):
-            new = issuer.new_root() if certificate is None else Root(certificate, key)
+            new = issuer.new_root() if certificate is None else RootKeyPair(certificate, key)
             bridge = await _bridge(issuer, external, root, config, new.certificate)
             return begun(root, new.certificate, new.key, bridge, config.ForceRotate)
         case _:
             assert_never(decided)
 
 
-def completed(issuer: Issuer, root: RootCA) -> RootCA:
+def complete_rotation(issuer: Issuer, root: RootCA) -> RootCA:
     """Return the authority after its rotation, with the new root and new tokens."""
     assert root.rotation is not None
     return with_new_tokens(issuer, finished(root, issuer.digest(root.rotation.certificate)))
@@ -114,6 +114,6 @@ async def _bridge(
 ) -> str:
     """Return the new root, certified by the present one."""
     if root.key:
-        return issuer.cross_sign(new, Root(root.certificate, root.key))
+        return issuer.cross_sign(new, RootKeyPair(root.certificate, root.key))
     authorities = authorities_of(root.certificate, config.ExternalCAs, root.certificate)
     return await external.cross_sign(authorities, new, root)

@@ -11,7 +11,7 @@ from api.ids import new_object_id
 from api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 from manager.cluster.ca.sign import roots_pem, sign
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.cluster_object import the_cluster
+from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.ca.tokens import role_of_token
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
@@ -34,7 +34,7 @@ class NotAMember(Forbidden):
 
 
 @dataclass(frozen=True, slots=True)
-class Issued:
+class IssuedCertificate:
     """A node's certificate chain in PEM, and the trusted roots."""
 
     node_id: str
@@ -43,18 +43,20 @@ class Issued:
     roots: bytes
 
 
-async def admit(env: ClusterEnv, request: bytes, token: str, availability: str) -> Issued:
+async def admit_node(
+    env: ClusterEnv, request: bytes, token: str, availability: str
+) -> IssuedCertificate:
     """Make a joining node a member; return its certificate, with the token's role.
 
     A repeated request gets the same node, since its first answer may have been lost.
     Errors:  InvalidJoinToken, BadSigningRequest, InvalidArgument, ExternalIssuerFailed.
     """
     view = env.store.view()
-    cluster = the_cluster(view.clusters)
+    cluster = get_cluster(view.clusters)
     role = role_of_token(token, cluster.root)
     key_of_request(request)
     if (known := _node_of(view, request)) is not None:
-        return await renew(env, request, known.id)
+        return await renew_certificate(env, request, known.id)
     availability = availability.lower() or NodeAvailability.ACTIVE.value
     check_availability(availability)
     node_id = new_object_id()
@@ -67,22 +69,22 @@ async def admit(env: ClusterEnv, request: bytes, token: str, availability: str) 
     )
 
     def change(tx: Transaction) -> Cluster:
-        present = the_cluster(tx.clusters)
+        present = get_cluster(tx.clusters)
         role_of_token(token, present.root)  # the token may have been replaced meanwhile
         tx.nodes.create(node)
         return present
 
     present = await env.store.update(change)
-    return Issued(node_id, ROLES[role], chain, roots_pem(present.root))
+    return IssuedCertificate(node_id, ROLES[role], chain, roots_pem(present.root))
 
 
-async def renew(env: ClusterEnv, request: bytes, node_id: str) -> Issued:
+async def renew_certificate(env: ClusterEnv, request: bytes, node_id: str) -> IssuedCertificate:
     """Return a member's next certificate, with its present role.
 
     Errors:  NotAMember, BadSigningRequest, ExternalIssuerFailed.
     """
     view = env.store.view()
-    cluster = the_cluster(view.clusters)
+    cluster = get_cluster(view.clusters)
     member = view.nodes.get(node_id)
     if member is None:
         raise NotAMember(node_id)
@@ -93,10 +95,10 @@ async def renew(env: ClusterEnv, request: bytes, node_id: str) -> Issued:
         if node is None:
             raise NotAMember(node_id)
         tx.nodes.update(replace(node, certificate=_certificate(member.role, request, chain)))
-        return the_cluster(tx.clusters)
+        return get_cluster(tx.clusters)
 
     present = await env.store.update(change)
-    return Issued(node_id, ROLES[member.role], chain, roots_pem(present.root))
+    return IssuedCertificate(node_id, ROLES[member.role], chain, roots_pem(present.root))
 
 
 async def _signed(

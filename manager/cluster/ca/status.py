@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from api.errors import Forbidden
-from manager.cluster.ca.issue import ROLES, Issued, NotAMember
+from manager.cluster.ca.issue import ROLES, IssuedCertificate, NotAMember
 from manager.cluster.ca.sign import roots_pem
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.cluster_object import the_cluster
+from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.objects.node import IssuanceState
 from pki.certificates import Identity, Role
 
@@ -24,7 +24,7 @@ class NotYours(Forbidden):
 class CertificateStatus:
     """The last certificate issued, and whether the node should renew it now."""
 
-    issued: Issued
+    issued: IssuedCertificate
     is_renewal_wanted: bool
 
 
@@ -45,6 +45,8 @@ def certificate_status(
         raise NotYours
     if node is None:
         raise NotAMember(node_id)
-    roots = roots_pem(the_cluster(view.clusters).root)
-    issued = Issued(node_id, ROLES[node.certificate.role], node.certificate.certificate, roots)
+    roots = roots_pem(get_cluster(view.clusters).root)
+    issued = IssuedCertificate(
+        node_id, ROLES[node.certificate.role], node.certificate.certificate, roots
+    )
     return CertificateStatus(issued, node.certificate.state is IssuanceState.RENEW)

@@ -19,14 +19,14 @@ _COUNT = re.compile(r"[0-9]{1,18}")
 _NS = 1_000_000_000
 
 
-class NoStreamChosen(InvalidArgument):
+class NoStreamSelected(InvalidArgument):
     """The request selects neither standard output nor standard error."""
 
     def __init__(self) -> None:
         super().__init__("Bad parameters: you must choose at least one stream")
 
 
-class TaskLogsReading:
+class LogStream:
     """The pieces of a log, and whether they are plain text from a terminal."""
 
     def __init__(self, pieces: AsyncIterator[bytes], *, has_terminal: bool) -> None:
@@ -34,7 +34,7 @@ class TaskLogsReading:
         self.has_terminal = has_terminal
 
 
-def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> TaskLogsReading:
+def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
     """Return the logs of all tasks of a service. Errors: NoSuchService, NoStreamChosen."""
     _check(options)
     service = resolve_service(env.store.view().services, ref)
@@ -42,14 +42,14 @@ def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> TaskLog
     return _reading(env, selection, options, service.spec.TaskTemplate)
 
 
-def read_task_logs(env: ClusterEnv, ref: str, options: LogOptions) -> TaskLogsReading:
+def read_task_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
     """Return the log of one task. Errors: NoSuchTask, AmbiguousRef, NoStreamChosen."""
     _check(options)
     task = resolve_task(env.store.view().tasks, ref)
     return _reading(env, Selection(task_ids=frozenset({task.id})), options, task.spec)
 
 
-def moment_ns(text: str) -> int:
+def parse_since_ns(text: str) -> int:
     """Return `since` in nanoseconds, from seconds with a fraction or RFC 3339; "" is 0.
 
     Errors:  InvalidArgument.
@@ -63,19 +63,19 @@ def moment_ns(text: str) -> int:
     return found_ns
 
 
-def line_count(text: str) -> int | None:
+def parse_tail(text: str) -> int | None:
     """Return the number in `tail`; None, for all lines, if it is no number."""
     return int(text) if _COUNT.fullmatch(text) else None
 
 
 def _check(options: LogOptions) -> None:
     if not (options.stdout or options.stderr):
-        raise NoStreamChosen
+        raise NoStreamSelected
 
 
 def _reading(
     env: ClusterEnv, selection: Selection, options: LogOptions, spec: TaskSpec
-) -> TaskLogsReading:
+) -> LogStream:
     container = spec.ContainerSpec
     has_terminal = container is not None and container.TTY
-    return TaskLogsReading(env.logs.read(selection, options), has_terminal=has_terminal)
+    return LogStream(env.logs.read(selection, options), has_terminal=has_terminal)

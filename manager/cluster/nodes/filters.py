@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.errors import InvalidArgument
 from api.filters import Filters
 from api.types.nodes import NodeRole
-from manager.cluster.object_filters import has_labels, labels_wanted, starts
+from manager.cluster.object_filters import has_labels, has_prefix, parse_label_filters
 from manager.core.objects.node import Node
 
 _ACCEPTED = frozenset({"id", "label", "membership", "name", "node.label", "role"})
@@ -21,14 +21,14 @@ class NodeFilters:
         self._names = filters.get("name", ())
         self._roles = _checked("role", filters.get("role", ()), frozenset(NodeRole))
         self._memberships = _checked("membership", filters.get("membership", ()), _MEMBERSHIPS)
-        self._engine_labels = labels_wanted(filters.get("label", ()))
-        self._node_labels = labels_wanted(filters.get("node.label", ()))
+        self._engine_labels = parse_label_filters(filters.get("label", ()))
+        self._node_labels = parse_label_filters(filters.get("node.label", ()))
 
-    def fits(self, node: Node) -> bool:
+    def matches(self, node: Node) -> bool:
         """Return whether a node matches. All nodes count as accepted."""
         return (
-            starts(node.id, self._ids)
-            and starts(node.description.Hostname, self._names)
+            has_prefix(node.id, self._ids)
+            and has_prefix(node.description.Hostname, self._names)
             and (not self._roles or node.spec.Role in self._roles)
             and (not self._memberships or "accepted" in self._memberships)
             and has_labels(node.description.Engine.Labels, self._engine_labels)

@@ -12,4 +12,4 @@ from manager.core.store.tables import NODES
 async def inspect_node(env: ClusterEnv, ref: str) -> Node:
     """Return the node with this id, host name or id prefix. Errors: NoSuchNode, AmbiguousRef."""
     node = resolve(NODES, env.store.view().nodes, ref)
-    return to_api(node, by_node(await env.members.seen()))
+    return to_api(node, by_node(await env.members.list_from_leader()))

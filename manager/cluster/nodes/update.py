@@ -32,7 +32,7 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
     check_node_spec(spec)
     stored = [node.spec.Labels for node in env.store.view().nodes.lookup(ref)]
     check_and_log_labels(spec.Labels, Place.NODE, stored)
-    members = await env.members.seen()
+    members = await env.members.list_from_leader()
 
     def change(tx: Transaction) -> None:
         node = resolve(NODES, tx.nodes, ref)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from api.ids import new_object_id
 from api.types.services import ServiceCreateResponse, ServiceSpec
 from manager.cluster.env import ClusterEnv
-from manager.cluster.services.references import bound, check_ports, check_references
+from manager.cluster.services.references import check_ports, check_references, resolve_networks
 from manager.core.cron_schedule import timetable_of
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
@@ -33,7 +33,7 @@ async def create_service(
     warnings = check_service_spec(spec)
 
     def change(tx: Transaction) -> list[str]:
-        wanted = bound(tx, spec)
+        wanted = resolve_networks(tx, spec)
         check_references(tx, wanted)
         check_ports(tx, wanted, service_id)
         certificate_warnings = check_certificate(tx, wanted, None)

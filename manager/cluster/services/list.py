@@ -29,7 +29,7 @@ async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool)
         )
         for service in view.services
         if not service.is_removed
-        and wanted.fits(service.id, service.spec.Name, service.spec.Labels)
+        and wanted.matches(service.id, service.spec.Name, service.spec.Labels)
         and (not modes or mode_name(service.spec.Mode) in modes)
         and (service.spec.TaskTemplate.Runtime or RuntimeType.CONTAINER) in runtimes
     ]

@@ -38,7 +38,7 @@ class LocalNetwork(Forbidden):
         )
 
 
-def bound(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
+def resolve_networks(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
     """Return the spec with network ids instead of names.
 
     Errors:  NoSuchNetwork, AmbiguousRef, LocalNetwork, IngressAttachment.

@@ -10,7 +10,7 @@ from api.types.services import ServiceUpdateResponse
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import check_ports, check_references
 from manager.cluster.services.refs import resolve_service
-from manager.cluster.services.update import manual_rollback, rollback_response, updated
+from manager.cluster.services.update import manual_rollback, rollback_response, with_new_spec
 from manager.core.content_references import newest_versions, with_versions
 from manager.core.objects.service import Service
 from manager.core.revisions import keep_revision, revisions_of
@@ -65,7 +65,7 @@ async def return_to_revision(
     def change(tx: Transaction) -> ServiceUpdateResponse:
         service = resolve_service(tx.services, ref)
         after = replace(
-            as_in_revision(tx, service, number), update_status=manual_rollback(tx.now_ns)
+            with_revision(tx, service, number), update_status=manual_rollback(tx.now_ns)
         )
         rollout = active_rollout(tx, service.id)
         if rollout is not None and service.spec == after.spec:
@@ -79,7 +79,7 @@ async def return_to_revision(
     return await env.store.update(change)
 
 
-def as_in_revision(
+def with_revision(
     tx: Transaction, service: Service, number: int, *, keeps_rotations: bool = False
 ) -> Service:
     """Return the service, updated to a revision's spec for its tasks.
@@ -103,4 +103,4 @@ def as_in_revision(
     check_references(tx, spec)
     check_ports(tx, spec, service.id)
     check_certificate(tx, spec, service)
-    return replace(updated(service, spec, tx.now_ns), registry_auth=found.registry_auth)
+    return replace(with_new_spec(service, spec, tx.now_ns), registry_auth=found.registry_auth)

@@ -9,7 +9,7 @@ from api.types.rollouts import RolloutResult, RolloutStatus, RolloutStep
 from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
-from manager.cluster.services.revisions import as_in_revision
+from manager.cluster.services.revisions import with_revision
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.task import Task
 from manager.core.rollout.admission import admit_rollout
@@ -57,7 +57,7 @@ def list_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
     return results
 
 
-async def steer_rollout(
+async def control_rollout(
     env: ClusterEnv, ref: str, verb: Verb, revision: int = 0, step: int = 0
 ) -> RolloutStatus:
     """Apply a user's command to a rollout.
@@ -70,9 +70,9 @@ async def steer_rollout(
     def change(tx: Transaction) -> None:
         rollout = _rollout_of(tx, ref)
         if revision not in (0, rollout.canary):
-            raise RolloutWentOn("revision", revision, rollout.canary)
+            raise StaleRollout("revision", revision, rollout.canary)
         if step not in (0, rollout.step + 1):
-            raise RolloutWentOn("step", step, rollout.step + 1)
+            raise StaleRollout("step", step, rollout.step + 1)
         after = say(rollout, verb, tx.now_ns)
         if after.step > rollout.step:
             check_passed(tx, rollout)
@@ -85,7 +85,7 @@ async def steer_rollout(
 async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus:
     """Repeat the last aborted rollout from the first step.
 
-    Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec; those of `as_in_revision`.
+    Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec; those of `with_revision`.
     """
 
     def change(tx: Transaction) -> None:
@@ -93,7 +93,7 @@ async def retry_rollout(env: ClusterEnv, ref: str, author: str) -> RolloutStatus
         if rollout.state is not RolloutState.ABORTED:
             raise NothingToRetry(rollout.state)
         service = tx.services.need(rollout.id)
-        after = as_in_revision(tx, service, rollout.canary, keeps_rotations=True)
+        after = with_revision(tx, service, rollout.canary, keeps_rotations=True)
         stored = tx.services.update(after)
         change_service(tx, service, stored, author)
         # The service may have got a port or a network since, which the old revision lacks.
@@ -110,7 +110,7 @@ class NothingToRetry(Conflict):
         super().__init__(f"cannot retry a rollout that is {state}")
 
 
-class RolloutWentOn(Conflict):
+class StaleRollout(Conflict):
     """The rollout has changed since the user saw it."""
 
     def __init__(self, what: str, meant: int, present: int) -> None:

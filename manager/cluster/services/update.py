@@ -22,7 +22,7 @@ from api.types.services import (
     UpdateStatus,
 )
 from manager.cluster.env import ClusterEnv
-from manager.cluster.services.references import bound, check_ports, check_references
+from manager.cluster.services.references import check_ports, check_references, resolve_networks
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.versions import effective_version
 from manager.core.content_references import describe_older_versions, without_versions
@@ -68,7 +68,7 @@ async def update_service(
 
     def change(tx: Transaction) -> list[str]:
         service = resolve_service(tx.services, ref)
-        wanted = bound(tx, spec)
+        wanted = resolve_networks(tx, spec)
         _check_change(service.spec, wanted)
         check_references(tx, wanted)
         check_ports(tx, wanted, service.id)
@@ -76,7 +76,7 @@ async def update_service(
         after = replace(
             _resumed(service)
             if _repeats_rotation(service, wanted)
-            else updated(service, wanted, tx.now_ns),
+            else with_new_spec(service, wanted, tx.now_ns),
             registry_auth=_registry_auth(service, registry_auth),
         )
         stored = tx.services.update(after, version=_effective_version(env, service, version))
@@ -189,7 +189,7 @@ def _kind(mode: ServiceMode) -> tuple[bool, ...]:
     return tuple(each is not None for each in modes)
 
 
-def updated(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
+def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
     """Return a service with a new spec, and its present one as the previous one."""
     return replace(
         service,

@@ -7,7 +7,7 @@ from manager.core.objects.cluster import Cluster
 from manager.core.store.query import Rows
 
 
-def the_cluster(rows: Rows[Cluster]) -> Cluster:
+def get_cluster(rows: Rows[Cluster]) -> Cluster:
     """Return the cluster object. Errors: ManagerNotReady before this manager has received it."""
     for cluster in rows:
         return cluster

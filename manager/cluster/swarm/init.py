@@ -17,7 +17,7 @@ from api.types.nodes import (
     NodeStatus,
 )
 from api.types.swarm import SwarmInitRequest
-from manager.cluster.ca.change import founded, without_signer
+from manager.cluster.ca.change import create_root_ca, without_signing_key
 from manager.cluster.nodes.remove import certificate_end_ns
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
@@ -53,8 +53,8 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
     check_data_path_port(request.DataPathPort)
     return Cluster(
         id=cluster_id,
-        spec=replace(spec, CAConfig=without_signer(spec.CAConfig)),
-        root=founded(issuer, spec.CAConfig),
+        spec=replace(spec, CAConfig=without_signing_key(spec.CAConfig)),
+        root=create_root_ca(issuer, spec.CAConfig),
         unlock_key=new_unlock_key() if locks else b"",
         address_pools=request.DefaultAddrPool or list(DEFAULT_POOLS),
         subnet_size=request.SubnetSize or DEFAULT_SUBNET_SIZE,
@@ -80,12 +80,12 @@ def new_node(
     )
 
 
-def lost_managers(nodes: Iterable[Node]) -> list[Node]:
-    """Return the nodes that `adopt` removes."""
+def former_managers(nodes: Iterable[Node]) -> list[Node]:
+    """Return the nodes that `remove_former_managers` removes."""
     return [node for node in nodes if node.role is NodeRole.MANAGER]
 
 
-def former_node(lost: Sequence[Node], hostname: str, address: str) -> Node | None:
+def find_former_node(lost: Sequence[Node], hostname: str, address: str) -> Node | None:
     """Return the former node of the restored cluster's first manager, if there is one.
 
     It is identified by its host name, or else by its address (`host:port`). If two nodes match,
@@ -96,7 +96,7 @@ def former_node(lost: Sequence[Node], hostname: str, address: str) -> Node | Non
     return found[0] if len(found) == 1 else None
 
 
-def adopt(tx: Transaction) -> None:
+def remove_former_managers(tx: Transaction) -> None:
     """Remove all former managers from a restored state.
 
     Their certificates become void: managers that still run belong to the old cluster, and must join
@@ -104,7 +104,7 @@ def adopt(tx: Transaction) -> None:
     """
     for cluster in tx.clusters:
         removed = dict(cluster.removed_nodes)
-        for node in lost_managers(tx.nodes):
+        for node in former_managers(tx.nodes):
             tx.nodes.remove(node.id)
             removed[node.id] = certificate_end_ns(cluster, tx.now_ns)
         tx.clusters.update(replace(cluster, removed_nodes=removed))

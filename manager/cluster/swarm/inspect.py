@@ -6,7 +6,7 @@ from msgspec import UNSET, UnsetType
 
 from api.types.swarm import ClusterInfo, PeerNode, Swarm, SwarmInfo
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.cluster_object import the_cluster
+from manager.cluster.swarm.cluster_object import get_cluster
 from manager.cluster.swarm.render import to_info, to_swarm
 
 _HARMFUL = 2
@@ -18,7 +18,7 @@ TWO_MANAGERS = (
 
 async def inspect_swarm(env: ClusterEnv) -> Swarm:
     """Return the swarm with its tokens."""
-    return to_swarm(the_cluster(env.store.view().clusters))
+    return to_swarm(get_cluster(env.store.view().clusters))
 
 
 async def describe_swarm(env: ClusterEnv) -> SwarmInfo:

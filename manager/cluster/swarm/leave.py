@@ -19,34 +19,34 @@ from api.swarm_errors import (
 from api.types.nodes import NodeRole
 from manager.cluster.env import ClusterEnv
 from manager.core.member import Member
-from manager.ports.leadership import Reply, Request
+from manager.ports.leadership import ApiRequest, ApiResponse
 
 log = structlog.get_logger(__name__)
 
-Ask = Callable[[Request], Awaitable[Reply]]
+CallApi = Callable[[ApiRequest], Awaitable[ApiResponse]]
 
 # How long a leaving manager waits for its removal by the others.
-FAREWELL_S = 6.0
+DEMOTION_TIMEOUT_S = 6.0
 _PAUSE_S = 0.05
 _JSON = ((b"content-type", b"application/json"),)
 _OK = 200
 
 
-async def leave(env: ClusterEnv, ask: Ask, *, force: bool) -> None:
+async def leave(env: ClusterEnv, ask: CallApi, *, force: bool) -> None:
     """Let this manager leave. With `force`, the cluster first makes it a worker, if it can.
 
     A manager that simply stopped would still count in the quorum. If the others refuse, or do not
-    answer within `FAREWELL_S`, it leaves anyway.
+    answer within `DEMOTION_TIMEOUT_S`, it leaves anyway.
     ask: sends this manager's requests to the cluster, wherever the leader is.
     Errors:  ManagerLeaves and its subclasses, without `force`.
     """
     if not force:
-        raise _refusal(await env.members.seen(), env.node_id)
+        raise _refusal(await env.members.list_from_leader(), env.node_id)
     try:
-        async with asyncio.timeout(FAREWELL_S):
+        async with asyncio.timeout(DEMOTION_TIMEOUT_S):
             if await _demote(env, ask):
                 # A removed member gets no message, so it must ask.
-                while _is_member(env.node_id, await env.members.seen()):  # noqa: ASYNC110
+                while _is_member(env.node_id, await env.members.list_from_leader()):  # noqa: ASYNC110
                     await asyncio.sleep(_PAUSE_S)
     except (SkepError, TimeoutError) as error:
         log.warning("leave.without_farewell", reason=str(error))
@@ -69,7 +69,7 @@ def _refusal(members: Sequence[Member], own_id: str) -> ManagerLeaves:
     return QuorumLeaves(reachable - 1, len(members))
 
 
-async def _demote(env: ClusterEnv, ask: Ask) -> bool:
+async def _demote(env: ClusterEnv, ask: CallApi) -> bool:
     """Demote this node to a worker; return False if the cluster refuses."""
     while True:
         node = env.store.view().nodes.get(env.node_id)
@@ -77,7 +77,7 @@ async def _demote(env: ClusterEnv, ask: Ask) -> bool:
             return False
         spec = replace(node.spec, Role=NodeRole.WORKER.value)
         reply = await ask(
-            Request(
+            ApiRequest(
                 method="POST",
                 path=f"/nodes/{node.id}/update",
                 query=b"version=%d" % node.meta.version_index,

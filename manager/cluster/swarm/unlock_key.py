@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from api.types.swarm import UnlockKeyResponse
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.cluster_object import the_cluster
+from manager.cluster.swarm.cluster_object import get_cluster
 from pki.tokens import unlock_key_text
 
 
 async def show_unlock_key(env: ClusterEnv) -> UnlockKeyResponse:
     """Return the unlock key; "" if managers do not lock."""
-    key = the_cluster(env.store.view().clusters).unlock_key
-    env.note_key_shown()
+    key = get_cluster(env.store.view().clusters).unlock_key
+    env.on_unlock_key_shown()
     return UnlockKeyResponse(UnlockKey=unlock_key_text(key) if key else "")

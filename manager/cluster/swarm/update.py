@@ -9,9 +9,14 @@ from api.cluster_errors import StaleVersion
 from api.label_log import check_and_log_labels
 from api.labels import Place
 from api.types.swarm import SwarmSpec
-from manager.cluster.ca.change import changed, normalised, with_new_tokens, without_signer
+from manager.cluster.ca.change import (
+    apply_ca_config,
+    normalise_ca_config,
+    with_new_tokens,
+    without_signing_key,
+)
 from manager.cluster.env import ClusterEnv
-from manager.cluster.swarm.cluster_object import the_cluster
+from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.features import NOTIFICATIONS, FeatureUnavailable
 from manager.core.objects.cluster import Cluster
 from manager.core.secret_labels import check_named_secrets
@@ -38,18 +43,18 @@ async def update_swarm(
 
     Errors:  InvalidArgument, StaleVersion, FeatureUnavailable; ExternalIssuerFailed.
     """
-    cluster = the_cluster(env.store.view().clusters)
+    cluster = get_cluster(env.store.view().clusters)
     if cluster.meta.version_index != version:
         raise StaleVersion
     wanted = merged(spec, cluster.spec)
     check_swarm_spec(wanted)
     check_and_log_labels(wanted.Labels, Place.SWARM, [cluster.spec.Labels])
     check_acme_labels(env.store.view(), wanted.Labels)
-    config = normalised(env.issuer, wanted.CAConfig)
-    root = await changed(env.issuer, env.external_issuer, cluster.root, config)
+    config = normalise_ca_config(env.issuer, wanted.CAConfig)
+    root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, config)
     updated = replace(
         cluster,
-        spec=replace(wanted, CAConfig=without_signer(config)),
+        spec=replace(wanted, CAConfig=without_signing_key(config)),
         root=with_new_tokens(
             env.issuer, root, worker=rotations.worker_token, manager=rotations.manager_token
         ),

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from api.errors import InvalidArgument
 from api.filters import Filters
 from api.types.tasks import RuntimeType, TaskState
-from manager.cluster.object_filters import has_labels, labels_wanted, starts
+from manager.cluster.object_filters import has_labels, has_prefix, parse_label_filters
 from manager.cluster.refs import resolve
 from manager.cluster.services.refs import resolve_service
 from manager.core.objects.task import Task
@@ -45,7 +45,7 @@ class TaskFilters:
         self._view = view
         self._ids = filters.get("id", ())
         self._names = filters.get("name", ())
-        self._labels = labels_wanted(filters.get("label", ()))
+        self._labels = parse_label_filters(filters.get("label", ()))
         self._services = [
             resolve_service(view.services, ref).id for ref in filters.get("service", ())
         ]
@@ -90,8 +90,8 @@ class TaskFilters:
             (not self._services or task.service_id in self._services)
             and (not self._nodes or task.node_id in self._nodes)
             and (not self._states or task.desired_state.value in self._states)
-            and starts(task.id, self._ids)
-            and starts(task.name, self._names)
+            and has_prefix(task.id, self._ids)
+            and has_prefix(task.name, self._names)
             and (not self._labels or has_labels(task.service_labels, self._labels))
             and (task.spec.Runtime or RuntimeType.CONTAINER) in self._runtimes
             and (not self._fresh_only or self._is_fresh(task))

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from api import wire_version
 from api.types.tasks import TaskSpec, TaskState
-from api.wire_version import as_plugins, version_read
+from api.wire_version import as_plugins, version_of, version_read
 from manager.cluster.nodes import render
 from manager.core.dispatcher.assign import NodeAssignments
 from manager.core.orchestrator.enforcer import UNREADABLE, enforce
@@ -15,7 +15,6 @@ from manager.core.store.draft import Draft
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
-from manager.rpc.assignments_wire import api_value
 from tests.unit.manager.core.scheduler.samples import (
     changed,
     decide,
@@ -42,7 +41,7 @@ def test_a_node_names_what_it_reads_in_its_description() -> None:
 
 
 def test_what_uses_nothing_new_goes_out_in_the_first_version() -> None:
-    assert (1, 2) == (api_value(PLAIN).version, api_value(NEWER).version)
+    assert (1, 2) == (version_of(PLAIN), version_of(NEWER))
 
 
 def test_tasks_go_where_they_are_read() -> None:

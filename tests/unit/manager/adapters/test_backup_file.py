@@ -5,23 +5,28 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from manager.adapters.backup_file import (
     BackupFiles,
     BadBackup,
     BadBackupKey,
-    key_text,
+    format_key,
     new_key,
     parse_key,
-    read_about,
     seal,
     unseal,
 )
-from manager.ports.backups import BackupAbout
+from manager.ports.backups import BackupHeader
 
-ABOUT = BackupAbout(ClusterID="c", Index=7, CreatedAt="2026-01-01T00:00:00Z")
+ABOUT = BackupHeader(ClusterID="c", Index=7, CreatedAt="2026-01-01T00:00:00Z")
 PIECES = [b"one", b"two", b"three"]
+
+
+def _read_header(path: Path) -> BackupHeader:
+    first_line = path.read_bytes().splitlines()[0]
+    return msgspec.json.decode(first_line.removeprefix(b"skep-backup 1 "), type=BackupHeader)
 
 
 def _written(path: Path, key: bytes, pieces: list[bytes]) -> Path:
@@ -33,8 +38,8 @@ def test_backup_gives_back_its_pieces(tmp_path: Path) -> None:
     key = new_key()
     path = _written(tmp_path / "b", key, PIECES)
 
-    assert PIECES == list(unseal(path, parse_key(key_text(key))))
-    assert ("c", 7) == (read_about(path).ClusterID, read_about(path).Index)
+    assert PIECES == list(unseal(path, parse_key(format_key(key))))
+    assert ("c", 7) == (_read_header(path).ClusterID, _read_header(path).Index)
 
 
 def test_backup_shows_nothing_of_the_state(tmp_path: Path) -> None:
@@ -55,7 +60,7 @@ def test_two_backups_are_opened_by_one_key(tmp_path: Path) -> None:
     assert (
         PIECES == list(files.open(tmp_path / "mon", key)) == list(files.open(tmp_path / "tue", key))
     )
-    assert read_about(tmp_path / "mon").NoncePrefix != read_about(tmp_path / "tue").NoncePrefix
+    assert _read_header(tmp_path / "mon").NoncePrefix != _read_header(tmp_path / "tue").NoncePrefix
 
 
 def test_other_key_opens_nothing(tmp_path: Path) -> None:
@@ -97,7 +102,7 @@ def test_file_of_another_kind_is_no_backup(tmp_path: Path, raw: bytes) -> None:
     path.write_bytes(raw)
 
     with pytest.raises(BadBackup):
-        read_about(path)
+        list(unseal(path, new_key()))
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from api.types.secrets import SecretSpec
 from manager.cluster.events import stream_events
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_contents
-from manager.store.replicated_store import Store
+from manager.store.replicated_store import ReplicatedStore
 from tests.fakes.clock import FakeClock
 from tests.fakes.proposer import FakeProposer
 from tests.fakes.small_cluster import NOW_NS, small_cluster
@@ -26,7 +26,7 @@ async def test_restarted_manager_publishes_only_changes_made_since_its_start() -
         clock = FakeClock(NOW_NS + _MINUTE_NS)
         cluster.now_ns = clock.now_ns()
         await create_contents(cluster.env, SECRET, SecretSpec(Name="new", Data=b"x"))
-    store = Store(clock.now_ns)
+    store = ReplicatedStore(clock.now_ns)
     log = FakeProposer(store.apply)
     log.hold()
     env = SimpleNamespace(store=store, leadership=log, clock=clock)

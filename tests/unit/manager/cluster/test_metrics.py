@@ -26,7 +26,7 @@ async def test_tasks_are_counted_as_they_are_wanted_run_fail_and_are_restarted()
         service_id = await cluster.create(wanted)
         await cluster.settle(lambda: len(cluster.running(service_id)) == 2)
         lost = cluster.running(service_id)[0]
-        await cluster.agents[lost.node_id].say(lost.id, TaskState.FAILED)
+        await cluster.agents[lost.node_id].report(lost.id, TaskState.FAILED)
         await cluster.settle(lambda: len(cluster.running(service_id)) == 2)
 
         assert {
@@ -38,7 +38,7 @@ async def test_what_is_left_on_a_node_that_is_down_does_not_count_as_running() -
     async with service_cluster(workers=1) as cluster:
         service_id = await cluster.create(spec(replicas(1)))
         await cluster.settle(lambda: len(cluster.running(service_id)) == 1)
-        await cluster.agents["w1"].leave()
+        await cluster.agents["w1"].disconnect()
 
         await cluster.cluster.change_node(
             "w1", lambda n: replace(n, status=replace(n.status, State="down"))

@@ -32,8 +32,8 @@ from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_contents, remove_contents, update_contents
 from manager.cluster.services.create import create_service
 from manager.cluster.services.revisions import return_to_revision
-from manager.cluster.services.rollout import retry_rollout, steer_rollout
-from manager.cluster.services.update import roll_back_service, update_service, updated
+from manager.cluster.services.rollout import control_rollout, retry_rollout
+from manager.cluster.services.update import roll_back_service, update_service, with_new_spec
 from manager.core.objects.network import Network
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.changes import change_service
@@ -186,7 +186,7 @@ async def test_rotation_during_a_canary_reaches_both_sides_and_survives_the_abor
 
         assert {task.spec.ContainerSpec.Image for task in running if weights[task.id]} == {"a"}
         assert cluster.store.view().rollouts.need(service_id) == before
-        await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
         await wait_for_tasks(cluster, service_id, {("a", b"two"): 2})
 
 
@@ -194,9 +194,9 @@ async def test_retry_of_a_rollout_keeps_a_later_rotation() -> None:
     async with service_cluster() as cluster:
         service_id = await start(cluster, Labels=CANARY)
         await rotate(cluster, b"two")
-        await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
         await rotate(cluster, b"three")
-        await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
 
         status = await retry_rollout(cluster.cluster.env, service_id, "")
 
@@ -210,7 +210,7 @@ async def test_failed_update_rolls_back_to_the_value_that_was_rotated_meanwhile(
         service_id = await start(cluster, UpdateConfig=policy)
         outcome = TaskState.STARTING
         for agent in cluster.agents.values():
-            agent.becomes = lambda task: (
+            agent.outcome = lambda task: (
                 outcome if task.Spec.ContainerSpec.Image == "bad" else TaskState.RUNNING
             )
         await change_container(cluster, service_id, Image="bad")
@@ -226,7 +226,7 @@ async def test_rotation_does_not_run_a_completed_job_again() -> None:
     async with service_cluster() as cluster:
         env = cluster.cluster.env
         for agent in cluster.agents.values():
-            agent.becomes = lambda _: TaskState.COMPLETE
+            agent.outcome = lambda _: TaskState.COMPLETE
         made = await create_contents(env, SECRET, SecretSpec(Name="key", Data=b"one"))
         service_id = await cluster.create(replace(with_secret(made.ID), Mode=job(1)))
         run = cluster.service(service_id).job
@@ -284,7 +284,9 @@ async def test_stable_side_keeps_its_secret_network_and_port() -> None:
         def start_rollout(tx: Transaction) -> None:
             """Start it as release 0.2.0 did: an update may no longer remove ports in a rollout."""
             before = tx.services.need(service_id)
-            change_service(tx, before, tx.services.update(updated(before, bare, tx.now_ns)), "")
+            change_service(
+                tx, before, tx.services.update(with_new_spec(before, bare, tx.now_ns)), ""
+            )
 
         await cluster.store.update(start_rollout)
 
@@ -330,7 +332,7 @@ async def test_retry_cannot_take_a_network_from_the_stable_side() -> None:
         await cluster.store.update(lambda tx: add_network(tx, Network(id="net", spec=overlay)))
         service_id = await cluster.create(replace(spec(replicas(1)), Labels=CANARY))
         await change_container(cluster, service_id, Image="b")
-        await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
         attached = spec(replicas(1), Networks=[NetworkAttachmentConfig(Target="net")])
         await cluster.change(service_id, attached)
         await cluster.change(service_id, replace(attached, Labels=CANARY))

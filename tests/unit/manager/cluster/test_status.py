@@ -9,14 +9,14 @@ from manager.adapters.backup_file import BackupFiles
 from manager.adapters.prometheus import PrometheusMetrics
 from manager.cluster.manager_env import ManagerEnv
 from manager.cluster.status import ClusterStatus, cluster_status
-from manager.ports.manager_status import OwnStatus
+from manager.ports.manager_status import LocalStatus
 from tests.fakes.clock import FakeClock
 from tests.fakes.leadership import FakeLeadership
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 
-def _status(number: int, commit: int = 50, applied: int = 50) -> OwnStatus:
-    return OwnStatus(
+def _status(number: int, commit: int = 50, applied: int = 50) -> LocalStatus:
+    return LocalStatus(
         node_id=f"m{number}",
         raft_id=number,
         term=3,
@@ -31,14 +31,14 @@ def _status(number: int, commit: int = 50, applied: int = 50) -> OwnStatus:
 class Statuses:
     """Managers by address; who is not there does not answer."""
 
-    def __init__(self, others: dict[str, OwnStatus], own: OwnStatus) -> None:
+    def __init__(self, others: dict[str, LocalStatus], own: LocalStatus) -> None:
         self._others = others
         self._own = own
 
-    def own(self) -> OwnStatus:
+    def local_status(self) -> LocalStatus:
         return self._own
 
-    async def of(self, address: str) -> OwnStatus:
+    async def remote_status(self, address: str) -> LocalStatus:
         if address not in self._others:
             raise Unavailable(f"the manager at {address} cannot be reached")
         return self._others[address]

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pytest
 
 from api.swarm_errors import NoLeader
-from manager.consensus.barriers import Barriers
+from manager.consensus.barriers import ReadBarriers
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.ready import ReadState
 
@@ -19,7 +19,7 @@ class Leader:
     def __init__(self) -> None:
         self.asked: list[bytes] = []
         self.is_there = True
-        self.barriers = Barriers(self.ask, mark=b"mark", again_s=1, limit_s=0.2)
+        self.barriers = ReadBarriers(self.ask, mark=b"mark", again_s=1, limit_s=0.2)
 
     def ask(self, context: bytes) -> None:
         if not self.is_there:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from manager.consensus.compression import data_bytes, pack, unpack
+from manager.consensus.compression import compress, data_bytes, decompress
 from manager.core.raft.messages import Entry
 
 
@@ -17,13 +17,13 @@ def entry(index: int, term: int = 1, size: int = 8000) -> Entry:
 def test_pack_gives_the_entry_back_and_leaves_small_ones_alone() -> None:
     large, small = entry(1), entry(2, size=100)
 
-    assert (large, len(large.data)) == (unpack(pack(large)), data_bytes(pack(large)))
-    assert len(pack(large).data) < len(large.data) // 4
-    assert pack(small) is small
-    assert pack(pack(large)) == pack(large)
+    assert (large, len(large.data)) == (decompress(compress(large)), data_bytes(compress(large)))
+    assert len(compress(large).data) < len(large.data) // 4
+    assert compress(small) is small
+    assert compress(compress(large)) == compress(large)
 
 
 def test_data_that_does_not_compress_comes_back_whole() -> None:
     noise = Entry(term=1, index=1, data=os.urandom(9000))
 
-    assert noise == unpack(pack(noise))
+    assert noise == decompress(compress(noise))

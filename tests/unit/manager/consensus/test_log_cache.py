@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from manager.consensus.compression import PackedEntry
-from manager.consensus.log_cache import Mirror
+from manager.consensus.compression import CompressedEntry
+from manager.consensus.log_cache import LogCache
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import ConfState, Entry, Snapshot, SnapshotMeta
 from tests.fakes.raft_log import FakeLog
@@ -21,7 +21,7 @@ class Both:
     """A mirror, and a plain log that is given the same."""
 
     def __init__(self) -> None:
-        self.mirror = Mirror(FakeLog().stored())
+        self.mirror = LogCache(FakeLog().stored())
         self.plain = MemoryLog()
 
     def append(self, *entries: Entry) -> None:
@@ -38,7 +38,7 @@ class Both:
 
     def packed(self) -> list[int]:
         """Return the indexes of packed entries."""
-        return [each.index for each in self.mirror._entries if isinstance(each, PackedEntry)]
+        return [each.index for each in self.mirror._entries if isinstance(each, CompressedEntry)]
 
 
 def test_readers_cannot_tell_packed_entries_from_others() -> None:

@@ -7,16 +7,16 @@ from collections.abc import Iterator
 
 import pytest
 
-from manager.consensus.log_cache import Mirror
+from manager.consensus.log_cache import LogCache
 from manager.consensus.roster import Roster
-from manager.consensus.settings import Settings
-from manager.consensus.snapshots import Dumps
+from manager.consensus.settings import ConsensusSettings
+from manager.consensus.snapshots import Snapshots
 from manager.core.raft.errors import SnapshotUnavailable
 from manager.core.raft.messages import Entry, SnapshotMeta
 from manager.ports.log import StoredSnapshot
 from tests.fakes.raft_log import FakeLog
 
-SETTINGS = Settings(
+SETTINGS = ConsensusSettings(
     snapshot_entries=10, snapshot_bytes=10_000, trailing_entries=4, trailing_bytes=1000
 )
 
@@ -29,9 +29,9 @@ class Bench:
         self.log.entries = [
             Entry(term=1, index=index, data=bytes(entry_bytes)) for index in range(1, 101)
         ]
-        self.mirror = Mirror(self.log.stored())
+        self.mirror = LogCache(self.log.stored())
         self.applied = 0
-        self.dumps = Dumps(self.log, self.mirror, SETTINGS, StoredSnapshot(), self.take)
+        self.dumps = Snapshots(self.log, self.mirror, SETTINGS, StoredSnapshot(), self.take)
 
     def take(self) -> tuple[SnapshotMeta, Roster, Iterator[bytes]]:
         return SnapshotMeta(index=self.applied, term=1), Roster(), iter([b"one", b"two"])

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 
 import pytest_asyncio
 
-from manager.consensus.log_cache import Mirror
-from manager.consensus.writer import Writer, merge
+from manager.consensus.log_cache import LogCache
+from manager.consensus.writer import LogWriter, merge
 from manager.core.raft.messages import (
     LOCAL_APPEND,
     Entry,
@@ -51,8 +51,8 @@ class Bench:
         self.log.hard_state = HardState(term=1, vote=1)
         self.said: list[int] = []
         self.restored: list[StoredSnapshot] = []
-        self.mirror = Mirror(self.log.stored())
-        self.writer = Writer(
+        self.mirror = LogCache(self.log.stored())
+        self.writer = LogWriter(
             self.log,
             self.mirror,
             self.log.hard_state,

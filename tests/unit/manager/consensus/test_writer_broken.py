@@ -10,14 +10,14 @@ import msgspec
 import pytest
 
 import manager.consensus.consensus as assembly
-from manager.consensus.writer import Writer, merge
+from manager.consensus.writer import LogWriter, merge
 from manager.core.raft.messages import HardState, Message
-from manager.ports.log import Batch
+from manager.ports.log import WriteBatch
 from tests.consensus.registers import Command
-from tests.fakes.raft_exchange import Exchange, exchange
+from tests.fakes.raft_exchange import RaftNetwork, raft_network
 
 
-class AnswersFirst(Writer):
+class AnswersFirst(LogWriter):
     """Acknowledges before anything is written."""
 
     def put(self, message: Message) -> None:
@@ -26,10 +26,10 @@ class AnswersFirst(Writer):
         super().put(msgspec.structs.replace(message, responses=()))
 
     async def _write(self, messages: Sequence[Message]) -> None:
-        await self._log.write(Batch(merge(messages)[1], self._latest))
+        await self._log.write(WriteBatch(merge(messages)[1], self._latest))
 
 
-class ForgetsTheVote(Writer):
+class ForgetsTheVote(LogWriter):
     """Takes a vote for something that needs no write."""
 
     def _needs_write(self, message: Message) -> bool:
@@ -40,7 +40,7 @@ class ForgetsTheVote(Writer):
         await super()._write(messages)
 
 
-class ForgetsTheCommitIndex(Writer):
+class ForgetsTheCommitIndex(LogWriter):
     """Leaves out of later writes what was not worth a write of its own."""
 
     async def _write(self, messages: Sequence[Message]) -> None:
@@ -50,7 +50,7 @@ class ForgetsTheCommitIndex(Writer):
         await super()._write(messages)
 
 
-async def acknowledged_writes_survive_a_crash(made: Exchange) -> bool:
+async def acknowledged_writes_survive_a_crash(made: RaftNetwork) -> bool:
     """Tell whether what was acknowledged is there after all lose what was not on disk."""
     for log in made.logs.values():
         log.hold()
@@ -68,7 +68,7 @@ async def acknowledged_writes_survive_a_crash(made: Exchange) -> bool:
     return not was_acknowledged or made.registers[1].values.get("a") == 7
 
 
-async def votes_survive_a_crash(made: Exchange) -> bool:
+async def votes_survive_a_crash(made: RaftNetwork) -> bool:
     """Tell whether a voter still knows whom it voted for after a restart."""
     made.cut = {1}
     leader = await made.leader(2, 3)
@@ -78,7 +78,7 @@ async def votes_survive_a_crash(made: Exchange) -> bool:
     return stored.term == term and stored.vote == leader.status().raft_id
 
 
-async def memberships_survive_a_crash(made: Exchange) -> bool:
+async def memberships_survive_a_crash(made: RaftNetwork) -> bool:
     """Tell whether a first member that comes back waits for the others' votes."""
     await made.stop(1)
     restarted = await made.start(1)
@@ -87,19 +87,19 @@ async def memberships_survive_a_crash(made: Exchange) -> bool:
     return not restarted.is_leader
 
 
-CHECKS: dict[type[Writer], Callable[[Exchange], Any]] = {
+CHECKS: dict[type[LogWriter], Callable[[RaftNetwork], Any]] = {
     AnswersFirst: acknowledged_writes_survive_a_crash,
     ForgetsTheVote: votes_survive_a_crash,
     ForgetsTheCommitIndex: memberships_survive_a_crash,
 }
 
 
-@pytest.mark.parametrize("writer", [Writer, *CHECKS])
+@pytest.mark.parametrize("writer", [LogWriter, *CHECKS])
 async def test_broken_writer_is_found_out_and_the_real_one_is_not(
-    writer: type[Writer], monkeypatch: pytest.MonkeyPatch
+    writer: type[LogWriter], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(assembly, "Writer", writer)
-    checks = CHECKS.values() if writer is Writer else [CHECKS[writer]]
+    monkeypatch.setattr(assembly, "LogWriter", writer)
+    checks = CHECKS.values() if writer is LogWriter else [CHECKS[writer]]
     for check in checks:
-        async with exchange(3) as made:
-            assert (writer is Writer) == await check(made), check.__name__
+        async with raft_network(3) as made:
+            assert (writer is LogWriter) == await check(made), check.__name__

@@ -43,7 +43,7 @@ async def test_a_task_waits_ready_until_the_other_service_runs() -> None:
 async def test_a_job_has_to_be_complete() -> None:
     async with service_cluster() as cluster:
         for agent in cluster.agents.values():
-            agent.becomes = lambda task: S.COMPLETE if task.ServiceName == "migrate" else S.RUNNING
+            agent.outcome = lambda task: S.COMPLETE if task.ServiceName == "migrate" else S.RUNNING
         web = await cluster.create(named("web", "migrate:complete"))
         await cluster.settle(lambda: [S.READY] == [state for state, _ in states(cluster, web)])
 

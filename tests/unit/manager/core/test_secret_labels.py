@@ -14,7 +14,7 @@ from manager.cluster.secrets_and_configs import create_contents, remove_contents
 from manager.cluster.services.create import create_service
 from manager.cluster.services.remove import remove_service
 from tests.fakes.small_cluster import SmallCluster, small_cluster
-from tests.unit.manager.loops.test_rollouts import rolled
+from tests.unit.manager.loops.test_rollouts import rollout_spec
 
 LABELS = {"strategy": "canary", "webhook": "http://hook", "webhook.secret": "token"}
 
@@ -30,19 +30,19 @@ def in_stack(spec: ServiceSpec) -> ServiceSpec:
 async def test_missing_and_unusable_secrets_are_refused_by_name() -> None:
     async with small_cluster() as cluster:
         with pytest.raises(InvalidSpec, match=r"webhook\.secret: secret not found: token"):
-            await create_service(cluster.env, rolled("a", **LABELS))
+            await create_service(cluster.env, rollout_spec("a", **LABELS))
 
         await add_secret(cluster, "token", b"three plain words")
 
         with pytest.raises(InvalidSpec, match=r"webhook\.secret: cannot use secret token: line 1"):
-            await create_service(cluster.env, rolled("a", **LABELS))
+            await create_service(cluster.env, rollout_spec("a", **LABELS))
 
 
 async def test_secret_of_the_stack_is_preferred_and_stays_until_its_service_is_removed() -> None:
     async with small_cluster() as cluster:
         await add_secret(cluster, "token", b"one")
         await add_secret(cluster, "shop_token", b"two")
-        await create_service(cluster.env, in_stack(rolled("a", **LABELS)))
+        await create_service(cluster.env, in_stack(rollout_spec("a", **LABELS)))
 
         await remove_contents(cluster.env, SECRET, "token")
         with pytest.raises(UsedByServices, match="service: web"):
@@ -55,7 +55,7 @@ async def test_secret_of_the_stack_is_preferred_and_stays_until_its_service_is_r
 async def test_rotation_names_the_service_and_refuses_unusable_content() -> None:
     async with small_cluster() as cluster:
         await add_secret(cluster, "token", b"one")
-        await create_service(cluster.env, rolled("a", **LABELS))
+        await create_service(cluster.env, rollout_spec("a", **LABELS))
 
         rotated = await rotate_contents(cluster.env, SECRET, "token", b"two", "")
         with pytest.raises(InvalidSpec, match=r"webhook\.secret of web: cannot use secret token"):

@@ -15,7 +15,7 @@ import pytest
 from cryptography import x509
 
 from manager.gateway.acme_client import AcmeClient
-from manager.gateway.acme_session import connect_authority, new_account
+from manager.gateway.acme_session import connect_acme, new_account
 from manager.gateway.core.acme_settings import CA, DIRECTORY, EMAIL, AcmeSettings
 from manager.gateway.core.orders import AcmeError, RenewalAdvice
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
@@ -66,7 +66,7 @@ async def world():
             cluster.services.advance(time.time() - cluster.services.now_ns() / 1e9)
             await cluster.add_secret("ca", pebble.directory_ca.read_bytes())
             await cluster.label({DIRECTORY: pebble.directory, CA: "ca", EMAIL: "a@example.com"})
-            cluster.connect = connect_authority
+            cluster.connect = connect_acme
             await cluster.elect()
             yield cluster, pebble
             await cluster.stop()

@@ -7,7 +7,7 @@ from api.types.gateway import HostRule, HttpRoute, gateway_id
 from manager.cluster.networks.create import add_network, ingress_network
 from manager.cluster.services.remove import remove_service
 from tests.unit.manager.core.orchestrator.world import replicas, spec
-from tests.unit.manager.loops.test_overlays import bed, on_net
+from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
 
 PORT = {"skep.http.port": "80"}
 HOST = {**PORT, "skep.http.host": "shop.test"}
@@ -33,7 +33,7 @@ async def add_ingress(it):
 
 
 async def test_virtual_address_needs_a_gateway_only_on_nodes_with_containers_on_its_network():
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(replace(on_net(1), Labels=PORT))
         await it.cluster.settle(lambda: it.cluster.running(service_id) and gateways_on(it, "net"))
         (task,) = it.cluster.running(service_id)
@@ -47,7 +47,7 @@ async def test_virtual_address_needs_a_gateway_only_on_nodes_with_containers_on_
 
 async def test_host_name_needs_every_gateway_on_the_network_also_without_tasks():
     dnsrr = EndpointSpec(Mode="dnsrr")
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(replace(on_net(0), Labels=HOST, EndpointSpec=dnsrr))
         await it.cluster.settle(lambda: gateways_on(it, "net") == {"w1", "w2"})
 
@@ -56,7 +56,7 @@ async def test_host_name_needs_every_gateway_on_the_network_also_without_tasks()
 
 async def test_published_port_is_routed_on_the_ingress_network_and_hosts_on_the_own_one():
     published = EndpointSpec(Ports=[PortConfig(TargetPort=80, PublishedPort=8080)])
-    async with bed() as it:
+    async with overlay_harness() as it:
         ingress = await add_ingress(it)
         wanted = replace(on_net(1), Labels=HOST, EndpointSpec=published)
         service_id = await it.cluster.create(wanted)
@@ -68,7 +68,7 @@ async def test_published_port_is_routed_on_the_ingress_network_and_hosts_on_the_
 
 
 async def test_host_name_moves_a_service_without_networks_to_the_ingress_network():
-    async with bed() as it:
+    async with overlay_harness() as it:
         ingress = await add_ingress(it)
         service_id = await it.cluster.create(spec(replicas(2)))
         await it.cluster.settle(lambda: len(it.cluster.running(service_id)) == 2)
@@ -80,7 +80,7 @@ async def test_host_name_moves_a_service_without_networks_to_the_ingress_network
 
 
 async def test_gateways_leave_a_network_with_its_last_http_service():
-    async with bed() as it:
+    async with overlay_harness() as it:
         await it.cluster.create(replace(on_net(2), Name="clients"))
         service_id = await it.cluster.create(replace(on_net(1), Labels=HOST))
         await it.cluster.settle(lambda: gateways_on(it, "net") == {"w1", "w2"})
@@ -92,7 +92,7 @@ async def test_gateways_leave_a_network_with_its_last_http_service():
 
 
 async def test_gateways_stay_for_requests_in_progress_after_the_label_is_removed():
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(replace(on_net(2), Labels=PORT))
         await it.cluster.settle(lambda: gateways_on(it, "net") == {"w1", "w2"})
 
@@ -107,7 +107,7 @@ async def test_gateways_stay_for_requests_in_progress_after_the_label_is_removed
 
 
 async def test_new_leader_gives_no_task_the_address_of_a_gateway():
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(replace(on_net(1), Labels=HOST))
         await it.cluster.settle(lambda: gateways_on(it, "net") == {"w1", "w2"})
         await it.cluster.depose()

@@ -10,23 +10,23 @@ import pytest
 from msgspec.structs import replace
 
 from api.types.services import ServiceSpec
-from manager.cluster.services.rollout import retry_rollout, steer_rollout
+from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import Verb
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.loops.test_rollouts import images, rolled, rollout
+from tests.unit.manager.loops.test_rollouts import images, rollout, rollout_spec
 
 STEPS = {"strategy": "canary", "steps": "25:5s,100", "bake": "5s"}
 WAITS = "waits until this step has had 20 requests to the new tasks"
 
 
 def http_spec(image: str, **labels: str) -> ServiceSpec:
-    spec = rolled(image, **{**STEPS, **labels})
+    spec = rollout_spec(image, **{**STEPS, **labels})
     return replace(spec, Labels={**spec.Labels, "skep.http.port": "80"})
 
 
-async def begun(cluster: ServiceCluster, **labels: str) -> str:
+async def start_http_rollout(cluster: ServiceCluster, **labels: str) -> str:
     service_id = await cluster.create(http_spec("old", **labels))
     await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
     await cluster.change(service_id, http_spec("new", **labels))
@@ -59,7 +59,7 @@ async def traffic(
 @pytest.mark.parametrize("labels", [{}, {"strategy": "blue-green", "steps": "100", "bake": "0"}])
 async def test_a_broken_version_is_aborted(labels: dict[str, str]) -> None:
     async with service_cluster() as cluster, traffic(cluster, BROKEN):
-        service_id = await begun(cluster, **labels)
+        service_id = await start_http_rollout(cluster, **labels)
 
         await cluster.settle(lambda: rollout(cluster, service_id).is_over)
 
@@ -69,15 +69,15 @@ async def test_a_broken_version_is_aborted(labels: dict[str, str]) -> None:
 
 async def test_a_good_version_completes_across_changes_of_the_leader() -> None:
     async with service_cluster() as cluster, traffic(cluster):
-        service_id = await begun(cluster)
+        service_id = await start_http_rollout(cluster)
 
-        await cluster.settle_restlessly(lambda: images(cluster, service_id) == {"new": 4})
+        await cluster.settle_with_failovers(lambda: images(cluster, service_id) == {"new": 4})
 
 
 @pytest.mark.parametrize("steps", ["25:5s,100", "25:0,100", "100"])
 async def test_a_step_waits_for_requests_and_goes_on_when_they_arrive(steps: str) -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, steps=steps)
+        service_id = await start_http_rollout(cluster, steps=steps)
 
         await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
 
@@ -89,20 +89,22 @@ async def test_a_step_waits_for_requests_and_goes_on_when_they_arrive(steps: str
 
 async def test_a_step_without_requests_pauses_at_the_deadline_and_can_be_promoted() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, deadline="1h")
+        service_id = await start_http_rollout(cluster, deadline="1h")
         await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
 
         cluster.advance(3600)
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
         assert cluster.service(service_id).update_status.State == "paused"
-        await steer_rollout(cluster.cluster.env, service_id, Verb.PROMOTE)
+        await control_rollout(cluster.cluster.env, service_id, Verb.PROMOTE)
         await cluster.settle(lambda: rollout(cluster, service_id).share == 100)
 
 
 async def test_a_rollout_that_resumes_itself_does_so_only_when_requests_arrive() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, resume="auto", webhook="http://approver", interval="1s")
+        service_id = await start_http_rollout(
+            cluster, resume="auto", webhook="http://approver", interval="1s"
+        )
         await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
         cluster.advance(3600)
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
@@ -117,7 +119,7 @@ async def test_a_rollout_that_resumes_itself_does_so_only_when_requests_arrive()
 
 async def test_the_minimum_can_be_removed_while_a_step_waits() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster)
+        service_id = await start_http_rollout(cluster)
         await cluster.settle(lambda: rollout(cluster, service_id).reason == WAITS)
 
         await cluster.change(service_id, http_spec("new", min_requests="0"))
@@ -129,12 +131,12 @@ async def test_the_minimum_can_be_removed_while_a_step_waits() -> None:
 async def test_a_second_attempt_is_not_judged_by_the_first(on_fail: str) -> None:
     gateway = FakeGateway()
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, on_fail=on_fail)
+        service_id = await start_http_rollout(cluster, on_fail=on_fail)
         async with traffic(cluster, BROKEN, gateway):
             await cluster.settle(lambda: rollout(cluster, service_id).reason.startswith("errors"))
 
         if on_fail == "pause":
-            await steer_rollout(cluster.cluster.env, service_id, Verb.RESUME)
+            await control_rollout(cluster.cluster.env, service_id, Verb.RESUME)
         else:
             await retry_rollout(cluster.cluster.env, service_id, "ada")
 

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
-from tests.unit.manager.loops.test_overlays import bed, on_net
+from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
 
 PORT = {"skep.http.port": "80"}
 NEVER = float("inf")
@@ -15,7 +15,7 @@ NEVER = float("inf")
 @asynccontextmanager
 async def stopping_task(labels, replicas=0):
     """Lend a cluster, and a task that is scaled away and still runs."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(replace(on_net(1), Labels=labels))
         await it.cluster.settle(lambda: it.cluster.running(service_id))
         (task,) = it.cluster.running(service_id)
@@ -80,7 +80,7 @@ async def test_task_that_its_node_stops_as_unhealthy_does_not_drain():
 
 @pytest.mark.parametrize(("replicas", "expected_s"), [(1, 0), (2, 2)])
 async def test_stop_first_update_is_delayed_only_while_another_task_serves(replicas, expected_s):
-    async with bed() as it:
+    async with overlay_harness() as it:
         spec = replace(on_net(replicas), Labels={"skep.stop-delay": "2s"})
         service_id = await it.cluster.create(spec)
         await it.cluster.settle(lambda: len(it.cluster.running(service_id)) == replicas)

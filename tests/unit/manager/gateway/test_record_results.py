@@ -10,10 +10,10 @@ from api.types.rollouts import RolloutResult, RolloutStatus
 from manager.cluster.rollout_metrics import rollout_gauges
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.rollout import (
+    control_rollout,
     list_results,
     retry_rollout,
     show_rollout,
-    steer_rollout,
 )
 from manager.cluster.services.update import roll_back_service
 from manager.core.objects.rollout import RolloutState
@@ -21,7 +21,7 @@ from manager.core.rollout.history import MAX_RESULTS
 from manager.core.rollout.machine import Verb
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.gateway.test_analyse_requests import begun, http_spec, traffic
+from tests.unit.manager.gateway.test_analyse_requests import http_spec, start_http_rollout, traffic
 from tests.unit.manager.loops import test_analyse_connections, test_rollouts
 from tests.unit.manager.loops.test_rollouts import rollout
 
@@ -37,9 +37,9 @@ def stored_results(cluster: ServiceCluster) -> list[RolloutResult]:
     )
 
 
-async def at_gate(cluster: ServiceCluster, **labels: str) -> str:
+async def advance_to_gate(cluster: ServiceCluster, **labels: str) -> str:
     """Bring a rollout to a gate at 25 %, and report 4000 requests."""
-    service_id = await begun(cluster, steps="25:pause,100", **labels)
+    service_id = await start_http_rollout(cluster, steps="25:pause,100", **labels)
     await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
     gateway = FakeGateway()
     gateway.serve(rollout(cluster, service_id), 4000)
@@ -50,7 +50,7 @@ async def at_gate(cluster: ServiceCluster, **labels: str) -> str:
 
 async def test_status_has_the_numbers_of_each_side_and_check() -> None:
     async with service_cluster() as cluster:
-        await at_gate(cluster, max_errors="1%", webhook="http://approver")
+        await advance_to_gate(cluster, max_errors="1%", webhook="http://approver")
         await cluster.settle(lambda: status(cluster).Checks[-1].State == "passing")
 
         stable, canary = status(cluster).Sides
@@ -70,7 +70,9 @@ async def test_status_has_the_numbers_of_each_side_and_check() -> None:
 
 async def test_status_measures_connections_without_an_http_port() -> None:
     async with service_cluster() as cluster, test_analyse_connections.traffic(cluster):
-        await test_rollouts.begun(cluster, strategy="canary", steps="25:pause,100", interval="1s")
+        await test_rollouts.start_rollout(
+            cluster, strategy="canary", steps="25:pause,100", interval="1s"
+        )
 
         # The clients connect to each of the five tasks alike, whatever its weight.
         await cluster.settle(
@@ -90,7 +92,7 @@ async def test_status_measures_connections_without_an_http_port() -> None:
 
 async def test_the_result_of_the_judge_is_stored_and_its_counts_are_released() -> None:
     async with service_cluster() as cluster, traffic(cluster, BROKEN):
-        await begun(cluster)
+        await start_http_rollout(cluster)
 
         await cluster.settle(lambda: any(result.Sides for result in stored_results(cluster)))
 
@@ -108,11 +110,11 @@ async def test_the_result_of_the_judge_is_stored_and_its_counts_are_released() -
 @pytest.mark.parametrize("end", ["abort", "rollback", "replacement"])
 async def test_a_rollout_that_a_user_ends_keeps_its_numbers(end: str) -> None:
     async with service_cluster() as cluster:
-        service_id = await at_gate(cluster)
+        service_id = await advance_to_gate(cluster)
         sides = status(cluster).Sides
 
         if end == "abort":
-            await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+            await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
         elif end == "rollback":
             version = cluster.service(service_id).meta.version_index
             await roll_back_service(cluster.cluster.env, service_id, version)
@@ -126,11 +128,11 @@ async def test_a_rollout_that_a_user_ends_keeps_its_numbers(end: str) -> None:
 
 async def test_history_keeps_the_latest_results() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster)
+        service_id = await start_http_rollout(cluster)
         revisions = []
         for _ in range(MAX_RESULTS + 2):
             revisions.append(rollout(cluster, service_id).canary)
-            await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+            await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
             await retry_rollout(cluster.cluster.env, service_id, "ada")
 
         assert [result.NewRevision for result in stored_results(cluster)] == revisions[:1:-1]
@@ -141,7 +143,7 @@ async def test_no_result_is_stored_while_a_manager_is_older(
 ) -> None:
     monkeypatch.setattr("tests.fakes.small_cluster.SCHEMA", 2)
     async with service_cluster() as cluster:
-        service_id = await test_rollouts.begun(cluster, strategy="blue-green", bake="1s")
+        service_id = await test_rollouts.start_rollout(cluster, strategy="blue-green", bake="1s")
 
         await cluster.settle(lambda: rollout(cluster, service_id).is_over)
         await cluster.settle(lambda: not cluster.sessions.connections.tallies)
@@ -151,7 +153,7 @@ async def test_no_result_is_stored_while_a_manager_is_older(
 
 async def test_a_removed_service_leaves_no_counts() -> None:
     async with service_cluster() as cluster:
-        service_id = await at_gate(cluster)
+        service_id = await advance_to_gate(cluster)
 
         await remove_service(cluster.cluster.env, service_id)
 
@@ -161,9 +163,9 @@ async def test_a_removed_service_leaves_no_counts() -> None:
 
 async def test_metrics_have_the_state_the_sides_the_checks_and_the_outcomes() -> None:
     async with service_cluster() as cluster:
-        service_id = await at_gate(cluster)
+        service_id = await advance_to_gate(cluster)
         canary = status(cluster).Sides[1]
-        await steer_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
 
         gauges = rollout_gauges(cluster.store.view(), cluster.cluster.env.rollout_monitor())
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from manager.leader.run_loops import Term, lead
+from manager.leader.run_loops import Term, run_leader_loops
 from manager.ports.outcomes import NotDone
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import until
@@ -25,12 +25,12 @@ class LeadershipTerms:
         self._moved.set()
         self._moved = asyncio.Event()
 
-    async def gained(self) -> int:
+    async def wait_elected(self) -> int:
         while not self.is_held:
             await self._moved.wait()
         return self.term
 
-    async def lost(self, term: int) -> None:
+    async def wait_deposed(self, term: int) -> None:
         while self.is_held and self.term == term:
             await self._moved.wait()
 
@@ -60,7 +60,7 @@ class Bed:
 @asynccontextmanager
 async def leading() -> AsyncIterator[Bed]:
     bed = Bed()
-    task = asyncio.create_task(lead(bed.terms, bed.begin, bed.clock))
+    task = asyncio.create_task(run_leader_loops(bed.terms, bed.begin, bed.clock))
     try:
         yield bed
     finally:

@@ -79,7 +79,7 @@ async def test_failed_task_is_replaced() -> None:
         await up(cluster, service_id, 1)
         first = cluster.running(service_id)[0]
 
-        await cluster.agents[first.node_id].say(first.id, S.FAILED)
+        await cluster.agents[first.node_id].report(first.id, S.FAILED)
 
         await cluster.settle(
             lambda: [t.slot for t in cluster.running(service_id) if t.id != first.id] == [1]
@@ -92,7 +92,7 @@ async def test_restart_delay_is_no_longer_where_the_next_leaders_clock_is_behind
         service_id = await cluster.create(spec(replicas(1), restart=delay))
         await up(cluster, service_id, 1)
         first = cluster.running(service_id)[0]
-        await cluster.agents[first.node_id].say(first.id, S.FAILED)
+        await cluster.agents[first.node_id].report(first.id, S.FAILED)
         await cluster.settle(lambda: len(cluster.tasks(service_id)) == 2)
         failed_s = cluster.clock.now_s()
 
@@ -120,7 +120,7 @@ async def test_update_replaces_all_and_ends() -> None:
 async def test_job_runs_to_its_end_once() -> None:
     async with service_cluster() as cluster:
         for agent in cluster.agents.values():
-            agent.becomes = lambda _: S.COMPLETE
+            agent.outcome = lambda _: S.COMPLETE
 
         service_id = await cluster.create(spec(job(2, 5)))
 
@@ -152,7 +152,7 @@ async def test_task_that_waits_for_its_node_moves_once_another_fits() -> None:
         service_id = await cluster.create(spec(replicas(1), Placement=on_first))
         await up(cluster, service_id, 1)
         (before,) = cluster.running(service_id)
-        await cluster.agents["w1"].leave()
+        await cluster.agents["w1"].disconnect()
         await cluster.cluster.change_node(
             "w1", lambda n: replace(n, status=replace(n.status, State="down"))
         )
@@ -175,7 +175,7 @@ async def test_silent_node_loses_its_tasks_to_another() -> None:
         service_id = await cluster.create(spec(replicas(2)))
         await up(cluster, service_id, 2)
 
-        await cluster.agents["w1"].leave()
+        await cluster.agents["w1"].disconnect()
         await cluster.cluster.change_node(
             "w1", lambda n: replace(n, status=replace(n.status, State="down"))
         )
@@ -269,7 +269,7 @@ async def test_node_that_is_down_is_not_given_up_for_a_clock_that_jumped_ahead()
     async with service_cluster() as cluster:
         service_id = await cluster.create(spec(replicas(2)))
         await up(cluster, service_id, 2)
-        await cluster.agents["w1"].leave()
+        await cluster.agents["w1"].disconnect()
         await cluster.cluster.change_node(
             "w1", lambda n: replace(n, status=replace(n.status, State="down"))
         )
@@ -290,7 +290,7 @@ async def test_removed_node_makes_orphans() -> None:
         service_id = await cluster.create(spec(replicas(2)))
         await up(cluster, service_id, 2)
         lost = [task.id for task in cluster.tasks(service_id) if task.node_id == "w1"]
-        await cluster.agents["w1"].leave()
+        await cluster.agents["w1"].disconnect()
 
         await cluster.store.update(lambda tx: tx.nodes.remove("w1"))
 
@@ -303,7 +303,7 @@ async def test_tasks_of_a_node_that_stays_down_are_given_up_after_a_day() -> Non
         service_id = await cluster.create(spec(replicas(2)))
         await up(cluster, service_id, 2)
         (lost,) = (task.id for task in cluster.tasks(service_id) if task.node_id == "w1")
-        await cluster.agents["w1"].leave()
+        await cluster.agents["w1"].disconnect()
         await cluster.cluster.change_node(
             "w1", lambda n: replace(n, status=replace(n.status, State="down"))
         )

@@ -11,4 +11,4 @@ from tests.fakes.service_cluster import ServiceCluster
 def leaders(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Run a story of a rollout twice; the second time leaders change all the while."""
     if request.param != "one leader":
-        monkeypatch.setattr(ServiceCluster, "settle", ServiceCluster.settle_restlessly)
+        monkeypatch.setattr(ServiceCluster, "settle", ServiceCluster.settle_with_failovers)

@@ -68,7 +68,7 @@ class Hearing:
         self.task = asyncio.create_task(self._listen(sessions, node_id, session_id))
 
     async def _listen(self, sessions: AgentSessions, node_id: str, session_id: str) -> None:
-        async for notice in sessions.notices(node_id, session_id):
+        async for notice in sessions.watch_session(node_id, session_id):
             self.heard.append(notice)
 
     async def count(self, number: int) -> Notice:
@@ -147,7 +147,7 @@ async def test_silent_node_is_down_and_a_beating_one_is_not() -> None:
         alive = await found.sessions.register("w2", ARRIVAL)
         for _ in range(4):
             await found.pass_time(4)
-            found.sessions.beat("w2", alive)
+            found.sessions.heartbeat("w2", alive)
 
         await until(lambda: "down" == found.state("w1"))
         assert ("ready", "heartbeat failure") == (
@@ -155,7 +155,7 @@ async def test_silent_node_is_down_and_a_beating_one_is_not() -> None:
             found.cluster.node("w1").status.Message,
         )
         with pytest.raises(NoSession):
-            found.sessions.beat("w1", silent)
+            found.sessions.heartbeat("w1", silent)
 
 
 async def test_node_that_comes_back_is_ready_again() -> None:
@@ -172,7 +172,7 @@ async def test_node_that_comes_back_is_ready_again() -> None:
 async def test_broken_connection_shortens_the_wait() -> None:
     async with hub() as found:
         session = await found.sessions.register("w1", ARRIVAL)
-        found.sessions.lose("w1", session)
+        found.sessions.mark_disconnected("w1", session)
 
         await found.pass_time(2.5)
         assert "ready" == found.state("w1")
@@ -186,7 +186,7 @@ async def test_node_whose_daemon_ended_alone_has_the_time_of_its_heartbeats() ->
     async with hub() as found:
         session = await found.sessions.register("w1", ARRIVAL)
         found.answering.add(ARRIVAL.address)
-        found.sessions.lose("w1", session)
+        found.sessions.mark_disconnected("w1", session)
 
         await found.pass_time(12)
         assert "ready" == found.state("w1")
@@ -200,7 +200,7 @@ async def test_node_is_down_when_its_time_is_over_and_not_at_the_next_check() ->
     async with hub() as found:
         session = await found.sessions.register("w1", ARRIVAL)
         await found.pass_time(0.3, 0.1)
-        found.sessions.lose("w1", session)
+        found.sessions.mark_disconnected("w1", session)
 
         await found.pass_time(3.4, 0.1)
         assert "ready" == found.state("w1")
@@ -213,7 +213,7 @@ async def test_agent_that_pauses_is_not_down_for_its_broken_connection() -> None
     async with hub() as found:
         session = await found.sessions.register("w1", ARRIVAL)
         await found.sessions.pause("w1", session)
-        found.sessions.lose("w1", session)
+        found.sessions.mark_disconnected("w1", session)
 
         await found.pass_time(12)
         assert "disconnected" == found.state("w1")
@@ -228,7 +228,7 @@ async def test_agent_that_comes_back_from_its_pause_is_ready_at_once() -> None:
     async with hub() as found:
         session = await found.sessions.register("w1", ARRIVAL)
         await found.sessions.pause("w1", session)
-        found.sessions.lose("w1", session)
+        found.sessions.mark_disconnected("w1", session)
 
         await found.sessions.register("w1", ARRIVAL)
 
@@ -336,7 +336,7 @@ async def test_second_session_of_a_node_ends_the_first() -> None:
 
         await until(hearing.task.done)
         with pytest.raises(NoSession):
-            found.sessions.beat("w1", first)
+            found.sessions.heartbeat("w1", first)
 
 
 async def test_sessions_end_with_the_leadership() -> None:
@@ -360,7 +360,7 @@ async def test_period_follows_the_clusters_spec() -> None:
         await found.cluster.store.update(lambda tx: tx.clusters.update(changed))
         await until(lambda: 2 == found.sessions.period_s)
 
-        assert 2 == found.sessions.beat("w1", session)
+        assert 2 == found.sessions.heartbeat("w1", session)
 
 
 async def test_manager_that_was_deaf_takes_nobody_for_dead() -> None:

@@ -16,7 +16,7 @@ from api.types.cluster_networks import (
     PortConfig,
 )
 from api.types.tasks import TaskState
-from manager.cluster.attachments import Wish, attach, keep
+from manager.cluster.attachments import AttachmentRequest, attach, prune_attachments
 from manager.cluster.networks.create import add_network, ingress_network
 from manager.cluster.networks.remove import remove_network
 from manager.cluster.services.remove import remove_service
@@ -79,13 +79,13 @@ async def test_a_network_gives_all_its_addresses_whatever_was_before() -> None:
         network_id = await add(cluster, 1)
         store, clock = cluster.store, cluster.clock
         for number in range(ROUNDS):
-            await attach(store, clock, "w1", f"c{number}", Wish(network_id, []))
+            await attach(store, clock, "w1", f"c{number}", AttachmentRequest(network_id, []))
             service_id = await serve(cluster, network_id, 2)
             if number % 3 == 0:
                 task = cluster.running(service_id)[0]
-                await cluster.agents[task.node_id].say(task.id, TaskState.FAILED)
+                await cluster.agents[task.node_id].report(task.id, TaskState.FAILED)
             await end(cluster, service_id)
-            await keep(store, "w1", [])
+            await prune_attachments(store, "w1", [])
 
         service_id = await serve(cluster, network_id, 4)
 

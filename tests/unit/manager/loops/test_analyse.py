@@ -12,8 +12,8 @@ from manager.core.rollout.machine import Verb
 from manager.core.rollout.policy import policy_of
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.test_secret_labels import add_secret
-from tests.unit.manager.loops.test_rollouts import begun, rolled, rollout
-from tests.unit.manager.loops.test_rollouts_faults import say, until
+from tests.unit.manager.loops.test_rollouts import rollout, rollout_spec, start_rollout
+from tests.unit.manager.loops.test_rollouts_faults import send_command, wait_for_state
 
 R = RolloutState
 TIMED = {
@@ -34,24 +34,26 @@ def results(cluster: ServiceCluster, service_id: str) -> dict[str, tuple]:
 
 
 async def await_calls(cluster: ServiceCluster, count: int) -> None:
-    total = len(cluster.measurements.payloads) + count
-    await cluster.settle(lambda: len(cluster.measurements.payloads) >= total)
+    total = len(cluster.metrics_provider.payloads) + count
+    await cluster.settle(lambda: len(cluster.metrics_provider.payloads) >= total)
 
 
 async def test_each_server_gets_the_newest_version_of_its_own_secret() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.values["errors"] = 1.0
+        cluster.metrics_provider.values["errors"] = 1.0
         await add_secret(cluster.cluster, "metrics", b"one")
         await add_secret(cluster.cluster, "hook", b"X-Key: two")
         secrets = {"prometheus.secret": "metrics", "webhook.secret": "hook"}
-        service_id = await begun(cluster, **GATED, **HOOK, **QUERY, **secrets)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED, **HOOK, **QUERY, **secrets)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         since_ns = rollout(cluster, service_id).since_ns
 
         await rotate_contents(cluster.cluster.env, SECRET, "metrics", b"three", "")
         await await_calls(cluster, 2)
 
-        assert {key: sent.headers for key, sent in cluster.measurements.credentials.items()} == {
+        assert {
+            key: sent.headers for key, sent in cluster.metrics_provider.credentials.items()
+        } == {
             "http://prometheus": (("Authorization", "Bearer three"),),
             "http://hook": (("X-Key", "two"),),
         }
@@ -61,9 +63,9 @@ async def test_each_server_gets_the_newest_version_of_its_own_secret() -> None:
 @pytest.mark.parametrize(("refusals", "expected"), [(2, R.COMPLETED), (3, R.ABORTED)])
 async def test_check_may_fail_as_often_as_the_label_says(refusals: int, expected: R) -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.refusals = refusals
+        cluster.metrics_provider.refusals = refusals
 
-        service_id = await begun(cluster, **TIMED, **HOOK, max_failed_checks="2")
+        service_id = await start_rollout(cluster, **TIMED, **HOOK, max_failed_checks="2")
         await cluster.settle(lambda: rollout(cluster, service_id).is_over)
 
         assert rollout(cluster, service_id).state is expected
@@ -71,20 +73,20 @@ async def test_check_may_fail_as_often_as_the_label_says(refusals: int, expected
 
 async def test_tolerated_failures_survive_a_new_leader_and_end_with_their_step() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.refusals = 1
+        cluster.metrics_provider.refusals = 1
         labels = {**GATED, **HOOK, "steps": "25:pause,50:pause", "max-failed-checks": "1"}
-        service_id = await begun(cluster, **labels)
+        service_id = await start_rollout(cluster, **labels)
         await cluster.settle(lambda: rollout(cluster, service_id).failed_checks == {"webhook": 1})
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await say(cluster, service_id, Verb.PROMOTE)
+        await send_command(cluster, service_id, Verb.PROMOTE)
         assert rollout(cluster, service_id).failed_checks == {}
-        cluster.measurements.refusals = 1
+        cluster.metrics_provider.refusals = 1
         await cluster.settle(lambda: rollout(cluster, service_id).failed_checks == {"webhook": 1})
         await cluster.depose()
-        cluster.measurements.refusals = 1
+        cluster.metrics_provider.refusals = 1
         cluster.lead()
-        await until(cluster, service_id, R.ABORTED)
+        await wait_for_state(cluster, service_id, R.ABORTED)
 
         assert rollout(cluster, service_id).reason == (
             "the webhook refused: status 500 (failures in this step: 2, tolerated: 1)"
@@ -93,41 +95,43 @@ async def test_tolerated_failures_survive_a_new_leader_and_end_with_their_step()
 
 async def test_corrected_query_applies_to_the_same_rollout_after_resume() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.values |= {"erors": None, "errors": 1.0}
-        service_id = await begun(cluster, **TIMED, **(QUERY | {"check.errors": "erors < 5"}))
-        await until(cluster, service_id, R.PAUSED)
+        cluster.metrics_provider.values |= {"erors": None, "errors": 1.0}
+        service_id = await start_rollout(
+            cluster, **TIMED, **(QUERY | {"check.errors": "erors < 5"})
+        )
+        await wait_for_state(cluster, service_id, R.PAUSED)
         revision = rollout(cluster, service_id).canary
 
-        await cluster.change(service_id, rolled("new", **TIMED, **QUERY))
+        await cluster.change(service_id, rollout_spec("new", **TIMED, **QUERY))
         await cluster.settle(lambda: results(cluster, service_id)["check.errors"][0] == "passing")
-        await cluster.settle(lambda: cluster.measurements.asked.count("errors") > 2)
+        await cluster.settle(lambda: cluster.metrics_provider.asked.count("errors") > 2)
         assert rollout(cluster, service_id).state is R.PAUSED
 
-        await say(cluster, service_id, Verb.RESUME)
-        await until(cluster, service_id, R.COMPLETED)
+        await send_command(cluster, service_id, Verb.RESUME)
+        await wait_for_state(cluster, service_id, R.COMPLETED)
         assert rollout(cluster, service_id).canary == revision
 
 
 @pytest.mark.usefixtures("leaders")
 async def test_pause_for_missing_data_ends_by_itself_if_the_label_says_so() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.values["errors"] = None
-        service_id = await begun(cluster, **TIMED, **QUERY, resume="auto")
-        await until(cluster, service_id, R.PAUSED)
+        cluster.metrics_provider.values["errors"] = None
+        service_id = await start_rollout(cluster, **TIMED, **QUERY, resume="auto")
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
-        cluster.measurements.values["errors"] = 1.0
+        cluster.metrics_provider.values["errors"] = 1.0
 
-        await until(cluster, service_id, R.COMPLETED)
+        await wait_for_state(cluster, service_id, R.COMPLETED)
 
 
 async def test_automatic_resume_passes_neither_a_gate_nor_a_failure() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED, **HOOK, resume="auto", on_fail="pause")
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED, **HOOK, resume="auto", on_fail="pause")
+        await wait_for_state(cluster, service_id, R.PAUSED)
         await await_calls(cluster, 3)
         assert rollout(cluster, service_id).reason == "waits to be promoted"
 
-        cluster.measurements.refusals = 1
+        cluster.metrics_provider.refusals = 1
         await cluster.settle(lambda: "refused" in rollout(cluster, service_id).reason)
         end_s = cluster.clock.now_s() + 5
         await cluster.settle(lambda: cluster.clock.now_s() > end_s)
@@ -140,12 +144,12 @@ async def test_automatic_resume_passes_neither_a_gate_nor_a_failure() -> None:
 
 async def test_results_follow_checks_that_are_added_and_removed() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.values["errors"] = 1.5
-        service_id = await begun(cluster, **GATED, **HOOK)
+        cluster.metrics_provider.values["errors"] = 1.5
+        service_id = await start_rollout(cluster, **GATED, **HOOK)
         await await_calls(cluster, 2)
         assert results(cluster, service_id) == {"webhook": ("passing", "approved", {})}
 
-        await cluster.change(service_id, rolled("new", **GATED, **QUERY))
+        await cluster.change(service_id, rollout_spec("new", **GATED, **QUERY))
         await cluster.settle(lambda: "check.errors" in results(cluster, service_id))
 
         assert results(cluster, service_id) == {
@@ -165,4 +169,4 @@ async def test_results_follow_checks_that_are_added_and_removed() -> None:
 )
 def test_invalid_label_is_refused_by_name(label: str, value: str, expected: str) -> None:
     with pytest.raises(InvalidSpec, match=f"label skep.rollout.{label}: .*{expected}"):
-        policy_of(rolled("a", **TIMED, **{label: value}))
+        policy_of(rollout_spec("a", **TIMED, **{label: value}))

@@ -11,7 +11,7 @@ import pytest
 from api.types.connections import ConnectionCount as Count
 from manager.core.objects.rollout import RolloutState as R
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.loops.test_rollouts import begun, images, rollout
+from tests.unit.manager.loops.test_rollouts import images, rollout, start_rollout
 
 pytestmark = pytest.mark.usefixtures("leaders")
 STEPS = {"strategy": "canary", "steps": "25:20s,100", "bake": "20s", "interval": "1s"}
@@ -43,7 +43,7 @@ async def traffic(cluster: ServiceCluster, *, refused_by: str = "") -> AsyncIter
 
 async def test_new_tasks_that_run_and_refuse_connections_give_the_traffic_back() -> None:
     async with service_cluster() as cluster, traffic(cluster, refused_by="new"):
-        service_id = await begun(cluster, **STEPS)
+        service_id = await start_rollout(cluster, **STEPS)
 
         await cluster.settle(lambda: rollout(cluster, service_id).is_over)
 
@@ -55,21 +55,21 @@ async def test_new_tasks_that_run_and_refuse_connections_give_the_traffic_back()
 @pytest.mark.parametrize("label", [{}, {"max_failed_connections": "1%"}])
 async def test_new_tasks_that_answer_are_promoted(label: dict[str, str]) -> None:
     async with service_cluster() as cluster, traffic(cluster):
-        service_id = await begun(cluster, **STEPS, **label)
+        service_id = await start_rollout(cluster, **STEPS, **label)
 
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
 async def test_without_connections_a_rollout_goes_on() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **STEPS)
+        service_id = await start_rollout(cluster, **STEPS)
 
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
 async def test_without_connections_nothing_is_promoted_where_a_user_asked_for_the_check() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **STEPS, max_failed_connections="1%")
+        service_id = await start_rollout(cluster, **STEPS, max_failed_connections="1%")
 
         await cluster.settle(lambda: rollout(cluster, service_id).state is R.PAUSED)
 
@@ -79,6 +79,6 @@ async def test_without_connections_nothing_is_promoted_where_a_user_asked_for_th
 
 async def test_a_check_that_is_off_aborts_nothing() -> None:
     async with service_cluster() as cluster, traffic(cluster, refused_by="new"):
-        service_id = await begun(cluster, **STEPS, max_failed_connections="off")
+        service_id = await start_rollout(cluster, **STEPS, max_failed_connections="off")
 
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})

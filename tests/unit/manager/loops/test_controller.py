@@ -13,7 +13,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
-from manager.loops.controller import NEVER, follow
+from manager.loops.controller import NEVER, run_controller
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until, worker_node
 
@@ -29,13 +29,13 @@ class Listener:
         self.may_act = asyncio.Event()
         self.may_act.set()
 
-    def look(self, view: View) -> None:
+    def resync(self, view: View) -> None:
         self.looks += 1
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         self.taken.append(event.object.id)
 
-    async def act(self) -> float:
+    async def reconcile(self) -> float:
         await self.may_act.wait()
         self.acts += 1
         return self.pause_s
@@ -44,7 +44,7 @@ class Listener:
 @asynccontextmanager
 async def following(listener: Listener, clock: FakeClock) -> AsyncIterator[SmallCluster]:
     async with small_cluster() as cluster:
-        loop = asyncio.create_task(follow(listener, cluster.store, clock, Match(NODES)))
+        loop = asyncio.create_task(run_controller(listener, cluster.store, clock, Match(NODES)))
         await until(lambda: listener.looks == 1)
         try:
             yield cluster
@@ -106,7 +106,7 @@ async def test_loop_that_fell_behind_looks_at_all_anew() -> None:
     async with following(listener, FakeClock()) as cluster:
         await until(lambda: listener.acts == 1)
 
-        cluster.store.load(list(cluster.store.dump()))(cluster.log.index)
+        cluster.store.load(list(cluster.store.snapshot()))(cluster.log.index)
 
         await until(lambda: listener.looks == 2)
         await add(cluster, 7)

@@ -45,7 +45,7 @@ async def pass_time(cluster: ServiceCluster, minutes: int) -> None:
 async def test_a_job_waits_for_its_moment_and_runs_each_time() -> None:
     async with service_cluster() as cluster:
         for agent in cluster.agents.values():
-            agent.becomes = lambda _: S.COMPLETE
+            agent.outcome = lambda _: S.COMPLETE
         service_id = await cluster.create(timed(at="*/5 * * * *"))
         await pass_time(cluster, 1)
         assert [] == runs(cluster, service_id)
@@ -65,7 +65,7 @@ async def test_a_run_is_passed_over_while_the_one_before_goes_on() -> None:
         await pass_time(cluster, 3)
         await cluster.settle(lambda: cluster.tasks(service_id)[0].status.State is S.RUNNING)
         [task] = cluster.tasks(service_id)
-        await cluster.agents[task.node_id].say(task.id, S.COMPLETE)
+        await cluster.agents[task.node_id].report(task.id, S.COMPLETE)
         await pass_time(cluster, 2)
 
         await cluster.settle(lambda: runs(cluster, service_id) == [1, 2])

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from manager.loops.controller import NEVER
-from manager.loops.delay_queue import Agenda
+from manager.loops.delay_queue import DelayQueue
 
 
 def test_subject_is_due_once_at_its_earliest_moment() -> None:
-    agenda = Agenda()
+    agenda = DelayQueue()
     agenda.add("a", 5.0)
     agenda.add("a", 3.0)
     agenda.add("a", 9.0)
@@ -21,7 +21,7 @@ def test_subject_is_due_once_at_its_earliest_moment() -> None:
 
 def test_what_took_long_rests_and_is_not_lost() -> None:
     """However often a large service changes, it does not take the processor for itself."""
-    agenda = Agenda()
+    agenda = DelayQueue()
     agenda.rest("big", began_s=1.0, now_s=1.5)
     agenda.add("big")
     agenda.add("small")
@@ -32,7 +32,7 @@ def test_what_took_long_rests_and_is_not_lost() -> None:
 
 
 def test_what_was_quick_does_not_rest() -> None:
-    agenda = Agenda()
+    agenda = DelayQueue()
     agenda.rest("a", began_s=1.0, now_s=1.0005)
     agenda.add("a")
 

@@ -15,7 +15,7 @@ from manager.core.logs.selection import Selection
 from manager.core.objects.task import Task
 from manager.loops import log_broker
 from manager.loops.agent_sessions import AgentSessions
-from manager.loops.log_broker import LogBroker, LogOrder, LogPiece, NobodyReads
+from manager.loops.log_broker import LogBroker, NobodyReads, PublishedLogs, SubscriptionMessage
 from manager.ports.outcomes import NotLeader
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until
@@ -33,7 +33,7 @@ class Desk:
         self.clock = FakeClock()
         self.sessions = AgentSessions("m1", cluster.store, self.clock)
         self.broker = LogBroker(cluster.store, self.clock, self.sessions)
-        self.orders: dict[str, list[LogOrder]] = {}
+        self.orders: dict[str, list[SubscriptionMessage]] = {}
         self.sessions_of: dict[str, str] = {}
         self.parts = [asyncio.create_task(self.broker.run())]
 
@@ -60,11 +60,11 @@ class Desk:
         """Send pieces of a log to the end, as a node does; each is one line of the task t1."""
         session = session or self.sessions_of.get(node_id, "")
 
-        async def pieces() -> AsyncIterator[LogPiece]:
-            yield LogPiece(reading_id, session)
+        async def pieces() -> AsyncIterator[PublishedLogs]:
+            yield PublishedLogs(reading_id, session)
             for number, each in enumerate(data, start=1):
                 position = LogPosition(number * 1000, 1)
-                yield LogPiece(reading_id, session, each, task_id="t1", position=position)
+                yield PublishedLogs(reading_id, session, each, task_id="t1", position=position)
 
         await self.broker.take_sent(node_id, pieces())
 
@@ -73,7 +73,7 @@ class Desk:
         self.parts.append(reader.task)
         return reader
 
-    async def order(self, node_id: str, number: int = 1) -> LogOrder:
+    async def order(self, node_id: str, number: int = 1) -> SubscriptionMessage:
         await until(lambda: len(self.orders[node_id]) >= number)
         return self.orders[node_id][number - 1]
 
@@ -213,8 +213,8 @@ async def test_what_a_node_broke_off_is_told_at_the_end() -> None:
         reader = found.read(Selection(task_ids=frozenset({"t1"})), LogOptions())
         order = await found.order("w1")
 
-        async def broken() -> AsyncIterator[LogPiece]:
-            yield LogPiece(order.reading_id, found.sessions_of["w1"], b"one")
+        async def broken() -> AsyncIterator[PublishedLogs]:
+            yield PublishedLogs(order.reading_id, found.sessions_of["w1"], b"one")
             raise Unavailable("the connection broke")
 
         with pytest.raises(Unavailable):
@@ -238,7 +238,7 @@ async def test_reader_that_leaves_ends_the_work_of_the_nodes() -> None:
 
 
 async def test_reader_that_stalls_is_dropped_with_a_word(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_broker, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(log_broker, "STALL_TIMEOUT_S", 0.01)
     async with desk() as found:
         await found.connect("w1")
         pieces = found.broker.read(WEB, FOLLOW)

@@ -27,7 +27,7 @@ from api.types.objects import Driver
 from api.types.overlay import Member, NetworkUpdate, OverlayKey, OverlayService
 from api.types.services import ServiceSpec
 from api.types.tasks import UNHEALTHY, TaskState, TaskStatus
-from manager.cluster.attachments import NotAttachable, Wish, attach, keep
+from manager.cluster.attachments import AttachmentRequest, NotAttachable, attach, prune_attachments
 from manager.cluster.networks.create import add_network, ingress_network
 from manager.cluster.networks.inspect import inspect_network
 from manager.cluster.services.inspect import inspect_service
@@ -45,7 +45,7 @@ S = TaskState
 NET = NetworkAttachmentConfig(Target="net", Aliases=["alias"])
 
 
-class Ear:
+class NodeView:
     """What one node was told, folded together."""
 
     def __init__(self) -> None:
@@ -83,14 +83,14 @@ class Ear:
         return set(service.targets) if service is not None else set()
 
 
-class Bed:
+class OverlayHarness:
     """A cluster with a network, and nodes that listen."""
 
     def __init__(self, cluster: ServiceCluster, *, takes_targets: bool) -> None:
         self.cluster = cluster
         self.takes_targets = takes_targets
         self.loop = OverlayLoop(cluster.store, cluster.clock, cluster.sessions)
-        self.ears = {node_id: Ear() for node_id in cluster.agents}
+        self.ears = {node_id: NodeView() for node_id in cluster.agents}
         self._listening: dict[str, asyncio.Task[None]] = {}
 
     def begin(self, node_id: str) -> None:
@@ -125,12 +125,12 @@ class Bed:
 
 
 @asynccontextmanager
-async def bed(*, takes_targets: bool = True) -> AsyncIterator[Bed]:
+async def overlay_harness(*, takes_targets: bool = True) -> AsyncIterator[OverlayHarness]:
     """Lend a cluster of two workers with a network `net`."""
     async with service_cluster(workers=2) as cluster:
         network = Network(id="net", spec=NetworkSpec(Name="net_name", Attachable=True))
         await cluster.store.update(lambda tx: add_network(tx, network))
-        made = Bed(cluster, takes_targets=takes_targets)
+        made = OverlayHarness(cluster, takes_targets=takes_targets)
         running = asyncio.ensure_future(made.loop.run())
         for each in made.ears:
             made.begin(each)
@@ -149,7 +149,7 @@ def on_net(number: int) -> ServiceSpec:
 
 async def test_every_node_of_a_network_hears_of_all_its_tasks() -> None:
     """With addresses of their own, the service's address, and its names."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(on_net(2))
         await it.cluster.settle(
             lambda: all(len(ear.targets("net", service_id)) == 2 for ear in it.ears.values())
@@ -171,7 +171,7 @@ def with_hostname(hostname: str) -> ServiceSpec:
     return replace(wanted, TaskTemplate=replace(wanted.TaskTemplate, ContainerSpec=container))
 
 
-def owners(it: Bed, name: str) -> set[str]:
+def owners(it: OverlayHarness, name: str) -> set[str]:
     """Return the members that any node knows by a name."""
     networks = [ear.networks["net"][0] for ear in it.ears.values() if "net" in ear.networks]
     return {id_ for members in networks for id_, member in members.items() if name in member.names}
@@ -179,7 +179,7 @@ def owners(it: Bed, name: str) -> set[str]:
 
 async def test_hostname_of_a_replaced_task_passes_to_its_successor() -> None:
     """Even while the old task has not ended, as on a node that is down."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         wanted = with_hostname("db-{{.Task.Slot}}")
         service_id = await it.cluster.create(wanted)
         await it.cluster.settle(lambda: len(it.cluster.running(service_id)) == 1)
@@ -197,7 +197,7 @@ async def test_hostname_of_a_replaced_task_passes_to_its_successor() -> None:
 
 @pytest.mark.parametrize("hostname", ["web", "Alias"])
 async def test_hostname_does_not_bypass_the_virtual_address(hostname: str) -> None:
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(with_hostname(hostname))
         await it.cluster.settle(lambda: any(e.targets("net", service_id) for e in it.ears.values()))
 
@@ -206,7 +206,7 @@ async def test_hostname_does_not_bypass_the_virtual_address(hostname: str) -> No
 
 async def test_api_shows_one_address_on_ingress_and_counts_all() -> None:
     """Nodes still get the IPv6 addresses, for ports that are published on IPv6."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         network, env = ingress_network(), it.cluster.cluster.env
         await it.cluster.store.update(lambda tx: add_network(tx, network))
         endpoint = EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80)])
@@ -232,9 +232,9 @@ async def test_api_shows_one_address_on_ingress_and_counts_all() -> None:
 
 async def test_a_task_is_no_target_before_it_runs_and_none_when_it_is_to_end() -> None:
     """It is a member all the while, so that what it has goes on."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         for agent in it.cluster.agents.values():
-            agent.becomes = lambda _: S.STARTING
+            agent.outcome = lambda _: S.STARTING
             agent.holds_stops = True
         service_id = await it.cluster.create(on_net(2))
         await it.cluster.settle(
@@ -243,7 +243,7 @@ async def test_a_task_is_no_target_before_it_runs_and_none_when_it_is_to_end() -
         assert it.ears["w1"].targets("net", service_id) == set()
 
         for agent in it.cluster.agents.values():
-            agent.becomes = lambda _: S.RUNNING
+            agent.outcome = lambda _: S.RUNNING
             await agent.work()
         await it.cluster.settle(lambda: len(it.ears["w1"].targets("net", service_id)) == 2)
         await it.cluster.change(service_id, replace(on_net(1), Name=it_name(it, service_id)))
@@ -253,7 +253,7 @@ async def test_a_task_is_no_target_before_it_runs_and_none_when_it_is_to_end() -
 
 async def test_a_task_is_no_target_while_its_node_is_down() -> None:
     """A global service keeps it there; others must not be led to a machine that is silent."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         everywhere = spec(GLOBAL, Networks=[NET])
         service_id = await it.cluster.create(everywhere)
         await it.cluster.settle(lambda: len(it.ears["w1"].targets("net", service_id)) == 2)
@@ -270,14 +270,14 @@ async def test_a_task_is_no_target_while_its_node_is_down() -> None:
         await it.cluster.settle(lambda: it.ears["w1"].targets("net", service_id) == tasks)
 
 
-def it_name(it: Bed, service_id: str) -> str:
+def it_name(it: OverlayHarness, service_id: str) -> str:
     """Return the service's name."""
     return it.cluster.service(service_id).spec.Name
 
 
 async def test_a_node_without_tasks_on_a_network_hears_nothing_of_it() -> None:
     """And of its end, when the last task there is gone."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(on_net(1))
         await it.cluster.settle(
             lambda: any(ear.targets("net", service_id) for ear in it.ears.values())
@@ -290,7 +290,7 @@ async def test_a_node_without_tasks_on_a_network_hears_nothing_of_it() -> None:
 
 async def test_all_nodes_are_on_the_ingress_network_and_hear_of_published_ports() -> None:
     """With addresses that no task has."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         network = ingress_network()
         await it.cluster.store.update(lambda tx: add_network(tx, network))
         endpoint = EndpointSpec(Ports=[PortConfig(Protocol="tcp", TargetPort=80)])
@@ -322,7 +322,7 @@ def test_a_task_that_is_found_unhealthy_is_no_target_while_it_ends() -> None:
 
 async def test_a_node_that_is_removed_is_on_the_ingress_network_no_more() -> None:
     """No table keeps an entry for it, and no tunnel takes in what it sends."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         network = ingress_network()
         await it.cluster.store.update(lambda tx: add_network(tx, network))
         ear = it.ears["w1"]
@@ -343,14 +343,14 @@ def once() -> Callable[[], bool]:
 
 async def test_settled_waits_for_every_node_and_not_for_ever() -> None:
     """A task is stopped when all know, or after a while."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(on_net(2))
         await it.cluster.settle(
             lambda: all(len(ear.targets("net", service_id)) == 2 for ear in it.ears.values())
         )
         sessions = {each: agent.session_id for each, agent in it.cluster.agents.items()}
 
-        waiting = asyncio.ensure_future(it.loop.settled("w1", sessions["w1"], 1000.0))
+        waiting = asyncio.ensure_future(it.loop.wait_settled("w1", sessions["w1"], 1000.0))
         it.loop.confirm("w1", sessions["w1"], it.ears["w1"].sequence)
         await it.cluster.settle(once())
         assert not waiting.done()
@@ -360,14 +360,14 @@ async def test_settled_waits_for_every_node_and_not_for_ever() -> None:
 
         await it.cluster.change(service_id, replace(on_net(3), Name=it_name(it, service_id)))
         await it.cluster.settle(lambda: len(it.ears["w1"].targets("net", service_id)) == 3)
-        late = asyncio.ensure_future(it.loop.settled("w1", sessions["w1"], 1.0))
+        late = asyncio.ensure_future(it.loop.wait_settled("w1", sessions["w1"], 1.0))
         await it.cluster.settle(late.done)
         assert not late.result()
 
 
 async def test_settled_waits_for_nodes_that_have_not_come_to_a_new_leader_yet() -> None:
     """They may still lead to a task that others have come to end."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         sessions = {each: agent.session_id for each, agent in it.cluster.agents.items()}
         await it.cluster.settle(lambda: all(ear.sequence for ear in it.ears.values()))
         for each, session_id in sessions.items():
@@ -375,7 +375,7 @@ async def test_settled_waits_for_nodes_that_have_not_come_to_a_new_leader_yet() 
         before = it.cluster.store.view().nodes.need("w2")
         await it.cluster.cluster.change_node("w2", inherited)
 
-        waiting = asyncio.ensure_future(it.loop.settled("w1", sessions["w1"], 1000.0))
+        waiting = asyncio.ensure_future(it.loop.wait_settled("w1", sessions["w1"], 1000.0))
         for _ in range(20):
             await it.cluster.settle(once())
         while_it_is_away = waiting.done()
@@ -388,13 +388,13 @@ async def test_settled_waits_for_nodes_that_have_not_come_to_a_new_leader_yet() 
 
 async def test_settled_waits_for_a_node_whose_connection_broke() -> None:
     """It leads to the task until it is back and has heard, or is known to be down."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         sessions = {each: agent.session_id for each, agent in it.cluster.agents.items()}
         await it.cluster.settle(lambda: all(ear.sequence for ear in it.ears.values()))
         it.loop.confirm("w1", sessions["w1"], it.ears["w1"].sequence)
         await it.hang_up("w2")
 
-        waiting = asyncio.ensure_future(it.loop.settled("w1", sessions["w1"], 1000.0))
+        waiting = asyncio.ensure_future(it.loop.wait_settled("w1", sessions["w1"], 1000.0))
         for _ in range(20):
             await it.cluster.settle(once())
         while_it_is_away = waiting.done()
@@ -411,7 +411,7 @@ async def test_settled_waits_for_a_node_whose_connection_broke() -> None:
 
 async def test_a_task_more_costs_a_node_one_target_however_many_there_are() -> None:
     """Services are told whole once; after that who comes, and who goes."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(on_net(8))
         ear = it.ears["w1"]
         await it.cluster.settle(lambda: len(ear.targets("net", service_id)) == 8)
@@ -432,7 +432,7 @@ async def test_a_task_more_costs_a_node_one_target_however_many_there_are() -> N
 
 async def test_an_older_node_is_told_services_whole() -> None:
     """It knows no changes of targets alone, and would miss them."""
-    async with bed(takes_targets=False) as it:
+    async with overlay_harness(takes_targets=False) as it:
         service_id = await it.cluster.create(on_net(2))
         ear = it.ears["w1"]
         await it.cluster.settle(lambda: len(ear.targets("net", service_id)) == 2)
@@ -444,12 +444,14 @@ async def test_an_older_node_is_told_services_whole() -> None:
 
 async def test_a_container_gets_a_place_and_gives_it_up() -> None:
     """The same one when it asks again; others have others."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         store, clock = it.cluster.store, it.cluster.clock
 
-        network, first = await attach(store, clock, "w1", "c1", Wish("net_name", ["db"]))
-        _, again = await attach(store, clock, "w1", "c1", Wish("net", ["db"]))
-        _, other = await attach(store, clock, "w2", "c2", Wish("net", ["web"]))
+        network, first = await attach(
+            store, clock, "w1", "c1", AttachmentRequest("net_name", ["db"])
+        )
+        _, again = await attach(store, clock, "w1", "c1", AttachmentRequest("net", ["db"]))
+        _, other = await attach(store, clock, "w2", "c2", AttachmentRequest("net", ["web"]))
 
         assert network.id == "net"
         assert first == again != other
@@ -459,23 +461,23 @@ async def test_a_container_gets_a_place_and_gives_it_up() -> None:
                 == {each.names for each in it.ears["w1"].networks.get("net", ({}, {}))[0].values()}
             )
         )
-        await keep(store, "w1", [])
+        await prune_attachments(store, "w1", [])
         await it.cluster.settle(lambda: "net" not in it.ears["w1"].networks)
         assert len(it.ears["w2"].networks["net"][0]) == 1
 
 
 async def test_a_container_gets_the_address_that_it_asks_for() -> None:
     """Another one instead of the one that it had; nobody else's, and none from elsewhere."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         store, clock = it.cluster.store, it.cluster.clock
-        _, chosen = await attach(store, clock, "w1", "c1", Wish("net", []))
+        _, chosen = await attach(store, clock, "w1", "c1", AttachmentRequest("net", []))
         wish = chosen[0].partition("/")[0].rpartition(".")[0] + ".77"
 
-        _, first = await attach(store, clock, "w1", "c1", Wish("net", [], [wish]))
+        _, first = await attach(store, clock, "w1", "c1", AttachmentRequest("net", [], [wish]))
         with pytest.raises(FailedPrecondition, match="Address already in use"):
-            await attach(store, clock, "w2", "c2", Wish("net", [], [wish]))
+            await attach(store, clock, "w2", "c2", AttachmentRequest("net", [], [wish]))
         with pytest.raises(AddressOutside, match=r"192\.0\.2\.9: it does not belong"):
-            await attach(store, clock, "w2", "c2", Wish("net", [], ["192.0.2.9"]))
+            await attach(store, clock, "w2", "c2", AttachmentRequest("net", [], ["192.0.2.9"]))
 
         assert [f"{wish}/24"] == first
         assert not store.view().tasks.by(node="w2")
@@ -483,19 +485,19 @@ async def test_a_container_gets_the_address_that_it_asks_for() -> None:
 
 async def test_who_gets_no_place_hears_why() -> None:
     """And nothing is left of the attempt."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         store, clock = it.cluster.store, it.cluster.clock
         closed = Network(id="closed", spec=NetworkSpec(Name="closed"))
         await store.update(lambda tx: add_network(tx, closed))
 
         with pytest.raises(NotAttachable):
-            await attach(store, clock, "w1", "c1", Wish("closed", []))
+            await attach(store, clock, "w1", "c1", AttachmentRequest("closed", []))
         assert not store.view().tasks.by(node="w1")
 
 
 async def test_keys_go_to_the_nodes_of_encrypted_networks_alone() -> None:
     """Who has no part in a network cannot read it; who has none any more is told to forget."""
-    async with bed() as it:
+    async with overlay_harness() as it:
         store = it.cluster.store
         driver = Driver(Name="overlay", Options={"encrypted": ""})
         secret = Network(id="secret", spec=NetworkSpec(Name="secret", DriverConfiguration=driver))

@@ -10,8 +10,8 @@ import pytest
 from api.errors import Unavailable
 from manager.core.store import command
 from manager.loops.raise_schema import SchemaLoop
-from manager.ports.manager_status import OwnStatus
-from manager.store.replicated_store import Store
+from manager.ports.manager_status import LocalStatus
+from manager.store.replicated_store import ReplicatedStore
 from tests.fakes.clock import FakeClock
 from tests.fakes.membership import FakeMembership, member
 from tests.fakes.proposer import FakeProposer
@@ -24,10 +24,10 @@ class Versions:
         self.schemas = schemas
         self.asked = asyncio.Event()
 
-    def own(self) -> OwnStatus:
+    def local_status(self) -> LocalStatus:
         return self._status(1, 2)
 
-    async def of(self, address: str) -> OwnStatus:
+    async def remote_status(self, address: str) -> LocalStatus:
         self.asked.set()
         schema = self.schemas[address]
         if schema is None:
@@ -35,8 +35,8 @@ class Versions:
         return self._status(9, schema)
 
     @staticmethod
-    def _status(raft_id: int, schema: int) -> OwnStatus:
-        return OwnStatus(
+    def _status(raft_id: int, schema: int) -> LocalStatus:
+        return LocalStatus(
             node_id="m", raft_id=raft_id, term=1, leader=1, commit_index=1, applied_index=1,
             version="1", schema=schema,
         )  # fmt: skip
@@ -48,7 +48,7 @@ async def test_it_waits_for_the_last_manager(
 ) -> None:
     """A manager that does not answer may be an old one."""
     monkeypatch.setattr(command, "SCHEMA", 2)
-    store, clock = Store(lambda: 1), FakeClock()
+    store, clock = ReplicatedStore(lambda: 1), FakeClock()
     versions = Versions(b=2, c=behind)
     members = FakeMembership([member(n, f"m{n}", address=a) for n, a in enumerate("abc", 1)])
     running = [

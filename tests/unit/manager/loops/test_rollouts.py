@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from api.types.services import ServiceSpec
 from api.types.tasks import RestartPolicy, TaskState
-from manager.cluster.services.rollout import NothingToRetry, retry_rollout, steer_rollout
+from manager.cluster.services.rollout import NothingToRetry, control_rollout, retry_rollout
 from manager.cluster.services.update import roll_back_service
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.machine import Verb
@@ -21,7 +21,7 @@ S = TaskState
 AT_ONCE = RestartPolicy(Delay=0)
 
 
-def rolled(image: str, number: int = 4, **labels: str) -> ServiceSpec:
+def rollout_spec(image: str, number: int = 4, **labels: str) -> ServiceSpec:
     """Return a service's spec with labels for its rollout."""
     named = {f"skep.rollout.{key.replace('_', '-')}": text for key, text in labels.items()}
     return replace(spec(replicas(number), image=image, restart=AT_ONCE), Labels=named)
@@ -35,17 +35,19 @@ def rollout(cluster: ServiceCluster, service_id: str) -> Rollout:
     return cluster.store.view().rollouts.need(service_id)
 
 
-async def begun(cluster: ServiceCluster, **labels: str) -> str:
+async def start_rollout(cluster: ServiceCluster, **labels: str) -> str:
     """Run the old image, then ask for the new one."""
-    service_id = await cluster.create(rolled("old", **labels))
+    service_id = await cluster.create(rollout_spec("old", **labels))
     await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
-    await cluster.change(service_id, rolled("new", **labels))
+    await cluster.change(service_id, rollout_spec("new", **labels))
     return service_id
 
 
 async def test_a_canary_goes_from_step_to_step_beside_the_old_tasks() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, strategy="canary", steps="25:10s,50:10s,100", bake="10s")
+        service_id = await start_rollout(
+            cluster, strategy="canary", steps="25:10s,50:10s,100", bake="10s"
+        )
 
         for share, new in ((25, 1), (50, 2), (100, 4)):
             await cluster.settle(lambda wanted=share: rollout(cluster, service_id).share == wanted)
@@ -59,14 +61,14 @@ async def test_a_canary_goes_from_step_to_step_beside_the_old_tasks() -> None:
 async def test_a_failing_canary_gives_the_traffic_back_and_touches_no_old_task() -> None:
     async with service_cluster() as cluster:
         for agent in cluster.agents.values():
-            agent.becomes = lambda task: (
+            agent.outcome = lambda task: (
                 S.FAILED if task.Spec.ContainerSpec.Image == "new" else S.RUNNING
             )
-        service_id = await cluster.create(rolled("old", strategy="canary"))
+        service_id = await cluster.create(rollout_spec("old", strategy="canary"))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
         before = {task.id for task in cluster.running(service_id)}
 
-        await cluster.change(service_id, rolled("new", strategy="canary"))
+        await cluster.change(service_id, rollout_spec("new", strategy="canary"))
         await cluster.settle(lambda: rollout(cluster, service_id).is_over)
 
         assert before == {task.id for task in cluster.running(service_id)}
@@ -78,11 +80,11 @@ async def test_a_failing_canary_gives_the_traffic_back_and_touches_no_old_task()
 
 async def test_a_stable_task_that_dies_in_a_canary_comes_back_as_stable() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, strategy="canary", steps="25:pause")
+        service_id = await start_rollout(cluster, strategy="canary", steps="25:pause")
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
         lost = next(t for t in cluster.running(service_id) if t.spec.ContainerSpec.Image == "old")
 
-        await cluster.agents[lost.node_id].say(lost.id, S.FAILED)
+        await cluster.agents[lost.node_id].report(lost.id, S.FAILED)
         await cluster.settle(
             lambda: (
                 lost.id not in {task.id for task in cluster.running(service_id)}
@@ -95,7 +97,7 @@ async def test_a_stable_task_that_dies_in_a_canary_comes_back_as_stable() -> Non
 
 async def test_blue_green_starts_a_whole_set_and_switches_at_once() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, strategy="blue-green", bake="30s")
+        service_id = await start_rollout(cluster, strategy="blue-green", bake="30s")
         shares = set()
 
         def is_baking() -> bool:
@@ -111,12 +113,12 @@ async def test_blue_green_starts_a_whole_set_and_switches_at_once() -> None:
 async def test_an_aborted_rollout_is_tried_again_from_its_first_step() -> None:
     async with service_cluster() as cluster:
         env = cluster.cluster.env
-        service_id = await begun(cluster, strategy="canary", steps="25:pause,50:pause,100")
+        service_id = await start_rollout(cluster, strategy="canary", steps="25:pause,50:pause,100")
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
         with pytest.raises(NothingToRetry):
             await retry_rollout(env, service_id, "somebody")
 
-        await steer_rollout(env, service_id, Verb.ABORT)
+        await control_rollout(env, service_id, Verb.ABORT)
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
         await retry_rollout(env, service_id, "somebody")
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
@@ -127,7 +129,7 @@ async def test_an_aborted_rollout_is_tried_again_from_its_first_step() -> None:
 
 async def test_docker_service_rollback_aborts() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, strategy="canary", steps="25:pause")
+        service_id = await start_rollout(cluster, strategy="canary", steps="25:pause")
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
         version = cluster.service(service_id).meta.version_index
@@ -139,18 +141,18 @@ async def test_docker_service_rollback_aborts() -> None:
 
 async def test_another_update_takes_the_canarys_place_and_leaves_the_stable_side() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, strategy="canary", steps="25:pause")
+        service_id = await start_rollout(cluster, strategy="canary", steps="25:pause")
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
         old = {t.id for t in cluster.running(service_id) if t.spec.ContainerSpec.Image == "old"}
 
-        await cluster.change(service_id, rolled("newer", strategy="canary", steps="25:pause"))
+        await cluster.change(service_id, rollout_spec("newer", strategy="canary", steps="25:pause"))
         await cluster.settle(
             lambda: (
                 images(cluster, service_id) == {"old": 4, "newer": 1}
                 and rollout(cluster, service_id).state is RolloutState.PAUSED
             )
         )
-        await cluster.change(service_id, rolled("old", strategy="canary", steps="25:pause"))
+        await cluster.change(service_id, rollout_spec("old", strategy="canary", steps="25:pause"))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
         assert rollout(cluster, service_id).is_over
@@ -160,12 +162,12 @@ async def test_another_update_takes_the_canarys_place_and_leaves_the_stable_side
 async def test_scaling_in_a_canary_scales_the_stable_side() -> None:
     async with service_cluster() as cluster:
         labels = {"strategy": "canary", "steps": "25:pause"}
-        service_id = await begun(cluster, **labels)
+        service_id = await start_rollout(cluster, **labels)
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
-        await cluster.change(service_id, rolled("new", 8, **labels))
+        await cluster.change(service_id, rollout_spec("new", 8, **labels))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 8, "new": 2})
-        await cluster.change(service_id, rolled("new", 4, **labels))
+        await cluster.change(service_id, rollout_spec("new", 4, **labels))
         await cluster.settle(lambda: images(cluster, service_id)["old"] == 4)
 
 
@@ -177,19 +179,19 @@ ANALYSED = {
 
 async def test_checks_that_hold_let_a_rollout_go_on() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.values["errors"] = 1.0
+        cluster.metrics_provider.values["errors"] = 1.0
 
-        service_id = await begun(cluster, **ANALYSED)
+        service_id = await start_rollout(cluster, **ANALYSED)
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
-        assert "web[.]1[.]" in cluster.measurements.asked[0]
+        assert "web[.]1[.]" in cluster.metrics_provider.asked[0]
 
 
 async def test_a_check_that_fails_gives_the_traffic_back() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.values["errors"] = 7.0
+        cluster.metrics_provider.values["errors"] = 7.0
 
-        service_id = await begun(cluster, **ANALYSED)
+        service_id = await start_rollout(cluster, **ANALYSED)
         await cluster.settle(lambda: rollout(cluster, service_id).is_over)
 
         assert "check errors failed: 7 is not < 2" in rollout(cluster, service_id).reason
@@ -199,10 +201,10 @@ async def test_a_check_that_fails_gives_the_traffic_back() -> None:
 @pytest.mark.parametrize("is_away", [True, False])
 async def test_without_data_nothing_is_promoted(is_away: bool) -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.values["errors"] = None
-        cluster.measurements.is_away = is_away
+        cluster.metrics_provider.values["errors"] = None
+        cluster.metrics_provider.is_away = is_away
 
-        service_id = await begun(cluster, **ANALYSED)
+        service_id = await start_rollout(cluster, **ANALYSED)
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
         assert "check errors" in rollout(cluster, service_id).reason
@@ -211,11 +213,11 @@ async def test_without_data_nothing_is_promoted(is_away: bool) -> None:
 
 async def test_new_tasks_that_have_nothing_to_show_at_first_are_given_the_steps_time() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.values["errors"] = None
-        service_id = await begun(cluster, **ANALYSED)
-        await cluster.settle(lambda: len(cluster.measurements.asked) > 2)
+        cluster.metrics_provider.values["errors"] = None
+        service_id = await start_rollout(cluster, **ANALYSED)
+        await cluster.settle(lambda: len(cluster.metrics_provider.asked) > 2)
         assert rollout(cluster, service_id).state is RolloutState.HOLDING
 
-        cluster.measurements.values["errors"] = 1.0
+        cluster.metrics_provider.values["errors"] = 1.0
 
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})

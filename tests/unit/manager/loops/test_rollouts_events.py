@@ -7,18 +7,20 @@ from manager.core.rollout.events import to_rollout_event
 from manager.core.store.tables import ROLLOUTS
 from manager.core.store.watch import Match
 from tests.fakes.service_cluster import service_cluster
-from tests.unit.manager.loops.test_rollouts import begun, rollout
+from tests.unit.manager.loops.test_rollouts import rollout, start_rollout
 
 
 async def test_every_state_and_step_is_told_once() -> None:
     async with service_cluster() as cluster:
         with cluster.store.watch(Match(ROLLOUTS)) as changes:
-            service_id = await begun(cluster, strategy="canary", steps="25:1s,100", bake="1s")
+            service_id = await start_rollout(
+                cluster, strategy="canary", steps="25:1s,100", bake="1s"
+            )
             await cluster.settle(
                 lambda: rollout(cluster, service_id).state is RolloutState.COMPLETED
             )
             seen = [*await anext(changes)]
-            while more := changes.take():
+            while more := changes.poll():
                 seen += more
             view = cluster.store.view()
             told = [event for each in seen if (event := to_rollout_event(view, each)) is not None]

@@ -13,14 +13,20 @@ from api.types.services import UpdateConfig
 from api.types.tasks import Placement, RestartPolicy, TaskState
 from manager.cluster.services.remove import remove_service
 from manager.cluster.services.revisions import return_to_revision
-from manager.cluster.services.rollout import steer_rollout
+from manager.cluster.services.rollout import control_rollout
 from manager.cluster.services.update import roll_back_service
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import Verb
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
-from tests.unit.manager.loops.test_rollouts import ANALYSED, begun, images, rolled, rollout
+from tests.unit.manager.loops.test_rollouts import (
+    ANALYSED,
+    images,
+    rollout,
+    rollout_spec,
+    start_rollout,
+)
 
 pytestmark = pytest.mark.usefixtures("leaders")
 S = TaskState
@@ -28,15 +34,15 @@ R = RolloutState
 GATED = {"strategy": "canary", "steps": "25:pause,50:pause,100"}
 
 
-async def until(cluster: ServiceCluster, service_id: str, state: RolloutState) -> None:
+async def wait_for_state(cluster: ServiceCluster, service_id: str, state: RolloutState) -> None:
     await cluster.settle(lambda: rollout(cluster, service_id).state is state)
 
 
-async def say(cluster: ServiceCluster, service_id: str, verb: Verb, step: int = 0) -> None:
-    await steer_rollout(cluster.cluster.env, service_id, verb, step=step)
+async def send_command(cluster: ServiceCluster, service_id: str, verb: Verb, step: int = 0) -> None:
+    await control_rollout(cluster.cluster.env, service_id, verb, step=step)
 
 
-def of(cluster: ServiceCluster, service_id: str, image: str) -> set[str]:
+def task_ids_of(cluster: ServiceCluster, service_id: str, image: str) -> set[str]:
     found = cluster.running(service_id)
     return {task.id for task in found if task.spec.ContainerSpec.Image == image}
 
@@ -44,7 +50,7 @@ def of(cluster: ServiceCluster, service_id: str, image: str) -> set[str]:
 def fail_new(cluster: ServiceCluster, state: TaskState = S.FAILED) -> None:
     """Have new tasks fail from now on."""
     for agent in cluster.agents.values():
-        agent.becomes = lambda task: state if task.Spec.ContainerSpec.Image == "new" else S.RUNNING
+        agent.outcome = lambda task: state if task.Spec.ContainerSpec.Image == "new" else S.RUNNING
 
 
 @pytest.mark.parametrize(
@@ -62,22 +68,22 @@ async def test_docker_service_rollback_in_any_state_leaves_the_old_tasks_as_they
     async with service_cluster() as cluster:
         if state is R.STARTING:
             fail_new(cluster, S.STARTING)
-        service_id = await begun(cluster, **labels)
-        old = of(cluster, service_id, "old")
-        await until(cluster, service_id, state)
+        service_id = await start_rollout(cluster, **labels)
+        old = task_ids_of(cluster, service_id, "old")
+        await wait_for_state(cluster, service_id, state)
 
         version = cluster.service(service_id).meta.version_index
         await roll_back_service(cluster.cluster.env, service_id, version)
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
-        assert old == of(cluster, service_id, "old")
+        assert old == task_ids_of(cluster, service_id, "old")
         assert R.ABORTED is rollout(cluster, service_id).state
 
 
 async def test_docker_service_rollback_after_the_end_is_dockers_own() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, strategy="blue-green", bake="1s")
-        await until(cluster, service_id, R.COMPLETED)
+        service_id = await start_rollout(cluster, strategy="blue-green", bake="1s")
+        await wait_for_state(cluster, service_id, R.COMPLETED)
 
         version = cluster.service(service_id).meta.version_index
         await roll_back_service(cluster.cluster.env, service_id, version)
@@ -98,12 +104,12 @@ async def test_a_canary_that_loses_its_node_comes_back_elsewhere_as_a_canary(
     become: Callable[[Node], Node],
 ) -> None:
     async with service_cluster(workers=3) as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         (lost,) = (t for t in cluster.running(service_id) if t.spec.ContainerSpec.Image == "new")
 
         if become is down:
-            await cluster.agents[lost.node_id].leave()
+            await cluster.agents[lost.node_id].disconnect()
         await cluster.cluster.change_node(lost.node_id, become)
         await cluster.settle(
             lambda: (
@@ -117,12 +123,12 @@ async def test_a_canary_that_loses_its_node_comes_back_elsewhere_as_a_canary(
 
 async def test_a_step_whose_canary_is_away_begins_anew_when_there_is_one_again() -> None:
     async with service_cluster(workers=1) as cluster:
-        service_id = await begun(cluster, strategy="canary", steps="25:5s,50:pause")
-        await until(cluster, service_id, R.HOLDING)
+        service_id = await start_rollout(cluster, strategy="canary", steps="25:5s,50:pause")
+        await wait_for_state(cluster, service_id, R.HOLDING)
         fail_new(cluster, S.STARTING)
 
-        (lost,) = of(cluster, service_id, "new")
-        await cluster.agents["w1"].say(lost, S.SHUTDOWN)
+        (lost,) = task_ids_of(cluster, service_id, "new")
+        await cluster.agents["w1"].report(lost, S.SHUTDOWN)
         until_s = cluster.clock.now_s() + 20
         await cluster.settle(lambda: cluster.clock.now_s() > until_s)
 
@@ -134,68 +140,68 @@ async def test_a_step_whose_canary_is_away_begins_anew_when_there_is_one_again()
 
 async def test_a_canary_that_fails_at_a_gate_gives_the_traffic_back() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
-        old = of(cluster, service_id, "old")
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
+        old = task_ids_of(cluster, service_id, "old")
 
         (canary,) = (t for t in cluster.running(service_id) if t.spec.ContainerSpec.Image == "new")
-        await cluster.agents[canary.node_id].say(canary.id, S.FAILED)
-        await until(cluster, service_id, R.ABORTED)
+        await cluster.agents[canary.node_id].report(canary.id, S.FAILED)
+        await wait_for_state(cluster, service_id, R.ABORTED)
 
-        assert old == of(cluster, service_id, "old")
+        assert old == task_ids_of(cluster, service_id, "old")
 
 
 async def test_a_check_that_fails_at_a_gate_gives_the_traffic_back() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.values["errors"] = 1.0
-        service_id = await begun(cluster, **{**ANALYSED, "steps": "25:pause"})
-        await until(cluster, service_id, R.PAUSED)
+        cluster.metrics_provider.values["errors"] = 1.0
+        service_id = await start_rollout(cluster, **{**ANALYSED, "steps": "25:pause"})
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
-        cluster.measurements.values["errors"] = 7.0
+        cluster.metrics_provider.values["errors"] = 7.0
 
-        await until(cluster, service_id, R.ABORTED)
+        await wait_for_state(cluster, service_id, R.ABORTED)
 
 
 async def test_of_two_who_promote_the_same_step_one_does() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await say(cluster, service_id, Verb.PROMOTE, step=1)
-        await until(cluster, service_id, R.PAUSED)
+        await send_command(cluster, service_id, Verb.PROMOTE, step=1)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         with pytest.raises(Conflict, match="the rollout is at step 2, not 1"):
-            await say(cluster, service_id, Verb.PROMOTE, step=1)
+            await send_command(cluster, service_id, Verb.PROMOTE, step=1)
 
         assert {"old": 4, "new": 2} == images(cluster, service_id)
 
 
 async def test_promoting_once_too_often_keeps_the_way_back() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, strategy="blue-green", steps="0:pause,100")
-        await until(cluster, service_id, R.PAUSED)
-        await say(cluster, service_id, Verb.PROMOTE)
-        await until(cluster, service_id, R.BAKING)
+        service_id = await start_rollout(cluster, strategy="blue-green", steps="0:pause,100")
+        await wait_for_state(cluster, service_id, R.PAUSED)
+        await send_command(cluster, service_id, Verb.PROMOTE)
+        await wait_for_state(cluster, service_id, R.BAKING)
 
         with pytest.raises(Conflict, match="cannot promote a rollout that is baking"):
-            await say(cluster, service_id, Verb.PROMOTE)
+            await send_command(cluster, service_id, Verb.PROMOTE)
         assert {"old": 4, "new": 4} == images(cluster, service_id)
-        await say(cluster, service_id, Verb.COMPLETE)
+        await send_command(cluster, service_id, Verb.COMPLETE)
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
 async def test_a_version_that_failed_once_can_be_tried_again_whatever_its_restart_policy() -> None:
     def once(image: str):
         wanted = spec(replicas(4), image=image, restart=RestartPolicy(Condition="none"))
-        return replace(wanted, Labels=rolled("", **GATED).Labels)
+        return replace(wanted, Labels=rollout_spec("", **GATED).Labels)
 
     async with service_cluster() as cluster:
         service_id = await cluster.create(once("old"))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
         fail_new(cluster)
         await cluster.change(service_id, once("new"))
-        await until(cluster, service_id, R.ABORTED)
+        await wait_for_state(cluster, service_id, R.ABORTED)
         for agent in cluster.agents.values():
-            agent.becomes = lambda _: S.RUNNING
+            agent.outcome = lambda _: S.RUNNING
 
         await cluster.change(service_id, once("new"))
 
@@ -205,30 +211,30 @@ async def test_a_version_that_failed_once_can_be_tried_again_whatever_its_restar
 async def test_tasks_that_failed_are_kept_without_traffic_until_somebody_goes_on() -> None:
     async with service_cluster() as cluster:
         fail_new(cluster)
-        service_id = await begun(cluster, **GATED, on_fail="pause")
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED, on_fail="pause")
+        await wait_for_state(cluster, service_id, R.PAUSED)
         assert "failed" in rollout(cluster, service_id).reason
         assert 0 == rollout(cluster, service_id).share
 
         for agent in cluster.agents.values():
-            agent.becomes = lambda _: S.RUNNING
+            agent.outcome = lambda _: S.RUNNING
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4, "new": 1})
-        await say(cluster, service_id, Verb.RESUME)
+        await send_command(cluster, service_id, Verb.RESUME)
 
         await cluster.settle(lambda: rollout(cluster, service_id).share == 25)
 
 
 async def test_a_leader_whose_clock_is_behind_takes_a_step_in_its_time() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, strategy="canary", steps="25:60s,50:pause")
-        await until(cluster, service_id, R.HOLDING)
+        service_id = await start_rollout(cluster, strategy="canary", steps="25:60s,50:pause")
+        await wait_for_state(cluster, service_id, R.HOLDING)
         began_s = cluster.clock.now_s()
 
         await cluster.depose()
         cluster.behind_s = 300
         cluster.advance(0)
         cluster.lead()
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         assert 50 <= cluster.clock.now_s() - began_s <= 75
 
@@ -236,12 +242,12 @@ async def test_a_leader_whose_clock_is_behind_takes_a_step_in_its_time() -> None
 async def test_changes_that_come_together_leave_one_side() -> None:
     """Scaled, aborted and updated at once: whatever wins, it ends with what the service says."""
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         await asyncio.gather(
-            cluster.change(service_id, rolled("newer", 6, strategy="blue-green", bake="1s")),
-            say(cluster, service_id, Verb.ABORT),
+            cluster.change(service_id, rollout_spec("newer", 6, strategy="blue-green", bake="1s")),
+            send_command(cluster, service_id, Verb.ABORT),
             return_exceptions=True,
         )
         wanted = cluster.service(service_id).spec
@@ -253,35 +259,35 @@ async def test_changes_that_come_together_leave_one_side() -> None:
 
 async def test_a_rolling_update_takes_the_place_of_a_canary() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await cluster.change(service_id, rolled("newer"))
+        await cluster.change(service_id, rollout_spec("newer"))
 
         await cluster.settle(lambda: images(cluster, service_id) == {"newer": 4})
 
 
 async def test_a_canary_ends_when_its_service_returns_to_the_revision_before_it() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
-        old = of(cluster, service_id, "old")
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
+        old = task_ids_of(cluster, service_id, "old")
 
         await return_to_revision(cluster.cluster.env, service_id, 1, "ann@host")
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
         assert R.ABORTED is rollout(cluster, service_id).state
-        assert old == of(cluster, service_id, "old")
+        assert old == task_ids_of(cluster, service_id, "old")
 
 
 async def test_a_canary_ends_when_its_service_returns_to_a_still_older_revision() -> None:
     async with service_cluster() as cluster:
-        service_id = await cluster.create(rolled("oldest"))
+        service_id = await cluster.create(rollout_spec("oldest"))
         await cluster.settle(lambda: images(cluster, service_id) == {"oldest": 4})
-        await cluster.change(service_id, rolled("old"))
+        await cluster.change(service_id, rollout_spec("old"))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
-        await cluster.change(service_id, rolled("new", **GATED))
-        await until(cluster, service_id, R.PAUSED)
+        await cluster.change(service_id, rollout_spec("new", **GATED))
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         await return_to_revision(cluster.cluster.env, service_id, 1, "ann@host")
 
@@ -294,23 +300,23 @@ async def test_a_version_that_has_all_traffic_keeps_it_while_the_next_one_comes(
     labels: dict[str, str],
 ) -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, strategy="blue-green", bake="1h")
-        await until(cluster, service_id, R.BAKING)
+        service_id = await start_rollout(cluster, strategy="blue-green", bake="1h")
+        await wait_for_state(cluster, service_id, R.BAKING)
 
-        await cluster.change(service_id, rolled("newer", **labels))
+        await cluster.change(service_id, rollout_spec("newer", **labels))
 
-        assert len(of(cluster, service_id, "new")) == 4
-        assert not of(cluster, service_id, "old")
+        assert len(task_ids_of(cluster, service_id, "new")) == 4
+        assert not task_ids_of(cluster, service_id, "old")
         expected = {"new": 4, "newer": 1} if labels else {"newer": 4}
         await cluster.settle(lambda: images(cluster, service_id) == expected)
 
 
 async def test_scaling_in_a_canary_leaves_what_docker_shows_of_it() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await cluster.change(service_id, rolled("new", 5, **GATED))
+        await cluster.change(service_id, rollout_spec("new", 5, **GATED))
 
         status = cluster.service(service_id).update_status
         assert status.State == "updating"
@@ -319,56 +325,56 @@ async def test_scaling_in_a_canary_leaves_what_docker_shows_of_it() -> None:
 
 async def test_scaling_down_takes_slots_without_a_canary_first() -> None:
     async with service_cluster(workers=3) as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
-        canary = of(cluster, service_id, "new")
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
+        canary = task_ids_of(cluster, service_id, "new")
 
         for count in (3, 2, 1):
-            await cluster.change(service_id, rolled("new", count, **GATED))
+            await cluster.change(service_id, rollout_spec("new", count, **GATED))
             await cluster.settle(
                 lambda n=count: images(cluster, service_id) == {"old": n, "new": 1}
             )
 
-            assert canary == of(cluster, service_id, "new")
+            assert canary == task_ids_of(cluster, service_id, "new")
 
 
 async def test_the_same_spec_again_changes_nothing_about_a_rollout() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         before = rollout(cluster, service_id)
 
-        await cluster.change(service_id, rolled("new", **GATED))
+        await cluster.change(service_id, rollout_spec("new", **GATED))
 
         assert before == rollout(cluster, service_id)
 
 
 async def test_so_many_new_tasks_may_fail_as_in_any_update() -> None:
     def tolerant(image: str):
-        wanted = rolled(image, strategy="blue-green", steps="0:pause,100")
+        wanted = rollout_spec(image, strategy="blue-green", steps="0:pause,100")
         return replace(wanted, UpdateConfig=UpdateConfig(MaxFailureRatio=0.25))
 
     async with service_cluster() as cluster:
         service_id = await cluster.create(tolerant("old"))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
         await cluster.change(service_id, tolerant("new"))
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         new = [t for t in cluster.running(service_id) if t.spec.ContainerSpec.Image == "new"]
-        await cluster.agents[new[0].node_id].say(new[0].id, S.FAILED)
+        await cluster.agents[new[0].node_id].report(new[0].id, S.FAILED)
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4, "new": 4})
         assert R.PAUSED is rollout(cluster, service_id).state
-        await cluster.agents[new[1].node_id].say(new[1].id, S.FAILED)
+        await cluster.agents[new[1].node_id].report(new[1].id, S.FAILED)
 
-        await until(cluster, service_id, R.ABORTED)
+        await wait_for_state(cluster, service_id, R.ABORTED)
 
 
 async def test_a_canary_that_finds_no_place_at_first_goes_on_by_itself_later() -> None:
     async with service_cluster() as cluster:
         labels = {"strategy": "canary", "steps": "25:1s,100", "bake": "1s"}
-        service_id = await cluster.create(rolled("old", **labels))
+        service_id = await cluster.create(rollout_spec("old", **labels))
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
-        wanted = rolled("new", **labels)
+        wanted = rollout_spec("new", **labels)
         placement = Placement(Constraints=["node.labels.disk==ssd"])
         template = replace(wanted.TaskTemplate, Placement=placement)
         await cluster.change(service_id, replace(wanted, TaskTemplate=template))
@@ -386,13 +392,13 @@ async def test_a_canary_that_finds_no_place_at_first_goes_on_by_itself_later() -
 @pytest.mark.parametrize("state", [R.STARTING, R.HOLDING, R.BAKING])
 async def test_a_service_that_is_removed_in_its_rollout_leaves_nothing(state: RolloutState) -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.values["errors"] = 1.0
-        service_id = await begun(cluster, **{**ANALYSED, "bake": "1h"})
-        await until(cluster, service_id, state)
+        cluster.metrics_provider.values["errors"] = 1.0
+        service_id = await start_rollout(cluster, **{**ANALYSED, "bake": "1h"})
+        await wait_for_state(cluster, service_id, state)
 
         await remove_service(cluster.cluster.env, service_id)
 
         await cluster.settle(lambda: not cluster.tasks(service_id))
         await cluster.settle(lambda: service_id not in cluster.store.view().rollouts)
-        other = await begun(cluster, **GATED)
-        await until(cluster, other, R.PAUSED)
+        other = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, other, R.PAUSED)

@@ -20,13 +20,13 @@ from manager.core.objects.rollout import RolloutState
 from manager.core.rollout import reasons
 from manager.core.rollout.machine import Verb
 from manager.core.rollout.traffic import weights_of
-from tests.fakes.service_cluster import PretendAgent, ServiceCluster, service_cluster
+from tests.fakes.service_cluster import ServiceCluster, SimulatedAgent, service_cluster
 from tests.fakes.small_cluster import worker_node
 from tests.stateful.specs import toggle_reference
 from tests.unit.manager.core.orchestrator.world import GLOBAL, GLOBAL_JOB
 from tests.unit.manager.core.test_secret_labels import add_secret
-from tests.unit.manager.loops.test_rollouts import rolled, rollout
-from tests.unit.manager.loops.test_rollouts_faults import fail_new, say, until
+from tests.unit.manager.loops.test_rollouts import rollout, rollout_spec
+from tests.unit.manager.loops.test_rollouts_faults import fail_new, send_command, wait_for_state
 
 S = TaskState
 R = RolloutState
@@ -36,7 +36,7 @@ HOST_PORT = EndpointSpec(Ports=[PortConfig(TargetPort=80, PublishedPort=80, Publ
 
 
 def global_spec(image: str, labels: dict[str, str], *constraints: str, **fields) -> ServiceSpec:
-    spec = replace(rolled(image, **labels), Mode=GLOBAL, **fields)
+    spec = replace(rollout_spec(image, **labels), Mode=GLOBAL, **fields)
     placement = Placement(Constraints=[*constraints]) if constraints else None
     return replace(spec, TaskTemplate=replace(spec.TaskTemplate, Placement=placement))
 
@@ -85,7 +85,7 @@ async def set_state(cluster: ServiceCluster, node_id: str, state: NodeState) -> 
 
 
 async def let_run(cluster: ServiceCluster, node_id: str) -> None:
-    cluster.agents[node_id].becomes = lambda _: S.RUNNING
+    cluster.agents[node_id].outcome = lambda _: S.RUNNING
     await cluster.agents[node_id].work()
 
 
@@ -97,10 +97,10 @@ async def test_each_step_moves_its_share_of_nodes_and_traffic() -> None:
         steps = []
 
         for _ in range(2):
-            await until(cluster, service_id, R.PAUSED)
+            await wait_for_state(cluster, service_id, R.PAUSED)
             steps.append((layout(cluster, service_id), traffic(cluster, service_id)))
-            await say(cluster, service_id, Verb.PROMOTE)
-        await until(cluster, service_id, R.COMPLETED)
+            await send_command(cluster, service_id, Verb.PROMOTE)
+        await wait_for_state(cluster, service_id, R.COMPLETED)
 
         assert steps == [("new old old old", 10), ("new new old old", 50)]
         assert layout(cluster, service_id) == "new new new new"
@@ -137,7 +137,7 @@ async def test_share_follows_the_nodes_and_a_pause_stops_both() -> None:
         await reach(cluster, service_id, "new - old old")
         await cluster.settle(lambda: rollout(cluster, service_id).share == 25)
 
-        await say(cluster, service_id, Verb.PAUSE)
+        await send_command(cluster, service_id, Verb.PAUSE)
         await let_run(cluster, "w2")
         await rest(cluster)
 
@@ -162,7 +162,7 @@ async def test_failing_version_reaches_one_node_and_can_be_retried(condition: st
         untouched = {task.id for task in cluster.running(service_id) if task.node_id != "w1"}
 
         await cluster.change(service_id, spec_of("new"))
-        await until(cluster, service_id, R.ABORTED)
+        await wait_for_state(cluster, service_id, R.ABORTED)
         await reach(cluster, service_id, "old old old")
 
         assert untouched < {task.id for task in cluster.running(service_id)}
@@ -176,9 +176,9 @@ async def test_failing_version_reaches_one_node_and_can_be_retried(condition: st
 async def test_abort_at_half_stops_all_new_tasks_at_once() -> None:
     async with service_cluster(workers=3) as cluster:
         service_id = await begin(cluster, {**GATED, "steps": "50:pause"})
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await say(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, Verb.ABORT)
 
         assert "new" not in layout(cluster, service_id)
         await reach(cluster, service_id, "old old old")
@@ -188,13 +188,13 @@ async def test_abort_at_half_stops_all_new_tasks_at_once() -> None:
 async def test_abort_during_bake_restores_one_node_at_a_time() -> None:
     async with service_cluster(workers=3) as cluster:
         service_id = await begin(cluster, {"strategy": "blue-green"})
-        await until(cluster, service_id, R.BAKING)
+        await wait_for_state(cluster, service_id, R.BAKING)
         for agent in cluster.agents.values():
-            agent.becomes = lambda t: (
+            agent.outcome = lambda t: (
                 S.STARTING if t.Spec.ContainerSpec.Image == "old" else S.RUNNING
             )
 
-        await say(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, Verb.ABORT)
         await rest(cluster)
         assert layout(cluster, service_id) == "- new new"
 
@@ -208,12 +208,12 @@ async def test_abort_during_bake_restores_one_node_at_a_time() -> None:
 async def test_joining_node_gets_the_side_that_the_step_needs() -> None:
     async with service_cluster(workers=3) as cluster:
         service_id = await begin(cluster)
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         for number, expected in ((4, "new old old old"), (5, "new new old old old")):
             node = worker_node(number)
             await cluster.store.update(lambda tx, node=node: tx.nodes.create(node))
-            cluster.agents[node.id] = PretendAgent(cluster, node.id)
+            cluster.agents[node.id] = SimulatedAgent(cluster, node.id)
             await cluster.agents[node.id].connect()
             await reach(cluster, service_id, expected)
 
@@ -226,7 +226,7 @@ async def test_next_node_takes_over_from_one_that_leaves(change: dict) -> None:
         service_id = await cluster.create(global_spec("old", GATED, "node.labels.off!=yes"))
         await reach(cluster, service_id, "old old old")
         await cluster.change(service_id, global_spec("new", GATED, "node.labels.off!=yes"))
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         await set_node(cluster, "w1", **change)
         await reach(cluster, service_id, "- new old")
@@ -239,7 +239,7 @@ async def test_next_node_takes_over_from_one_that_leaves(change: dict) -> None:
 async def test_surplus_node_goes_back_when_a_dead_one_returns() -> None:
     async with service_cluster(workers=3) as cluster:
         service_id = await begin(cluster)
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         await set_state(cluster, "w1", NodeState.DOWN)
         await reach(cluster, service_id, "new new old")
@@ -251,7 +251,7 @@ async def test_surplus_node_goes_back_when_a_dead_one_returns() -> None:
 async def test_node_that_reconnects_to_a_new_leader_keeps_its_place() -> None:
     async with service_cluster(workers=3) as cluster:
         service_id = await begin(cluster)
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         await set_state(cluster, "w1", NodeState.UNKNOWN)
         await rest(cluster)
@@ -262,7 +262,7 @@ async def test_node_that_reconnects_to_a_new_leader_keeps_its_place() -> None:
 async def test_last_old_node_is_kept_below_the_last_step() -> None:
     async with service_cluster() as cluster:
         service_id = await begin(cluster, {**GATED, "steps": "90:1h"})
-        await until(cluster, service_id, R.HOLDING)
+        await wait_for_state(cluster, service_id, R.HOLDING)
         assert layout(cluster, service_id) == "new old"
 
         await set_node(cluster, "w1", Availability="drain")
@@ -270,7 +270,7 @@ async def test_last_old_node_is_kept_below_the_last_step() -> None:
         assert layout(cluster, service_id) == "- old"
 
         await set_node(cluster, "w1", Availability="active")
-        await until(cluster, service_id, R.HOLDING)
+        await wait_for_state(cluster, service_id, R.HOLDING)
 
 
 async def test_single_node_gets_all_traffic_and_the_update_warns() -> None:
@@ -283,7 +283,7 @@ async def test_single_node_gets_all_traffic_and_the_update_warns() -> None:
         answer = await update_service(
             cluster.cluster.env, service_id, version, global_spec("new", labels)
         )
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         assert "no second node" in answer.Warnings[0]
         assert (layout(cluster, service_id), traffic(cluster, service_id)) == ("new", 100)
@@ -292,11 +292,11 @@ async def test_single_node_gets_all_traffic_and_the_update_warns() -> None:
 async def test_paused_node_keeps_its_task_until_it_is_active_again() -> None:
     async with service_cluster(workers=3) as cluster:
         service_id = await begin(cluster, {**GATED, "bake": "0"})
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         await set_node(cluster, "w3", Availability="pause")
 
-        await say(cluster, service_id, Verb.PROMOTE_FULL)
-        await until(cluster, service_id, R.COMPLETED)
+        await send_command(cluster, service_id, Verb.PROMOTE_FULL)
+        await wait_for_state(cluster, service_id, R.COMPLETED)
         assert layout(cluster, service_id) == "new new old"
 
         await set_node(cluster, "w3", Availability="active")
@@ -322,13 +322,13 @@ async def test_each_side_follows_its_own_constraints(
         before = {task.id for task in cluster.running(service_id)}
 
         await cluster.change(service_id, global_spec(image, labels, "node.id!=w1"))
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         await set_node(cluster, "w1", Labels={"any": "change"})
         await rest(cluster)
         assert layout(cluster, service_id) == at_gate
         assert before <= {task.id for task in cluster.running(service_id)}
 
-        await say(cluster, service_id, verb)
+        await send_command(cluster, service_id, verb)
         await reach(cluster, service_id, at_end)
 
 
@@ -343,10 +343,10 @@ async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected
         service_id = await cluster.create(old)
         await reach(cluster, service_id, "old old old old")
         await cluster.change(service_id, new)
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         before = {task.id for task in cluster.running(service_id)}
         for agent in cluster.agents.values():
-            agent.becomes = lambda task: S.RUNNING if task.ID in before else state
+            agent.outcome = lambda task: S.RUNNING if task.ID in before else state
 
         await rotate_contents(cluster.cluster.env, SECRET, "password", b"2", "")
         await reach(cluster, service_id, f"{'new' if expected else '-'} old old old")
@@ -362,7 +362,7 @@ async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected
 async def test_docker_command_sees_no_finished_set_during_the_rollout() -> None:
     async with service_cluster() as cluster:
         service_id = await begin(cluster)
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         filters = Filters({"service": [service_id], "_up-to-date": ["true"]})
 

@@ -21,8 +21,20 @@ from manager.core.rollout.reasons import NO_REPLICAS
 from manager.core.store.transaction import Transaction
 from process.times import to_api_time
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.loops.test_rollouts import ANALYSED, begun, images, rolled, rollout
-from tests.unit.manager.loops.test_rollouts_faults import GATED, down, fail_new, say, until
+from tests.unit.manager.loops.test_rollouts import (
+    ANALYSED,
+    images,
+    rollout,
+    rollout_spec,
+    start_rollout,
+)
+from tests.unit.manager.loops.test_rollouts_faults import (
+    GATED,
+    down,
+    fail_new,
+    send_command,
+    wait_for_state,
+)
 
 R = RolloutState
 STACK_IMAGE = "com.docker.stack.image"
@@ -55,13 +67,13 @@ async def update(cluster: ServiceCluster, service_id: str, spec: ServiceSpec) ->
 
 async def test_docker_command_sees_a_full_set_only_when_the_rollout_is_complete() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, strategy="blue-green", steps="0:pause,100")
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, strategy="blue-green", steps="0:pause,100")
+        await wait_for_state(cluster, service_id, R.PAUSED)
         seen = [(update_state(cluster, service_id), count_up_to_date(cluster, service_id))]
-        await say(cluster, service_id, Verb.PROMOTE)
-        await until(cluster, service_id, R.BAKING)
+        await send_command(cluster, service_id, Verb.PROMOTE)
+        await wait_for_state(cluster, service_id, R.BAKING)
         seen.append((update_state(cluster, service_id), count_up_to_date(cluster, service_id)))
-        await say(cluster, service_id, Verb.COMPLETE)
+        await send_command(cluster, service_id, Verb.COMPLETE)
         seen.append((update_state(cluster, service_id), count_up_to_date(cluster, service_id)))
 
         assert seen == [("updating", 3), ("updating", 3), ("completed", 4)]
@@ -70,8 +82,8 @@ async def test_docker_command_sees_a_full_set_only_when_the_rollout_is_complete(
 async def test_failure_that_pauses_a_rollout_is_an_error_for_clients() -> None:
     async with service_cluster() as cluster:
         fail_new(cluster)
-        service_id = await begun(cluster, **GATED, on_fail="pause")
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED, on_fail="pause")
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         assert update_state(cluster, service_id) == "paused"
         assert show_rollout(cluster.cluster.env, service_id).IsHalted
@@ -79,11 +91,11 @@ async def test_failure_that_pauses_a_rollout_is_an_error_for_clients() -> None:
 
 async def test_requested_way_back_is_a_success_for_the_docker_command() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED)
-        await cluster.change(service_id, rolled("old", **GATED))
+        service_id = await start_rollout(cluster, **GATED)
+        await cluster.change(service_id, rollout_spec("old", **GATED))
         assert update_state(cluster, service_id) == "rollback_completed"
 
-        await cluster.change(service_id, rolled("new", **GATED))
+        await cluster.change(service_id, rollout_spec("new", **GATED))
         version = cluster.service(service_id).meta.version_index
         await roll_back_service(cluster.cluster.env, service_id, version)
         assert update_state(cluster, service_id) == "rollback_completed"
@@ -92,32 +104,32 @@ async def test_requested_way_back_is_a_success_for_the_docker_command() -> None:
 async def test_status_after_an_abort_counts_old_tasks_until_another_update_outdates_it() -> None:
     async with service_cluster() as cluster:
         env = cluster.cluster.env
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
-        await say(cluster, service_id, Verb.ABORT)
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
+        await send_command(cluster, service_id, Verb.ABORT)
         status = show_rollout(env, service_id)
         assert (status.StableTasks, status.NewTasks, status.IsOutdated) == (4, 0, False)
 
-        await cluster.change(service_id, rolled("old", **GATED))
+        await cluster.change(service_id, rollout_spec("old", **GATED))
 
         assert show_rollout(env, service_id).IsOutdated
 
 
 async def test_abort_lets_an_interrupted_rolling_update_finish() -> None:
     async with service_cluster() as cluster:
-        service_id = await cluster.create(rolled("oldest"))
+        service_id = await cluster.create(rollout_spec("oldest"))
         await cluster.settle(lambda: images(cluster, service_id) == {"oldest": 4})
-        await cluster.change(service_id, rolled("old"))
-        await cluster.change(service_id, rolled("new", **GATED))
-        await until(cluster, service_id, R.PAUSED)
+        await cluster.change(service_id, rollout_spec("old"))
+        await cluster.change(service_id, rollout_spec("new", **GATED))
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await say(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, Verb.ABORT)
 
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
 
 def from_stack(image: str) -> ServiceSpec:
-    spec = rolled(image, **GATED)
+    spec = rollout_spec(image, **GATED)
     return replace(spec, Labels={**spec.Labels, STACK_IMAGE: image})
 
 
@@ -127,7 +139,7 @@ async def test_stack_image_label_follows_abort_retry_and_return() -> None:
         service_id = await cluster.create(from_stack("old"))
         await cluster.change(service_id, from_stack("new"))
 
-        await say(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, Verb.ABORT)
         assert cluster.service(service_id).spec.Labels[STACK_IMAGE] == "old"
         await retry_rollout(env, service_id, "")
         assert cluster.service(service_id).spec.Labels[STACK_IMAGE] == "new"
@@ -137,17 +149,17 @@ async def test_stack_image_label_follows_abort_retry_and_return() -> None:
 
 async def test_update_warns_that_its_version_was_aborted_before() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED)
-        await say(cluster, service_id, Verb.ABORT)
+        service_id = await start_rollout(cluster, **GATED)
+        await send_command(cluster, service_id, Verb.ABORT)
 
-        assert await update(cluster, service_id, rolled("new", **GATED)) == [
+        assert await update(cluster, service_id, rollout_spec("new", **GATED)) == [
             "this version was aborted as revision 2, and is tried again: aborted by hand"
         ]
 
 
 def publishing(image: str, *ports: PortConfig, mode: str = "vip", **labels: str) -> ServiceSpec:
     endpoint = EndpointSpec(Mode=mode, Ports=[*ports])
-    return replace(rolled(image, 1, **(GATED | labels)), EndpointSpec=endpoint)
+    return replace(rollout_spec(image, 1, **(GATED | labels)), EndpointSpec=endpoint)
 
 
 WEB = PortConfig(PublishedPort=8080, TargetPort=80)
@@ -183,9 +195,9 @@ async def test_old_task_is_replaced_with_its_own_ports_while_the_new_side_has_ot
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 1})
         (lost,) = cluster.running(service_id)
         await cluster.change(service_id, publishing("new", replace(on_host, TargetPort=81)))
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await cluster.agents[lost.node_id].say(lost.id, TaskState.FAILED)
+        await cluster.agents[lost.node_id].report(lost.id, TaskState.FAILED)
         await cluster.settle(
             lambda: (
                 lost.id not in {task.id for task in cluster.running(service_id)}
@@ -201,8 +213,8 @@ async def test_old_task_is_replaced_with_its_own_ports_while_the_new_side_has_ot
 
 async def test_only_new_tasks_wait_for_their_ports() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED, interval="8s")
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED, interval="8s")
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         assert {
             (task.spec.ContainerSpec.Image, task.service_labels.get(PORT_TIMEOUT_LABEL))
@@ -213,32 +225,32 @@ async def test_only_new_tasks_wait_for_their_ports() -> None:
 async def test_rollout_without_replicas_waits_for_them() -> None:
     labels = {"strategy": "canary", "steps": "50:1s", "bake": "1s", "deadline": "5s"}
     async with service_cluster() as cluster:
-        service_id = await cluster.create(rolled("old", 0, **labels))
-        warnings = await update(cluster, service_id, rolled("new", 0, **labels))
+        service_id = await cluster.create(rollout_spec("old", 0, **labels))
+        warnings = await update(cluster, service_id, rollout_spec("new", 0, **labels))
         await pass_time(cluster, 10)
         assert "has no replicas" in warnings[0]
         assert rollout(cluster, service_id).reason == NO_REPLICAS
 
-        await cluster.change(service_id, rolled("new", 2, **labels))
+        await cluster.change(service_id, rollout_spec("new", 2, **labels))
 
-        await until(cluster, service_id, R.COMPLETED)
+        await wait_for_state(cluster, service_id, R.COMPLETED)
 
 
 async def test_rollout_without_replicas_can_be_completed_by_hand() -> None:
     async with service_cluster() as cluster:
-        service_id = await cluster.create(rolled("old", 0, **GATED))
-        await cluster.change(service_id, rolled("new", 0, **GATED))
+        service_id = await cluster.create(rollout_spec("old", 0, **GATED))
+        await cluster.change(service_id, rollout_spec("new", 0, **GATED))
         await cluster.settle(lambda: rollout(cluster, service_id).reason == NO_REPLICAS)
 
-        await say(cluster, service_id, Verb.COMPLETE)
+        await send_command(cluster, service_id, Verb.COMPLETE)
 
         assert rollout(cluster, service_id).state is R.COMPLETED
 
 
 async def test_new_task_that_died_with_its_node_is_replaced_without_an_abort() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         (lost,) = new_tasks(cluster, service_id)
         agent = cluster.agents[lost.node_id]
         agent.states[lost.id] = TaskState.FAILED
@@ -257,17 +269,17 @@ async def test_new_task_that_died_with_its_node_is_replaced_without_an_abort() -
 async def test_failure_of_a_task_that_was_already_replaced_does_not_count() -> None:
     """A node of an earlier release reports a plain failure when it is back."""
     async with service_cluster(workers=3) as cluster:
-        service_id = await begun(cluster, **GATED)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         (lost,) = new_tasks(cluster, service_id)
         agent = cluster.agents[lost.node_id]
-        await agent.leave()
+        await agent.disconnect()
         await cluster.cluster.change_node(lost.node_id, down)
         await cluster.settle(lambda: any(t.id != lost.id for t in new_tasks(cluster, service_id)))
 
         agent.holds_stops = True
         await agent.connect()
-        await agent.say(lost.id, TaskState.FAILED)
+        await agent.report(lost.id, TaskState.FAILED)
         await cluster.settle(lambda: cluster.store.view().tasks.need(lost.id).ended_ns > 0)
         await pass_time(cluster, 2)
 
@@ -276,13 +288,13 @@ async def test_failure_of_a_task_that_was_already_replaced_does_not_count() -> N
 
 async def test_gate_shows_that_its_checks_have_no_data_until_they_have() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.is_away = True
-        service_id = await begun(cluster, **{**ANALYSED, "steps": "25:pause"})
+        cluster.metrics_provider.is_away = True
+        service_id = await start_rollout(cluster, **{**ANALYSED, "steps": "25:pause"})
         await cluster.settle(lambda: "connection refused" in rollout(cluster, service_id).reason)
         assert not show_rollout(cluster.cluster.env, service_id).IsHalted
 
-        cluster.measurements.values["errors"] = 0.0
-        cluster.measurements.is_away = False
+        cluster.metrics_provider.values["errors"] = 0.0
+        cluster.metrics_provider.is_away = False
 
         await cluster.settle(lambda: rollout(cluster, service_id).reason == "waits to be promoted")
 
@@ -290,22 +302,22 @@ async def test_gate_shows_that_its_checks_have_no_data_until_they_have() -> None
 async def test_comparison_with_old_tasks_is_skipped_once_they_have_no_traffic() -> None:
     check = {"check.errors": 'errors{task=~"$canary"} < baseline{task=~"$stable"}'}
     async with service_cluster() as cluster:
-        cluster.measurements.values |= {"errors": 1.0, "baseline": 2.0}
-        service_id = await begun(cluster, **(ANALYSED | check | {"bake": "20s"}))
-        await until(cluster, service_id, R.BAKING)
+        cluster.metrics_provider.values |= {"errors": 1.0, "baseline": 2.0}
+        service_id = await start_rollout(cluster, **(ANALYSED | check | {"bake": "20s"}))
+        await wait_for_state(cluster, service_id, R.BAKING)
 
-        cluster.measurements.values["baseline"] = 0.0
+        cluster.metrics_provider.values["baseline"] = 0.0
 
-        await until(cluster, service_id, R.COMPLETED)
+        await wait_for_state(cluster, service_id, R.COMPLETED)
 
 
 async def test_webhook_gets_the_name_and_image_and_its_status_is_shown() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.is_approving = False
-        service_id = await begun(cluster, **GATED, webhook="http://hook")
-        await until(cluster, service_id, R.ABORTED)
+        cluster.metrics_provider.is_approving = False
+        service_id = await start_rollout(cluster, **GATED, webhook="http://hook")
+        await wait_for_state(cluster, service_id, R.ABORTED)
 
-        payload = cluster.measurements.payloads[0]
+        payload = cluster.metrics_provider.payloads[0]
         assert (payload["Name"], payload["Image"]) == ("web", "new")
         assert rollout(cluster, service_id).reason == "the webhook refused: status 403"
 
@@ -315,9 +327,9 @@ async def test_control_characters_of_a_server_do_not_reach_the_status() -> None:
         return "one\n\x1b[2Jtwo" + "x" * 10_000
 
     async with service_cluster() as cluster:
-        cluster.measurements.call_webhook = refuse
-        service_id = await begun(cluster, **GATED, webhook="http://hook")
-        await until(cluster, service_id, R.ABORTED)
+        cluster.metrics_provider.call_webhook = refuse
+        service_id = await start_rollout(cluster, **GATED, webhook="http://hook")
+        await wait_for_state(cluster, service_id, R.ABORTED)
 
         message = show_rollout(cluster.cluster.env, service_id).Message
         assert message.isprintable()
@@ -327,8 +339,8 @@ async def test_control_characters_of_a_server_do_not_reach_the_status() -> None:
 async def test_error_in_an_analysis_pauses_its_rollout_with_a_reason() -> None:
     async with service_cluster() as cluster:
         # The fake raises ValueError for a query that it has no value for.
-        service_id = await begun(cluster, **{**ANALYSED, "steps": "25:1s"})
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **{**ANALYSED, "steps": "25:1s"})
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         assert "internal error: ValueError" in rollout(cluster, service_id).reason
 
@@ -336,16 +348,16 @@ async def test_error_in_an_analysis_pauses_its_rollout_with_a_reason() -> None:
 async def test_damaged_rollout_does_not_stop_the_others() -> None:
     labels = {**ANALYSED, "steps": "25:2s", "bake": "1s"}
     async with service_cluster() as cluster:
-        cluster.measurements.values["errors"] = 0.0
-        damaged_id = await begun(cluster, **{**ANALYSED, "steps": "25:1h"})
-        await until(cluster, damaged_id, R.HOLDING)
-        service_id = await cluster.create(replace(rolled("old", **labels), Name="other"))
+        cluster.metrics_provider.values["errors"] = 0.0
+        damaged_id = await start_rollout(cluster, **{**ANALYSED, "steps": "25:1h"})
+        await wait_for_state(cluster, damaged_id, R.HOLDING)
+        service_id = await cluster.create(replace(rollout_spec("old", **labels), Name="other"))
 
         def damage(tx: Transaction) -> None:
             tx.rollouts.update(replace(tx.rollouts.need(damaged_id), step=7))
 
         # The orchestrator plans a service again only when it changes.
         await cluster.store.update(damage)
-        await cluster.change(service_id, replace(rolled("new", **labels), Name="other"))
+        await cluster.change(service_id, replace(rollout_spec("new", **labels), Name="other"))
 
-        await until(cluster, service_id, R.COMPLETED)
+        await wait_for_state(cluster, service_id, R.COMPLETED)

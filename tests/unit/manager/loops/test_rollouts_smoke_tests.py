@@ -14,8 +14,8 @@ from manager.core.rollout.reasons import GATE
 from manager.core.rollout.smoke import SmokeTestIncomplete
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import spec
-from tests.unit.manager.loops.test_rollouts import begun, images, rollout
-from tests.unit.manager.loops.test_rollouts_faults import fail_new, say, until
+from tests.unit.manager.loops.test_rollouts import images, rollout, start_rollout
+from tests.unit.manager.loops.test_rollouts_faults import fail_new, send_command, wait_for_state
 
 LABELS = {"strategy": "blue-green", "steps": "100", "bake": "1s", "smoke": "smoke"}
 
@@ -23,12 +23,12 @@ LABELS = {"strategy": "blue-green", "steps": "100", "bake": "1s", "smoke": "smok
 async def rolled_out(cluster: ServiceCluster, ends: TaskState) -> str:
     """Have a job whose tasks end so, and begin a rollout that it tests."""
     for agent in cluster.agents.values():
-        agent.becomes = lambda task: (
+        agent.outcome = lambda task: (
             ends if task.Spec.ContainerSpec.Image == "test" else TaskState.RUNNING
         )
     job = spec(ServiceMode(ReplicatedJob=ReplicatedJob()), image="test")
     job_id = await cluster.create(replace(job, Name="smoke"))
-    service_id = await begun(cluster, **LABELS)
+    service_id = await start_rollout(cluster, **LABELS)
     await cluster.settle(lambda: rollout(cluster, service_id).is_over)
     assert cluster.service(job_id).job.iteration == 1
     return service_id
@@ -53,7 +53,7 @@ async def test_a_test_that_fails_ends_the_rollout_before_any_traffic() -> None:
 
 async def test_without_its_test_nothing_is_promoted() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **{**LABELS, "smoke": "nobody"})
+        service_id = await start_rollout(cluster, **{**LABELS, "smoke": "nobody"})
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
         assert "there is no job nobody" in rollout(cluster, service_id).reason
@@ -63,7 +63,7 @@ async def begin_slow_test(cluster: ServiceCluster, **labels: str) -> tuple[str, 
     """Begin a gated rollout whose smoke test runs until it is ended; return service and job."""
     job = spec(ServiceMode(ReplicatedJob=ReplicatedJob()), image="test")
     job_id = await cluster.create(replace(job, Name="smoke"))
-    return await begun(cluster, **{**LABELS, "steps": "0:pause,100", **labels}), job_id
+    return await start_rollout(cluster, **{**LABELS, "steps": "0:pause,100", **labels}), job_id
 
 
 async def end_test(cluster: ServiceCluster, job_id: str, state: TaskState) -> None:
@@ -73,7 +73,7 @@ async def end_test(cluster: ServiceCluster, job_id: str, state: TaskState) -> No
 
     await cluster.settle(lambda: bool(find_run()))
     (task,) = find_run()
-    await cluster.agents[task.node_id].say(task.id, state)
+    await cluster.agents[task.node_id].report(task.id, state)
 
 
 @pytest.mark.parametrize("on_fail", ["abort", "pause"])
@@ -85,37 +85,37 @@ async def test_promotion_is_refused_until_the_test_has_completed(verb: Verb, on_
 
         assert rollout(cluster, service_id).reason == "waits for the smoke test"
         with pytest.raises(SmokeTestIncomplete, match="wait for it"):
-            await say(cluster, service_id, verb)
+            await send_command(cluster, service_id, verb)
         await end_test(cluster, job_id, TaskState.COMPLETE)
         await cluster.settle(lambda: rollout(cluster, service_id).reason == GATE)
-        await say(cluster, service_id, verb)
+        await send_command(cluster, service_id, verb)
 
-        await until(cluster, service_id, RolloutState.COMPLETED)
+        await wait_for_state(cluster, service_id, RolloutState.COMPLETED)
 
 
 async def test_promotion_is_refused_after_the_test_has_failed() -> None:
     async with service_cluster() as cluster:
         service_id, job_id = await begin_slow_test(cluster, on_fail="pause")
         await end_test(cluster, job_id, TaskState.FAILED)
-        await until(cluster, service_id, RolloutState.PAUSED)
+        await wait_for_state(cluster, service_id, RolloutState.PAUSED)
 
         with pytest.raises(SmokeTestIncomplete, match="resume"):
-            await say(cluster, service_id, Verb.PROMOTE)
+            await send_command(cluster, service_id, Verb.PROMOTE)
 
 
 async def test_pause_before_the_test_does_not_skip_it() -> None:
     async with service_cluster() as cluster:
         fail_new(cluster, TaskState.STARTING)
         service_id, _ = await begin_slow_test(cluster)
-        await say(cluster, service_id, Verb.PAUSE)
+        await send_command(cluster, service_id, Verb.PAUSE)
 
         with pytest.raises(SmokeTestIncomplete, match="resume"):
-            await say(cluster, service_id, Verb.PROMOTE)
+            await send_command(cluster, service_id, Verb.PROMOTE)
 
 
 async def test_test_that_hangs_fails_at_the_deadline() -> None:
     async with service_cluster() as cluster:
         service_id, _ = await begin_slow_test(cluster, deadline="20s")
-        await until(cluster, service_id, RolloutState.ABORTED)
+        await wait_for_state(cluster, service_id, RolloutState.ABORTED)
 
         assert rollout(cluster, service_id).reason == "the smoke test did not complete in time"

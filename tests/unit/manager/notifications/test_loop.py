@@ -18,9 +18,9 @@ from manager.notifications.core.queue import MAX_QUEUED
 from manager.notifications.sender import MAX_ATTEMPTS
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.test_secret_labels import add_secret
-from tests.unit.manager.gateway.test_record_results import at_gate
-from tests.unit.manager.loops.test_rollouts import begun, images, rolled, rollout
-from tests.unit.manager.loops.test_rollouts_faults import say, until
+from tests.unit.manager.gateway.test_record_results import advance_to_gate
+from tests.unit.manager.loops.test_rollouts import images, rollout, rollout_spec, start_rollout
+from tests.unit.manager.loops.test_rollouts_faults import send_command, wait_for_state
 
 R = RolloutState
 RECEIVER = "http://receiver"
@@ -29,7 +29,9 @@ GATED = {"strategy": "canary", "steps": "25:pause,100", "bake": "1s"}
 
 
 def received(cluster: ServiceCluster, *fields: str) -> list[tuple]:
-    return [tuple(body[key] for key in fields) for _, body in cluster.measurements.notifications]
+    return [
+        tuple(body[key] for key in fields) for _, body in cluster.metrics_provider.notifications
+    ]
 
 
 async def drain(cluster: ServiceCluster, service_id: str) -> None:
@@ -48,10 +50,10 @@ async def label_swarm(cluster: ServiceCluster, **labels: str) -> None:
 
 async def test_each_state_and_step_is_sent_in_order() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED, notify=RECEIVER)
-        await until(cluster, service_id, R.PAUSED)
-        await say(cluster, service_id, Verb.PROMOTE)
-        await until(cluster, service_id, R.COMPLETED)
+        service_id = await start_rollout(cluster, **GATED, notify=RECEIVER)
+        await wait_for_state(cluster, service_id, R.PAUSED)
+        await send_command(cluster, service_id, Verb.PROMOTE)
+        await wait_for_state(cluster, service_id, R.COMPLETED)
         await drain(cluster, service_id)
 
         assert received(cluster, "State", "Step", "Share", "Reason") == [
@@ -69,12 +71,12 @@ async def test_each_state_and_step_is_sent_in_order() -> None:
 @pytest.mark.parametrize("form", ["json", "slack"])
 async def test_end_of_a_rollout_has_its_final_numbers(form: str) -> None:
     async with service_cluster() as cluster:
-        service_id = await at_gate(cluster, notify=RECEIVER, **{"notify.format": form})
+        service_id = await advance_to_gate(cluster, notify=RECEIVER, **{"notify.format": form})
 
-        await say(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, Verb.ABORT)
         await cluster.settle(lambda: not rollout(cluster, service_id).notifications)
 
-        _, body = cluster.measurements.notifications[-1]
+        _, body = cluster.metrics_provider.notifications[-1]
         stable, canary = show_rollout(cluster.cluster.env, service_id).Sides
         if form == "json":
             assert body["Sides"] == to_builtins([stable, canary])
@@ -84,13 +86,13 @@ async def test_end_of_a_rollout_has_its_final_numbers(form: str) -> None:
 
 async def test_new_leader_repeats_nothing_and_sends_the_end_of_a_replaced_rollout() -> None:
     async with service_cluster() as cluster:
-        service_id = await begun(cluster, **GATED, notify=RECEIVER)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED, notify=RECEIVER)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         await drain(cluster, service_id)
 
         await cluster.depose()
-        await cluster.change(service_id, rolled("newer", **GATED, notify=RECEIVER))
-        await say(cluster, service_id, Verb.ABORT)
+        await cluster.change(service_id, rollout_spec("newer", **GATED, notify=RECEIVER))
+        await send_command(cluster, service_id, Verb.ABORT)
         cluster.lead()
         await drain(cluster, service_id)
 
@@ -113,9 +115,9 @@ async def test_new_leader_repeats_nothing_and_sends_the_end_of_a_replaced_rollou
 )
 async def test_retries_are_bounded_and_a_loss_is_shown(errors: list, is_lost: bool) -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.notify_errors = [*errors]
-        service_id = await begun(cluster, **GATED, notify=RECEIVER)
-        await until(cluster, service_id, R.PAUSED)
+        cluster.metrics_provider.notify_errors = [*errors]
+        service_id = await start_rollout(cluster, **GATED, notify=RECEIVER)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         await drain(cluster, service_id)
 
         assert received(cluster, "State") == [("starting",), ("paused",)][is_lost:]
@@ -126,18 +128,20 @@ async def test_retries_are_bounded_and_a_loss_is_shown(errors: list, is_lost: bo
 
 async def test_hanging_receiver_delays_nothing_and_its_queue_keeps_the_ends() -> None:
     async with service_cluster() as cluster:
-        cluster.measurements.hanging.add("http://hanging")
-        service_id = await begun(cluster, **GATED, notify="http://hanging")
+        cluster.metrics_provider.hanging.add("http://hanging")
+        service_id = await start_rollout(cluster, **GATED, notify="http://hanging")
         for _ in range(MAX_QUEUED // 2 + 2):
-            await say(cluster, service_id, Verb.ABORT)
+            await send_command(cluster, service_id, Verb.ABORT)
             await retry_rollout(cluster.cluster.env, service_id, "")
 
-        other = replace(rolled("old", **GATED, notify=RECEIVER), Name="other")
+        other = replace(rollout_spec("old", **GATED, notify=RECEIVER), Name="other")
         other_id = await cluster.create(other)
         await cluster.settle(lambda: images(cluster, other_id) == {"old": 4})
-        await cluster.change(other_id, replace(other, TaskTemplate=rolled("new").TaskTemplate))
+        await cluster.change(
+            other_id, replace(other, TaskTemplate=rollout_spec("new").TaskTemplate)
+        )
         await cluster.settle(lambda: ("other", "paused") in received(cluster, "Name", "State"))
-        await until(cluster, service_id, R.PAUSED)
+        await wait_for_state(cluster, service_id, R.PAUSED)
 
         queue = rollout(cluster, service_id).notifications
         assert (len(queue), sum(queued.state is R.ABORTED for queued in queue)) == (MAX_QUEUED, 12)
@@ -148,12 +152,12 @@ async def test_swarm_sends_to_slack_by_a_secret() -> None:
     async with service_cluster() as cluster:
         await add_secret(cluster.cluster, "slack", f"{SLACK}\n".encode())
         await label_swarm(cluster, **{"notify.secret": "slack"})
-        service_id = await cluster.create(rolled("old", **GATED))
-        await cluster.change(service_id, rolled("new", **GATED))
-        await cluster.settle(lambda: bool(cluster.measurements.notifications))
+        service_id = await cluster.create(rollout_spec("old", **GATED))
+        await cluster.change(service_id, rollout_spec("new", **GATED))
+        await cluster.settle(lambda: bool(cluster.metrics_provider.notifications))
 
         text = "web: rollout of new (revision 2) is starting at step 1/2"
-        assert cluster.measurements.notifications[0] == (
+        assert cluster.metrics_provider.notifications[0] == (
             SLACK,
             {"text": f"{text}, with 0 % of traffic", "mrkdwn": False},
         )
@@ -171,11 +175,11 @@ async def test_service_with_its_own_label_uses_none_of_the_swarms(
         await add_secret(cluster.cluster, "token", b"s3cret")
         await label_swarm(cluster, notify="http://central", **{"notify.secret": "token"})
 
-        service_id = await begun(cluster, **GATED, notify=address)
-        await until(cluster, service_id, R.PAUSED)
+        service_id = await start_rollout(cluster, **GATED, notify=address)
+        await wait_for_state(cluster, service_id, R.PAUSED)
         await drain(cluster, service_id)
 
-        sent = cluster.measurements.credentials
+        sent = cluster.metrics_provider.credentials
         assert {receiver: sent[receiver].headers for receiver in sent} == expected
 
 
@@ -197,7 +201,7 @@ async def test_invalid_labels_are_refused_on_services_and_the_swarm(
         await add_secret(cluster.cluster, "token", b"s3cret")
         await add_secret(cluster.cluster, "slack", SLACK.encode())
 
-        for change in (cluster.create(rolled("a", **labels)), label_swarm(cluster, **labels)):
+        for change in (cluster.create(rollout_spec("a", **labels)), label_swarm(cluster, **labels)):
             with pytest.raises(InvalidSpec, match=expected) as refusal:
                 await change
             assert "s3cret" not in refusal.value.message

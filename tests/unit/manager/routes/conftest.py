@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 
 from tests.fakes.small_cluster import small_cluster
-from tests.unit.manager.routes.harness import Bed
+from tests.unit.manager.routes.harness import ApiHarness
 
 
 @pytest_asyncio.fixture
-async def bed() -> AsyncIterator[Bed]:
+async def bed() -> AsyncIterator[ApiHarness]:
     """Lend a bed."""
     async with small_cluster(workers=2) as cluster:
-        yield Bed(cluster)
+        yield ApiHarness(cluster)

@@ -20,7 +20,7 @@ WEB = {
 DATA = base64.b64encode(b"hush").decode()
 
 
-class Bed:
+class ApiHarness:
     """A cluster of one manager and two workers, and its application."""
 
     def __init__(self, cluster: SmallCluster) -> None:

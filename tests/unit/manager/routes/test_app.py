@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from tests.api.swagger import Reference
-from tests.unit.manager.routes.harness import DATA, WEB, Bed
+from tests.unit.manager.routes.harness import DATA, WEB, ApiHarness
 
 _BESIDE = Path(__file__).parents[5] / "shared" / "docker-api" / "swagger.yaml"
 SWAGGER = Path(os.environ.get("SKEP_SWAGGER", _BESIDE))
@@ -32,7 +32,7 @@ def reference() -> Reference:
         "/tasks", "/tasks/{id}", "/secrets", "/secrets/{id}", "/configs", "/configs/{id}",
     ],
 )  # fmt: skip
-async def test_answers_have_the_references_shapes(bed: Bed, path: str) -> None:
+async def test_answers_have_the_references_shapes(bed: ApiHarness, path: str) -> None:
     service = await bed.make("services", WEB)
     ids = {
         "nodes": "m1",

@@ -11,11 +11,10 @@ from starlette.responses import Response
 from starlette.types import Message, Scope
 
 from api.http.bodies import Answer
-from manager.ports.leadership import Reply
-from manager.ports.leadership import Request as Forwarded
+from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.outcomes import NotDone, NotLeader
 from manager.routes import leader_proxy
-from manager.routes.app import ManagerApi
+from manager.routes.app import ManagerHttpApi
 from tests.api.served import serve
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
@@ -23,7 +22,9 @@ from tests.fakes.small_cluster import SmallCluster
 NO_LEADER = "The swarm does not have a leader."
 
 
-def _app(leadership: FakeLeadership, leader: FakeLeader, failures: list[Exception]) -> ManagerApi:
+def _app(
+    leadership: FakeLeadership, leader: FakeLeader, failures: list[Exception]
+) -> ManagerHttpApi:
     router = APIRouter()
 
     @router.get("/things")
@@ -41,7 +42,7 @@ def _app(leadership: FakeLeadership, leader: FakeLeader, failures: list[Exceptio
     async def live() -> Answer:
         return Answer("alive")
 
-    app = ManagerApi(leadership, leader, SmallCluster().store)
+    app = ManagerHttpApi(leadership, leader, SmallCluster().store)
     app.include_router(router)
     return app
 
@@ -101,8 +102,8 @@ async def test_leader_serves_a_write_itself(tmp_path: Path) -> None:
 
 
 async def test_follower_hands_a_write_on_as_it_came(tmp_path: Path) -> None:
-    async def answer(request: Forwarded) -> Reply:
-        return Reply(201, ((b"content-type", b"application/json"),), b'"from a"')
+    async def answer(request: ApiRequest) -> ApiResponse:
+        return ApiResponse(201, ((b"content-type", b"application/json"),), b'"from a"')
 
     served = Served(_led_by("a:1"), FakeLeader({"a:1": answer}))
 
@@ -116,10 +117,10 @@ async def test_follower_hands_a_write_on_as_it_came(tmp_path: Path) -> None:
 async def test_write_that_was_not_done_is_tried_with_the_next_leader(tmp_path: Path) -> None:
     served = Served(FakeLeadership(), FakeLeader())
 
-    async def answer(request: Forwarded) -> Reply:
-        return Reply(201, (), b'"from b"')
+    async def answer(request: ApiRequest) -> ApiResponse:
+        return ApiResponse(201, (), b'"from b"')
 
-    async def refuse(request: Forwarded) -> Reply:
+    async def refuse(request: ApiRequest) -> ApiResponse:
         served.leadership.move(is_leader=False, leader_address="b:1")
         raise NotLeader
 
@@ -152,7 +153,7 @@ async def test_leader_lost_in_the_middle_leaves_the_outcome_unknown(tmp_path: Pa
     """The change may be in the new leader's log: to try again could make it twice."""
     served = Served(_led_by("a:1"), FakeLeader())
 
-    async def vanish(request: Forwarded) -> Reply:
+    async def vanish(request: ApiRequest) -> ApiResponse:
         served.leadership.move(is_leader=False, leader_address="b:1")
         await asyncio.Event().wait()
         raise AssertionError
@@ -172,8 +173,8 @@ async def test_leader_lost_before_it_was_asked_means_that_nothing_was_done(
     """A dead leader's address takes no connection: the next leader can be asked safely."""
     served = Served(_led_by("dead:1"), FakeLeader())
 
-    async def answer(request: Forwarded) -> Reply:
-        return Reply(201, (), b'"from b"')
+    async def answer(request: ApiRequest) -> ApiResponse:
+        return ApiResponse(201, (), b'"from b"')
 
     served.leader.managers = {"b:1": answer}
     loop = asyncio.get_running_loop()
@@ -185,11 +186,11 @@ async def test_leader_lost_before_it_was_asked_means_that_nothing_was_done(
 async def test_answer_that_comes_with_the_change_of_leaders_counts(tmp_path: Path) -> None:
     served = Served(_led_by("a:1"), FakeLeader())
 
-    async def answer(request: Forwarded) -> Reply:
+    async def answer(request: ApiRequest) -> ApiResponse:
         served.leadership.move(is_leader=False, leader_address="b:1")
         await asyncio.sleep(0)
         await asyncio.sleep(0)
-        return Reply(201, (), b'"just in time"')
+        return ApiResponse(201, (), b'"just in time"')
 
     served.leader.managers = {"a:1": answer}
 
@@ -199,7 +200,7 @@ async def test_answer_that_comes_with_the_change_of_leaders_counts(tmp_path: Pat
 async def test_forwarded_request_goes_no_further() -> None:
     """Two managers that each think that the other leads must not pass it to and fro."""
     served = Served(_led_by("a:1"), FakeLeader())
-    forwarded = leader_proxy.Forwarded()
+    forwarded = leader_proxy.ForwardedState()
     sent: list[Message] = []
 
     async def receive() -> Message:

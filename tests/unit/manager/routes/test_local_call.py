@@ -6,15 +6,15 @@ import pytest
 from fastapi import APIRouter, Request
 
 from api.http.bodies import Answer, Empty
-from manager.ports.leadership import Request as Forwarded
+from manager.ports.leadership import ApiRequest
 from manager.ports.outcomes import NotLeader
-from manager.routes.app import ManagerApi
+from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded
 from tests.fakes.leadership import FakeLeader, FakeLeadership
 from tests.fakes.small_cluster import SmallCluster
 
 
-def _app(leadership: FakeLeadership) -> ManagerApi:
+def _app(leadership: FakeLeadership) -> ManagerHttpApi:
     router = APIRouter()
 
     @router.post("/echo")
@@ -26,13 +26,13 @@ def _app(leadership: FakeLeadership) -> ManagerApi:
     async def nothing() -> Empty:
         return Empty()
 
-    app = ManagerApi(leadership, FakeLeader(), SmallCluster().store)
+    app = ManagerHttpApi(leadership, FakeLeader(), SmallCluster().store)
     app.include_router(router)
     return app
 
 
-def _request(path: str) -> Forwarded:
-    return Forwarded("POST", path, b"a=1", ((b"x-from", b"b"),), b"text")
+def _request(path: str) -> ApiRequest:
+    return ApiRequest("POST", path, b"a=1", ((b"x-from", b"b"),), b"text")
 
 
 async def test_reply_is_that_of_the_route() -> None:

@@ -10,18 +10,18 @@ import msgspec
 import pytest
 
 from manager.cluster.env import ClusterEnv
-from manager.ports.leadership import Reply, Request
+from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.outcomes import NotLeader
 from manager.routes import rollouts
-from manager.routes.app import ManagerApi
+from manager.routes.app import ManagerHttpApi
 from manager.routes.local_call import serve_forwarded, serve_own
 from tests.fakes.leadership import FakeLeader, FakeLeadership, Serve
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
-from tests.unit.manager.gateway.test_record_results import at_gate
+from tests.unit.manager.gateway.test_record_results import advance_to_gate
 
 
-def app_of(env: ClusterEnv, leadership: FakeLeadership, leader: FakeLeader) -> ManagerApi:
-    app = ManagerApi(leadership, leader, env.store)
+def app_of(env: ClusterEnv, leadership: FakeLeadership, leader: FakeLeader) -> ManagerHttpApi:
+    app = ManagerHttpApi(leadership, leader, env.store)
     app.state.cluster_env = env
     app.include_router(rollouts.router)
     return app
@@ -31,17 +31,17 @@ async def ask_follower(cluster: ServiceCluster, leader: Serve | None, path: str)
     env = dataclasses.replace(cluster.cluster.env, rollout_monitor=lambda: None)
     leadership = FakeLeadership(is_leader=False, leader_address=None if leader is None else "a:1")
     app = app_of(env, leadership, FakeLeader({} if leader is None else {"a:1": leader}))
-    reply = await serve_own(app, Request("GET", path, b"", (), b""))
+    reply = await serve_own(app, ApiRequest("GET", path, b"", (), b""))
     return reply.status, msgspec.json.decode(reply.body)
 
 
-async def deposed(request: Request) -> Reply:
+async def deposed(request: ApiRequest) -> ApiResponse:
     raise NotLeader
 
 
 async def test_a_follower_answers_with_the_numbers_of_the_leader() -> None:
     async with service_cluster() as cluster:
-        await at_gate(cluster)
+        await advance_to_gate(cluster)
         leader = partial(
             serve_forwarded, app_of(cluster.cluster.env, FakeLeadership(), FakeLeader())
         )
@@ -58,7 +58,7 @@ async def test_without_the_leader_a_follower_answers_without_numbers(
     leader: Serve | None, is_stale: bool
 ) -> None:
     async with service_cluster() as cluster:
-        await at_gate(cluster)
+        await advance_to_gate(cluster)
 
         _, status = await ask_follower(cluster, leader, "/services/web/rollout")
 

@@ -6,11 +6,11 @@ import base64
 
 import pytest
 
-from tests.unit.manager.routes.harness import DATA, Bed
+from tests.unit.manager.routes.harness import DATA, ApiHarness
 
 
 @pytest.mark.parametrize("noun", ["secret", "config"])
-async def test_labels_alone_can_be_changed(bed: Bed, noun: str) -> None:
+async def test_labels_alone_can_be_changed(bed: ApiHarness, noun: str) -> None:
     await bed.make(f"{noun}s", {"Name": "n", "Data": DATA})
     shown = await bed.app.get(f"/{noun}s/n")
     target = f"/{noun}s/n/update?version={shown['Version']['Index']}"
@@ -24,14 +24,14 @@ async def test_labels_alone_can_be_changed(bed: Bed, noun: str) -> None:
     assert {"a": "b"} == (await bed.app.get(f"/{noun}s/n"))["Spec"]["Labels"]
 
 
-async def test_secret_is_never_given_back(bed: Bed) -> None:
+async def test_secret_is_never_given_back(bed: ApiHarness) -> None:
     await bed.make("secrets", {"Name": "n", "Data": DATA})
 
     assert "Data" not in (await bed.app.get("/secrets/n"))["Spec"]
     assert "Data" not in (await bed.app.get("/secrets"))[0]["Spec"]
 
 
-async def test_config_is_shown_with_what_it_holds(bed: Bed) -> None:
+async def test_config_is_shown_with_what_it_holds(bed: ApiHarness) -> None:
     await bed.make("configs", {"Name": "n", "Data": DATA})
 
     assert DATA == (await bed.app.get("/configs/n"))["Spec"]["Data"]
@@ -42,7 +42,7 @@ async def test_config_is_shown_with_what_it_holds(bed: Bed) -> None:
     [("secret", "Secrets", "Secret"), ("config", "Configs", "Config")],
 )
 async def test_what_services_use_cannot_be_removed(
-    bed: Bed, noun: str, field: str, prefix: str
+    bed: ApiHarness, noun: str, field: str, prefix: str
 ) -> None:
     object_id = await bed.make(f"{noun}s", {"Name": "n", "Data": DATA})
     file = {"Name": "f", "UID": "0", "GID": "0", "Mode": 292}
@@ -61,7 +61,7 @@ async def test_what_services_use_cannot_be_removed(
     assert 404 == (await bed.refusal("GET", f"/{noun}s/n"))[0]
 
 
-async def test_mistyped_label_is_refused_with_its_spelling(bed: Bed) -> None:
+async def test_mistyped_label_is_refused_with_its_spelling(bed: ApiHarness) -> None:
     secret = {"Name": "n", "Data": DATA, "Labels": {"skep.Rotate": "auto"}}
 
     refusal = await bed.refusal("POST", "/secrets/create", secret)

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from api.types.tasks import TaskState, TaskStatus
-from tests.unit.manager.routes.harness import DATA, WEB, Bed
+from tests.unit.manager.routes.harness import DATA, WEB, ApiHarness
 
 
-async def test_new_service_is_shown_as_docker_shows_it(bed: Bed) -> None:
+async def test_new_service_is_shown_as_docker_shows_it(bed: ApiHarness) -> None:
     """Source: a current Docker, the same request."""
     service_id = await bed.make("services", WEB)
 
@@ -31,7 +31,7 @@ async def test_new_service_is_shown_as_docker_shows_it(bed: Bed) -> None:
     assert "PreviousSpec" not in found
 
 
-async def test_defaults_are_inserted_where_they_are_asked_for(bed: Bed) -> None:
+async def test_defaults_are_inserted_where_they_are_asked_for(bed: ApiHarness) -> None:
     await bed.make("services", WEB)
 
     spec = (await bed.app.get("/services/web?insertDefaults=true"))["Spec"]
@@ -50,13 +50,13 @@ async def test_defaults_are_inserted_where_they_are_asked_for(bed: Bed) -> None:
     assert update == spec["UpdateConfig"] == spec["RollbackConfig"]
 
 
-async def test_service_without_a_name_is_given_one(bed: Bed) -> None:
+async def test_service_without_a_name_is_given_one(bed: ApiHarness) -> None:
     service_id = await bed.make("services", {**WEB, "Name": ""})
 
     assert (await bed.app.get(f"/services/{service_id}"))["Spec"]["Name"]
 
 
-async def test_second_service_of_a_name_is_refused(bed: Bed) -> None:
+async def test_second_service_of_a_name_is_refused(bed: ApiHarness) -> None:
     await bed.make("services", WEB)
 
     status, message = await bed.refusal("POST", "/services/create", {**WEB, "EndpointSpec": {}})
@@ -68,7 +68,7 @@ async def test_second_service_of_a_name_is_refused(bed: Bed) -> None:
     ("mode", "status"), [("ingress", 400), ("host", 400)], ids=["ingress", "host"]
 )
 async def test_port_that_another_service_publishes_is_refused(
-    bed: Bed, mode: str, status: int
+    bed: ApiHarness, mode: str, status: int
 ) -> None:
     await bed.make("services", WEB)
     ports = [{"TargetPort": 1, "PublishedPort": 8080, "PublishMode": mode}]
@@ -80,7 +80,7 @@ async def test_port_that_another_service_publishes_is_refused(
     assert "port '8080' is already in use by service 'web'" in refused[1]
 
 
-async def test_host_ports_may_meet_and_protocols_differ(bed: Bed) -> None:
+async def test_host_ports_may_meet_and_protocols_differ(bed: ApiHarness) -> None:
     """The scheduler keeps tasks with the same host port apart."""
     host = {"TargetPort": 1, "PublishedPort": 9, "PublishMode": "host"}
     udp = {"TargetPort": 1, "PublishedPort": 8080, "Protocol": "udp"}
@@ -91,7 +91,7 @@ async def test_host_ports_may_meet_and_protocols_differ(bed: Bed) -> None:
 
 
 @pytest.mark.parametrize("is_other", [False, True])
-async def test_missing_secrets_and_configs_are_named(bed: Bed, *, is_other: bool) -> None:
+async def test_missing_secrets_and_configs_are_named(bed: ApiHarness, *, is_other: bool) -> None:
     """So is one whose id is that of another: the user would find that in the file."""
     secret_id = await bed.make("secrets", {"Name": "s", "Data": DATA}) if is_other else "no"
     file = {"Name": "f", "UID": "0", "GID": "0", "Mode": 292}
@@ -107,7 +107,7 @@ async def test_missing_secrets_and_configs_are_named(bed: Bed, *, is_other: bool
     assert (400, True) == (status, "secret not found: hush" in message)
 
 
-async def test_unknown_network_is_refused_and_hosts_own_is_not(bed: Bed) -> None:
+async def test_unknown_network_is_refused_and_hosts_own_is_not(bed: ApiHarness) -> None:
     task = {**WEB["TaskTemplate"], "Networks": [{"Target": "nowhere"}]}  # type: ignore[dict-item]
     refused = await bed.refusal("POST", "/services/create", {"Name": "x", "TaskTemplate": task})
     assert (404, "network nowhere not found") == refused
@@ -116,7 +116,9 @@ async def test_unknown_network_is_refused_and_hosts_own_is_not(bed: Bed) -> None
     await bed.make("services", {"Name": "x", "TaskTemplate": task})
 
 
-async def test_update_keeps_the_spec_from_before_and_rollback_brings_it_back(bed: Bed) -> None:
+async def test_update_keeps_the_spec_from_before_and_rollback_brings_it_back(
+    bed: ApiHarness,
+) -> None:
     await bed.make("services", WEB)
     first = await bed.app.get("/services/web")
     spec = {**first["Spec"], "Labels": {"a": "b"}}
@@ -134,7 +136,7 @@ async def test_update_keeps_the_spec_from_before_and_rollback_brings_it_back(bed
     assert "rollback_started" == third["UpdateStatus"]["State"]
 
 
-async def test_spec_version_comes_back_with_the_spec(bed: Bed) -> None:
+async def test_spec_version_comes_back_with_the_spec(bed: ApiHarness) -> None:
     """So a rollback does not replace the tasks that still are what the old spec says."""
     service_id = await bed.make("services", WEB)
     for query in ("", "&rollback=previous"):
@@ -155,7 +157,7 @@ async def test_spec_version_comes_back_with_the_spec(bed: Bed) -> None:
     ],
 )
 async def test_what_a_service_cannot_change_is_refused(
-    bed: Bed, change: dict[str, Any], status: int, words: str
+    bed: ApiHarness, change: dict[str, Any], status: int, words: str
 ) -> None:
     await bed.make("services", WEB)
     shown = await bed.app.get("/services/web")
@@ -166,7 +168,7 @@ async def test_what_a_service_cannot_change_is_refused(
     assert (status, True) == (refused[0], words in refused[1])
 
 
-async def test_service_without_a_past_cannot_be_rolled_back(bed: Bed) -> None:
+async def test_service_without_a_past_cannot_be_rolled_back(bed: ApiHarness) -> None:
     await bed.make("services", WEB)
     shown = await bed.app.get("/services/web")
     target = f"/services/web/update?version={shown['Version']['Index']}&rollback=previous"
@@ -176,7 +178,7 @@ async def test_service_without_a_past_cannot_be_rolled_back(bed: Bed) -> None:
     assert (400, True) == (status, "does not have a previous spec" in message)
 
 
-async def test_removed_service_is_gone_at_once_while_its_tasks_end(bed: Bed) -> None:
+async def test_removed_service_is_gone_at_once_while_its_tasks_end(bed: ApiHarness) -> None:
     """`docker stack rm` and then `deploy` of the same stack must not meet."""
     service_id = await bed.make("services", WEB)
     await bed.make_task(service_id, 1)
@@ -190,7 +192,7 @@ async def test_removed_service_is_gone_at_once_while_its_tasks_end(bed: Bed) -> 
     assert bed.cluster.store.view().services.need(service_id).is_removed
 
 
-async def test_credentials_go_along_with_specs_and_are_never_shown(bed: Bed) -> None:
+async def test_credentials_go_along_with_specs_and_are_never_shown(bed: ApiHarness) -> None:
     """What `docker service update` without --with-registry-auth must not lose."""
     app = bed.app
     auth: list[str] = []
@@ -216,7 +218,7 @@ async def test_credentials_go_along_with_specs_and_are_never_shown(bed: Bed) -> 
     assert (400, "unsupported registryAuthFrom value") == refused
 
 
-async def test_status_counts_tasks(bed: Bed) -> None:
+async def test_status_counts_tasks(bed: ApiHarness) -> None:
     service_id = await bed.make("services", {**WEB, "Mode": {"Replicated": {"Replicas": 3}}})
     await bed.make_task(service_id, 1)
     await bed.make_task(service_id, 2, status=TaskStatus(State=TaskState.PREPARING))
@@ -237,7 +239,7 @@ async def test_status_counts_tasks(bed: Bed) -> None:
         ('{"runtime":["plugin"]}', []),
     ],
 )
-async def test_filters_choose_services(bed: Bed, filters: str, expected: list[str]) -> None:
+async def test_filters_choose_services(bed: ApiHarness, filters: str, expected: list[str]) -> None:
     await bed.make("services", WEB)
     plain = {"TaskTemplate": WEB["TaskTemplate"]}
     await bed.make("services", {**plain, "Name": "g", "Mode": {"Global": {}}, "Labels": {"a": "b"}})

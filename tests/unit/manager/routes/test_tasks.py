@@ -5,10 +5,10 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.types.tasks import TaskSpec, TaskState
-from tests.unit.manager.routes.harness import WEB, Bed
+from tests.unit.manager.routes.harness import WEB, ApiHarness
 
 
-async def test_filters_choose_tasks(bed: Bed) -> None:
+async def test_filters_choose_tasks(bed: ApiHarness) -> None:
     service_id = await bed.make("services", {**WEB, "Labels": {"a": "b"}})
     await bed.make_task(service_id, 1)
     await bed.make_task(service_id, 2, node_id="w2", desired_state=TaskState.SHUTDOWN)
@@ -28,7 +28,9 @@ async def test_filters_choose_tasks(bed: Bed) -> None:
     assert 404 == (await bed.refusal("GET", '/tasks?filters={"service":["none"]}'))[0]
 
 
-async def test_task_that_waits_for_a_node_that_is_down_shows_as_pending_and_why(bed: Bed) -> None:
+async def test_task_that_waits_for_a_node_that_is_down_shows_as_pending_and_why(
+    bed: ApiHarness,
+) -> None:
     """A dashboard that counts running tasks would call a dead database well."""
     await bed.make_task(await bed.make("services", WEB), 1)
 
@@ -42,7 +44,7 @@ async def test_task_that_waits_for_a_node_that_is_down_shows_as_pending_and_why(
     )  # fmt: skip
 
 
-async def test_task_is_found_by_the_name_that_its_container_has(bed: Bed) -> None:
+async def test_task_is_found_by_the_name_that_its_container_has(bed: ApiHarness) -> None:
     """Source: docker service logs, which asks for a task by what `docker ps` shows."""
     await bed.make_task(await bed.make("services", WEB), 1)
 
@@ -50,7 +52,7 @@ async def test_task_is_found_by_the_name_that_its_container_has(bed: Bed) -> Non
     assert 404 == (await bed.refusal("GET", "/tasks/web.2.task1"))[0]
 
 
-async def test_tasks_of_an_older_spec_are_not_up_to_date(bed: Bed) -> None:
+async def test_tasks_of_an_older_spec_are_not_up_to_date(bed: ApiHarness) -> None:
     """The docker command asks for this filter while it shows the progress of an update."""
     service_id = await bed.make("services", WEB)
     await bed.make_task(service_id, 1)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.manager.routes.harness import Bed
+from tests.unit.manager.routes.harness import ApiHarness
 
 
 @pytest.mark.parametrize(
@@ -13,7 +13,7 @@ from tests.unit.manager.routes.harness import Bed
 )
 @pytest.mark.parametrize("version", ["", "?version=", "?version=-1", "?version=x"])
 async def test_update_without_a_version_is_refused(
-    bed: Bed, target: str, noun: str, version: str
+    bed: ApiHarness, target: str, noun: str, version: str
 ) -> None:
     status, message = await bed.refusal("POST", f"{target}{version}", {})
 

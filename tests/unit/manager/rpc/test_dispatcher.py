@@ -17,7 +17,7 @@ from manager.core.dispatcher.session_info import Peer
 from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.ports.outcomes import NotLeader
 from manager.rpc import auth
-from manager.rpc.dispatcher import Dispatcher
+from manager.rpc.dispatcher import DispatcherService
 from pki.certificates import Identity, Role
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
@@ -50,9 +50,9 @@ def context(peer: str = "ipv4:10.9.8.7:4711") -> Any:
     return _Context(peer)
 
 
-def _serving(cluster: SmallCluster) -> tuple[Dispatcher, AgentSessions]:
+def _serving(cluster: SmallCluster) -> tuple[DispatcherService, AgentSessions]:
     sessions = AgentSessions("m1", cluster.store, FakeClock())
-    return Dispatcher(lambda: sessions, lambda: None, lambda: None), sessions
+    return DispatcherService(lambda: sessions, lambda: None, lambda: None), sessions
 
 
 def _call_as(node_id: str) -> None:
@@ -64,7 +64,9 @@ async def _first(stream: AsyncIterator[SessionMessage]) -> SessionMessage:
         return await anext(stream)
 
 
-def _session(dispatcher: Dispatcher, call: Any, **request: Any) -> AsyncIterator[SessionMessage]:
+def _session(
+    dispatcher: DispatcherService, call: Any, **request: Any
+) -> AsyncIterator[SessionMessage]:
     return dispatcher.Session(SessionRequest(**{"description": DESCRIPTION, **request}), call)
 
 
@@ -148,7 +150,7 @@ async def test_heartbeats_bring_counts_of_connections_and_take_services_to_count
 
 async def test_other_managers_send_agents_to_the_leader() -> None:
     leader = Peer("m7", "10.0.0.7:2377", 4)
-    dispatcher = Dispatcher(lambda: None, lambda: None, lambda: leader)
+    dispatcher = DispatcherService(lambda: None, lambda: None, lambda: leader)
 
     message = await _first(_session(dispatcher, context()))
 
@@ -160,7 +162,7 @@ async def test_other_managers_send_agents_to_the_leader() -> None:
 
 
 async def test_without_a_leader_agents_are_told_so() -> None:
-    dispatcher = Dispatcher(lambda: None, lambda: None, lambda: None)
+    dispatcher = DispatcherService(lambda: None, lambda: None, lambda: None)
 
     with pytest.raises(NoLeader):
         await _first(_session(dispatcher, context()))

@@ -3,8 +3,8 @@
 import msgspec
 
 from api.types.nodes import ManagerStatus, Node, Reachability
-from manager.ports.leadership import Reply
-from manager.standalone.replacement import Replacement
+from manager.ports.leadership import ApiResponse
+from manager.standalone.replacement import PredecessorRemover
 from tests.fakes.clock import FakeClock
 
 ADDRESS = "manager-0:2377"
@@ -21,9 +21,9 @@ async def step(**managers):
     async def ask(request):
         if request.method != "GET":
             writes.append(request.path)
-        return Reply(200, (), msgspec.json.encode(nodes))
+        return ApiResponse(200, (), msgspec.json.encode(nodes))
 
-    return await Replacement("new", ADDRESS, "manager-0", ask, FakeClock()).step(), writes
+    return await PredecessorRemover("new", ADDRESS, "manager-0", ask, FakeClock()).step(), writes
 
 
 async def test_a_predecessor_that_still_counts_as_reachable_is_waited_for():

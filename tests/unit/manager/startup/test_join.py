@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Sequence
 
 from api.errors import Unavailable
-from manager.consensus.roster import Seat
+from manager.consensus.roster import MemberAddress
 from manager.core.member import Member
 from manager.startup.join import join_cluster
 from tests.fakes.clock import FakeClock
 from tests.fakes.membership import member
 from tests.fakes.small_cluster import until
 
-SEAT = Seat("new", "10.0.0.9:2377")
+SEAT = MemberAddress("new", "10.0.0.9:2377")
 
 
 class Cluster:

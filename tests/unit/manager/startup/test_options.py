@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from api.errors import InvalidArgument
-from manager.startup.options import InitOrders, parse, read_orders
+from manager.startup.options import InitConfig, parse, parse_init_config
 
 _COMMON = ("--state-dir", "/s", "--socket", "/m.sock", "--listen", "0.0.0.0:2377")
 
@@ -61,7 +61,7 @@ def test_address_of_version_six_stands_in_brackets() -> None:
 
 
 def test_orders_are_the_init_request_and_the_node() -> None:
-    orders = read_orders(
+    orders = parse_init_config(
         b'{"Request": {"AutoLockManagers": true}, "Description": {"Hostname": "h"}}'
     )
 
@@ -69,9 +69,9 @@ def test_orders_are_the_init_request_and_the_node() -> None:
 
 
 def test_no_orders_are_the_defaults() -> None:
-    assert InitOrders() == read_orders(b"\n")
+    assert InitConfig() == parse_init_config(b"\n")
 
 
 def test_orders_of_a_wrong_kind_are_refused() -> None:
     with pytest.raises(InvalidArgument, match="invalid orders for an init"):
-        read_orders(b'{"Request": 7}')
+        parse_init_config(b'{"Request": 7}')

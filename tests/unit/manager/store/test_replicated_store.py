@@ -19,7 +19,7 @@ from manager.core.store.tables import SERVICES
 from manager.core.store.transaction import Transaction
 from manager.core.store.watch import Match
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
-from manager.store.replicated_store import Store
+from manager.store.replicated_store import ReplicatedStore
 from tests.fakes.proposer import FakeProposer
 from tests.unit.manager.core.store.builders import NOW_NS, entry, service
 
@@ -28,7 +28,7 @@ class Manager:
     """A store with its log, and the task that commits."""
 
     def __init__(self, limits: EntryLimits | None = None) -> None:
-        self.store = Store(lambda: NOW_NS, limits)
+        self.store = ReplicatedStore(lambda: NOW_NS, limits)
         self.log = FakeProposer(self.store.apply)
         self.running = asyncio.create_task(self.store.run(self.log))
 
@@ -276,7 +276,7 @@ async def test_an_update_does_not_wait_for_a_large_batch() -> None:
 async def test_time_is_not_before_that_of_what_another_leader_committed(manager: Manager) -> None:
     """Its clock was ahead of ours: we would wait for moments that are over."""
     await manager.store.update(create("a"))
-    behind = Store(lambda: NOW_NS - 300 * 10**9)
+    behind = ReplicatedStore(lambda: NOW_NS - 300 * 10**9)
 
     for index, data in manager.log.entries:
         behind.apply(index, data)
@@ -307,7 +307,7 @@ async def test_a_restored_store_goes_on_from_the_dump(manager: Manager) -> None:
     other = Manager()
     changes = other.store.watch(Match(SERVICES))
 
-    other.store.load(manager.store.dump())(manager.log.index)
+    other.store.load(manager.store.snapshot())(manager.log.index)
     other.log.index = manager.log.index
     await other.store.update(rename("a", "b"))
     await other.stop()
@@ -320,7 +320,7 @@ async def test_a_restored_store_goes_on_from_the_dump(manager: Manager) -> None:
 
 async def test_a_dump_is_of_the_moment_that_it_was_asked_for(manager: Manager) -> None:
     await manager.store.update(create("a"))
-    pieces = manager.store.dump()
+    pieces = manager.store.snapshot()
     await manager.store.update(create("b"))
 
     other = Manager()
@@ -334,6 +334,6 @@ async def test_a_damaged_dump_leaves_the_state_as_it_was(manager: Manager) -> No
     await manager.store.update(create("a"))
 
     with pytest.raises(UnreadableState):
-        manager.store.load(list(manager.store.dump())[:-1])(1)
+        manager.store.load(list(manager.store.snapshot())[:-1])(1)
 
     assert ["a"] == manager.names()

@@ -11,7 +11,7 @@ from tests.unit.manager.core.orchestrator.world import GLOBAL_JOB, spec
 
 async def test_global_job_does_not_count_completed_tasks_as_desired() -> None:
     async with service_cluster(workers=2) as cluster:
-        cluster.agents["w1"].becomes = lambda _: TaskState.COMPLETE
+        cluster.agents["w1"].outcome = lambda _: TaskState.COMPLETE
         service_id = await cluster.create(spec(GLOBAL_JOB))
         states = {TaskState.RUNNING, TaskState.COMPLETE}
         await cluster.settle(lambda: {t.status.State for t in cluster.tasks(service_id)} == states)

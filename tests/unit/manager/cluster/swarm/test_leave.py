@@ -16,14 +16,14 @@ from api.swarm_errors import (
 from manager.cluster.swarm import leave as leaving
 from manager.cluster.swarm.leave import leave
 from manager.loops.roles import RoleLoop
-from manager.ports.leadership import Reply, Request
+from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.routes.local_call import serve_own
 from tests.fakes.manager_app import ManagerApp
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 
-async def _nobody(request: Request) -> Reply:
-    return Reply(503, (), b'{"message": "no leader"}')
+async def _nobody(request: ApiRequest) -> ApiResponse:
+    return ApiResponse(503, (), b'{"message": "no leader"}')
 
 
 @pytest.mark.parametrize(
@@ -53,13 +53,15 @@ async def test_refusal_says_what_is_at_stake(
 
 async def test_manager_that_knows_nothing_of_the_others_says_so() -> None:
     async with small_cluster(managers=3) as cluster:
-        cluster.members.members = list(cluster.members.known())
+        cluster.members.members = list(cluster.members.list_local())
 
         with pytest.raises(CutOffManagerLeaves):
             await leave(cluster.env, _nobody, force=False)
 
 
-async def _ask_and_reconcile(cluster: SmallCluster, app: ManagerApp, request: Request) -> Reply:
+async def _ask_and_reconcile(
+    cluster: SmallCluster, app: ManagerApp, request: ApiRequest
+) -> ApiResponse:
     reply = await serve_own(app.app, request)
     await RoleLoop("m2", cluster.store, cluster.members).reconcile()
     return reply
@@ -87,7 +89,7 @@ async def test_forced_leave_of_the_last_manager_asks_nobody_twice() -> None:
 async def test_forced_leave_does_not_wait_for_those_who_do_not_answer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(leaving, "FAREWELL_S", 0.1)
+    monkeypatch.setattr(leaving, "DEMOTION_TIMEOUT_S", 0.1)
     async with small_cluster(managers=3) as cluster:
         app = ManagerApp(cluster)
 

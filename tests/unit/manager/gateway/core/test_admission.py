@@ -11,7 +11,7 @@ from manager.cluster.services.update import roll_back_service, update_service
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
-from tests.unit.manager.loops.test_overlays import bed, on_net
+from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
 
 
 def web(name, host="", published=0, **labels):
@@ -106,7 +106,7 @@ async def test_rolling_update_that_changes_the_http_port_warns():
 
 async def test_canary_cannot_move_a_host_name_to_a_network_that_the_old_tasks_lack():
     labels = {"skep.http.port": "80", "skep.http.host": "a.test", "skep.rollout.strategy": "canary"}
-    async with bed() as it:
+    async with overlay_harness() as it:
         await it.cluster.store.update(lambda tx: add_network(tx, ingress_network()))
         service_id = await it.cluster.create(replace(spec(replicas(1)), Labels=labels))
 

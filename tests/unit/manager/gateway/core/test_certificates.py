@@ -15,16 +15,16 @@ from manager.cluster.services.remove import remove_service
 from manager.core.store.tables import SECRETS
 from manager.core.store.watch import Match
 from manager.gateway.core.certificates import affected_services
-from manager.rpc.overlay import messages
+from manager.rpc.overlay import split_update
 from pki.channels import MESSAGE_LIMIT_BYTES
 from tests.fakes.acme import https_spec
 from tests.fakes.web_certificates import make_certificate
-from tests.unit.manager.loops.test_overlays import bed, on_net
+from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
 
 
 async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
     first, second, other = (make_certificate(name).pem for name in ("a.test", "a.test", "b.test"))
-    async with bed() as it:
+    async with overlay_harness() as it:
         env, ids = it.cluster.cluster.env, {}
         for name, data in (("one", first), ("two", other)):
             await create_contents(env, SECRET, SecretSpec(Name=name, Data=data))
@@ -60,7 +60,7 @@ async def test_many_certificates_travel_in_small_messages_and_arrive_as_one_upda
     change = NetworkUpdate(network_id="net", services=services)
     update = OverlayUpdate(networks=(change,), sequence=1)
 
-    sent = list(messages(update))
+    sent = list(split_update(update))
 
     assert max(message.ByteSize() for message in sent) < MESSAGE_LIMIT_BYTES
 

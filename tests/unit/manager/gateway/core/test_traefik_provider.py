@@ -9,8 +9,8 @@ from api.types.tasks import READY_PORT_LABEL
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.machine import Verb
 from tests.fakes.manager_app import ManagerApp
-from tests.unit.manager.loops.test_overlays import bed, on_net
-from tests.unit.manager.loops.test_rollouts_faults import say, until
+from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
+from tests.unit.manager.loops.test_rollouts_faults import send_command, wait_for_state
 
 ROUTER = "traefik.http.routers.shop."
 BALANCER = "traefik.http.services.shop.loadbalancer."
@@ -30,7 +30,7 @@ async def pause_rollout(it, steps, labels):
     spec = it.cluster.service(service_id).spec
     forced = replace(spec.TaskTemplate, ForceUpdate=1)
     await it.cluster.change(service_id, replace(spec, TaskTemplate=forced))
-    await until(it.cluster, service_id, RolloutState.PAUSED)
+    await wait_for_state(it.cluster, service_id, RolloutState.PAUSED)
     return service_id
 
 
@@ -44,13 +44,13 @@ async def listed_versions(it, user_agent):
 
 
 async def test_only_traefik_is_not_shown_the_side_without_traffic():
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await pause_rollout(it, "0:pause,100", {})
         assert await listed_versions(it, "Traefik 3.7.1") == [0, 0]
         assert await listed_versions(it, "Prometheus/2.53") == [0, 0, 1]
 
-        await say(it.cluster, service_id, Verb.PROMOTE)
-        await until(it.cluster, service_id, RolloutState.BAKING)
+        await send_command(it.cluster, service_id, Verb.PROMOTE)
+        await wait_for_state(it.cluster, service_id, RolloutState.BAKING)
 
         assert await listed_versions(it, "Traefik 2.11.2") == [1, 1]
         assert await listed_versions(it, "Docker-Client/28.2") == [0, 0, 1, 1]
@@ -58,7 +58,7 @@ async def test_only_traefik_is_not_shown_the_side_without_traffic():
 
 @pytest.mark.parametrize(("lbswarm", "expected"), [("false", "8080"), ("true", None)])
 async def test_task_waits_for_the_port_to_which_traefik_sends(lbswarm, expected):
-    async with bed() as it:
+    async with overlay_harness() as it:
         labels = {f"{BALANCER}server.port": "8080", "traefik.swarm.lbswarm": lbswarm}
         (task,) = it.cluster.running(await start(it, labels, replicas=1))
 
@@ -67,7 +67,7 @@ async def test_task_waits_for_the_port_to_which_traefik_sends(lbswarm, expected)
 
 @pytest.mark.parametrize("labels", [{}, ROUTED, {f"{BALANCER}server.port": "80\n"}])
 async def test_service_without_a_port_is_left_out(labels):
-    async with bed() as it:
+    async with overlay_harness() as it:
         await start(it, labels)
 
         assert await configuration(it) is None
@@ -78,7 +78,7 @@ async def test_service_has_its_tasks_and_the_valid_options():
         "server.Port": "8443", "server.scheme": "https", "serversTransport": "insecure",
         "sticky.cookie.secure": "true", "sticky.cookie.name": "a\x7f", "unknown": "x",
     }  # fmt: skip
-    async with bed() as it:
+    async with overlay_harness() as it:
         labels = PORT | {BALANCER + name: value for name, value in options.items()}
         (task,) = it.cluster.running(await start(it, labels, replicas=1))
         address = task.networks[0].addresses[0].partition("/")[0]
@@ -93,7 +93,7 @@ async def test_service_has_its_tasks_and_the_valid_options():
 
 async def test_each_of_several_ports_is_a_service():
     labels = {f"traefik.http.services.{name}.loadbalancer.server.port": "80" for name in "ab"}
-    async with bed() as it:
+    async with overlay_harness() as it:
         await start(it, labels, replicas=0)
 
         assert (await configuration(it))["services"].keys() == {"web.a", "web.b"}
@@ -104,7 +104,7 @@ async def test_each_of_several_ports_is_a_service():
     [("7:pause", {"web.stable": 93, "web.canary": 7}), ("0:pause", {"web.stable": 100})],
 )
 async def test_sides_with_traffic_are_weighted_by_the_share(steps, expected):
-    async with bed() as it:
+    async with overlay_harness() as it:
         await pause_rollout(it, steps, PORT)
 
         sides = (await configuration(it))["services"]["web"]["weighted"]["services"]
@@ -116,7 +116,7 @@ async def test_twin_router_keeps_the_guards_and_the_rank_of_the_original():
     options = {"entrypoints": "a, b", "middlewares": "login,limit@file", "tls.options": "mutual"}
     options |= {"tls": "true", "tls.certresolver": "acme", "tls.domains[0].main": "a"}
     labels = {**PORT, **ROUTED, "skep.rollout.header": 'X-Beta=a"b'}
-    async with bed() as it:
+    async with overlay_harness() as it:
         await pause_rollout(it, "0:pause", labels | {ROUTER + k: v for k, v in options.items()})
 
         assert (await configuration(it))["routers"] == {
@@ -134,7 +134,7 @@ async def test_twin_router_keeps_the_guards_and_the_rank_of_the_original():
 @pytest.mark.parametrize("option", [{"parentrefs": "login"}, {"middlewares": "log in"}])
 async def test_router_that_cannot_be_copied_whole_gets_no_twin(option):
     labels = {**PORT, **ROUTED, "skep.rollout.header": "X-Beta"}
-    async with bed() as it:
+    async with overlay_harness() as it:
         await pause_rollout(it, "0:pause", labels | {ROUTER + k: v for k, v in option.items()})
 
         assert "routers" not in await configuration(it)

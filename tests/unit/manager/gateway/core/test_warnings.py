@@ -13,7 +13,7 @@ from api.types.services import UpdateConfig
 from api.types.tasks import ContainerSpec
 from manager.core.objects.config import Config
 from manager.gateway.core.warnings import gateway_warnings
-from tests.unit.manager.loops.test_overlays import bed, on_net
+from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
 from tests.unit.manager.loops.test_rollouts_results import update
 
 CANARY = {"skep.rollout.strategy": "canary"}
@@ -74,12 +74,12 @@ def assert_phrases(warnings, phrases):
     ],
 )
 async def test_update_names_the_cure_for_its_set_up(labels, fields, phrases):
-    async with bed() as it:
+    async with overlay_harness() as it:
         assert_phrases(await warnings_of(it, labels, **fields), phrases)
 
 
 async def test_scaling_down_to_one_replica_has_no_warning():
-    async with bed() as it:
+    async with overlay_harness() as it:
         service_id = await it.cluster.create(replace(on_net(2), Labels=PORT))
 
         assert await update(it.cluster, service_id, replace(on_net(1), Labels=PORT)) is None
@@ -93,7 +93,7 @@ async def test_services_that_resolve_the_tasks_are_named():
         "by-variable": ContainerSpec(Image="a", Env=["UPSTREAM=tasks.web"]),
         "other-name": ContainerSpec(Image="a", Args=["tasks.web-admin"]),
     }
-    async with bed() as it:
+    async with overlay_harness() as it:
         await it.cluster.store.update(lambda tx: tx.configs.create(config))
         for name, container in containers.items():
             template = replace(on_net(0).TaskTemplate, ContainerSpec=container)
@@ -110,7 +110,7 @@ async def test_nodes_of_a_release_without_a_gateway_are_named():
         engine = replace(node.description.Engine, EngineVersion="0.2.0")
         tx.nodes.update(replace(node, description=replace(node.description, Engine=engine)))
 
-    async with bed() as it:
+    async with overlay_harness() as it:
         await it.cluster.store.update(downgrade)
 
         assert_phrases(await warnings_of(it, CANARY | PORT), ["on host-w1 has no gateway"])
@@ -118,7 +118,7 @@ async def test_nodes_of_a_release_without_a_gateway_are_named():
 
 async def test_nodes_whose_gateway_has_a_problem_are_named():
     reports = {"w1": GatewayReport(), "w2": GatewayReport(problem="haproxy is missing")}
-    async with bed() as it:
+    async with overlay_harness() as it:
         await warnings_of(it, CANARY | PORT)
 
         warnings = await it.cluster.store.update(
