@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import ctypes
+from process import linux
 
 # From <malloc.h>.
 _M_ARENA_MAX = -8
@@ -11,6 +11,4 @@ _ARENAS = 2
 
 def share_heaps() -> None:
     """Make all threads share two heaps, if the C library supports it."""
-    tune = getattr(ctypes.CDLL(None), "mallopt", None)
-    if tune is not None:
-        tune(_M_ARENA_MAX, _ARENAS)
+    linux.mallopt(_M_ARENA_MAX, _ARENAS)

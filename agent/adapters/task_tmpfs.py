@@ -10,14 +10,13 @@ from typing import TypeVar
 
 from agent.core.task_files import PlacedFile, TaskFile
 from api.errors import Internal
-from engine.adapters.mounts import mount
 from engine.adapters.volume_mount import is_mounted, unmount_all
 from engine.core.runtime.id_maps import IdMaps
+from process.linux import MS_NODEV, MS_NOSUID, mount
 from process.tasks import finish_in_thread
 
 T = TypeVar("T")
 
-_MS_NOSUID, _MS_NODEV = 0x2, 0x4
 _PAGE_BYTES = 4096
 # For directories and the file system's own needs.
 _SPARE_PAGES = 16
@@ -77,7 +76,7 @@ class TmpfsTaskFiles:
 
 def _mount_in_memory(directory: Path, options: str) -> None:
     """Mount a tmpfs that is never swapped out, if the kernel supports that (6.4)."""
-    flags = _MS_NOSUID | _MS_NODEV
+    flags = MS_NOSUID | MS_NODEV
     try:
         mount("tmpfs", directory, "tmpfs", flags, f"{options},noswap")
     except OSError as error:

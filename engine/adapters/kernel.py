@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import os
 import platform
 import re
@@ -19,6 +18,7 @@ from engine.core.runtime.capabilities import ALL
 from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, Facts
 from engine.core.runtime.oci_limits import parse_cpuset
+from process import linux
 
 _CGROUP = Path("/sys/fs/cgroup")
 _HANDLERS = Path("/proc/sys/fs/binfmt_misc")
@@ -33,7 +33,6 @@ _NUMBERED = (
 )
 _SKIPPED = frozenset({"pts", "shm", "fd", "mqueue", ".lxc", ".lxd-mounts", ".udev", "console"})
 _V2_NAMES = {"io": "blkio"}
-_X32_GETPID = 0x40000000 | 39
 _GONE = "error gathering device information while adding custom device"
 
 
@@ -91,7 +90,7 @@ def read_facts() -> Facts:
         has_oom_kill_disable=not unified and (_CGROUP / "memory/memory.oom_control").exists(),
         has_blkio_weight=_has_blkio_weight(unified=unified),
         has_seccomp="Seccomp" in _status(),
-        has_x32=_has_x32(),
+        has_x32=linux.has_x32_abi(),
         has_apparmor=_read("/sys/module/apparmor/parameters/enabled").startswith("Y"),
         has_cgroup_namespace=Path("/proc/self/ns/cgroup").exists(),
         # Groups are created in the file system on every host: asking systemd costs a round trip
@@ -145,14 +144,6 @@ def _has_blkio_weight(*, unified: bool) -> bool:
 def _kernel() -> tuple[int, int]:
     match = re.match(r"(\d+)\.(\d+)", platform.release())
     return (int(match[1]), int(match[2])) if match else (0, 0)
-
-
-def _has_x32() -> bool:
-    """Call getpid by the x32 ABI's number, which fails in a kernel without that ABI."""
-    if platform.machine() != "x86_64":
-        return False
-    libc = ctypes.CDLL(None)
-    return bool(libc.syscall(_X32_GETPID) == os.getpid())
 
 
 def _thermal_cpus() -> tuple[int, ...]:

@@ -11,14 +11,13 @@ from pathlib import Path
 from typing import TypeVar
 
 from api.errors import Internal, InvalidArgument, NotFound
-from engine.adapters.mounts import mount
 from engine.adapters.openat2 import open_beneath, open_in_root
 from engine.adapters.volume_mount import unmount_all
+from process.linux import MS_BIND, mount
 from process.tasks import finish_in_thread
 
 T = TypeVar("T")
 
-_MS_BIND = 0x1000
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
@@ -68,7 +67,7 @@ def _pin(base: Path, subpath: str, target: Path, *, is_root: bool) -> None:
         is_file = not stat.S_ISDIR(os.fstat(found).st_mode)
         _clear_place(target, is_file=is_file)
         # The kernel's link in /proc/self/fd leads to the open file, even after a rename.
-        mount(f"/proc/self/fd/{found}", target, "", _MS_BIND, "")
+        mount(f"/proc/self/fd/{found}", target, "", MS_BIND, "")
     finally:
         os.close(found)
 

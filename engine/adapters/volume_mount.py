@@ -2,20 +2,14 @@
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import os
-from functools import cache
 from pathlib import Path
 
 from engine.core.volume import MS_BIND, MountPlan
+from process import linux
 
-_MS_RDONLY = 0x1
-_MS_REMOUNT = 0x20
-_MS_REC = 0x4000
-_PROPAGATION = 0x40000 | 0x80000 | 0x100000
-_MNT_DETACH = 0x2
-_UMOUNT_NOFOLLOW = 0x8
+_PROPAGATION = linux.MS_PRIVATE | linux.MS_SLAVE | linux.MS_SHARED
 _PAGE_BYTES = 4096
 
 
@@ -26,11 +20,11 @@ def mount_plan(plan: MountPlan, target: Path) -> None:
     """
     _mount(plan.device, target, plan.fstype, plan.flags & ~_PROPAGATION, plan.data)
     try:
-        if plan.flags & MS_BIND and plan.flags & _MS_RDONLY:
-            again = plan.flags & ~_PROPAGATION & ~_MS_REC | _MS_REMOUNT
+        if plan.flags & MS_BIND and plan.flags & linux.MS_RDONLY:
+            again = plan.flags & ~_PROPAGATION & ~linux.MS_REC | linux.MS_REMOUNT
             _mount("", target, "", again, "")
         if plan.flags & _PROPAGATION:
-            _mount("", target, "", plan.flags & (_PROPAGATION | _MS_REC), "")
+            _mount("", target, "", plan.flags & (_PROPAGATION | linux.MS_REC), "")
     except OSError:
         unmount_all(target)
         raise
@@ -38,14 +32,12 @@ def mount_plan(plan: MountPlan, target: Path) -> None:
 
 def unmount_all(target: Path) -> None:
     """Unmount everything from the directory. Errors: OSError."""
-    while True:
-        result = _libc().umount2(os.fsencode(target), _MNT_DETACH | _UMOUNT_NOFOLLOW)
-        if result == 0:
-            continue
-        code = ctypes.get_errno()
-        if code in {errno.EINVAL, errno.ENOENT}:
-            return
-        raise OSError(code, os.strerror(code), str(target))
+    try:
+        while True:
+            linux.umount2(target, linux.MNT_DETACH | linux.UMOUNT_NOFOLLOW)
+    except OSError as error:
+        if error.errno not in {errno.EINVAL, errno.ENOENT}:
+            raise
 
 
 def is_mounted(target: Path) -> bool:
@@ -56,19 +48,13 @@ def is_mounted(target: Path) -> bool:
 
 
 def _mount(device: str, target: Path, fstype: str, flags: int, data: str) -> None:
-    encoded = os.fsencode(data)
-    if len(encoded) >= _PAGE_BYTES:
+    if len(os.fsencode(data)) >= _PAGE_BYTES:
         raise OSError(errno.E2BIG, "mount options are longer than a page")
-    result = _libc().mount(
-        os.fsencode(device),
-        os.fsencode(target),
-        os.fsencode(fstype),
-        ctypes.c_ulong(flags),
-        ctypes.c_char_p(encoded or None),
-    )
-    if result != 0:
-        code = ctypes.get_errno()
-        raise OSError(code, os.strerror(code))
+    try:
+        linux.mount(device, target, fstype, flags, data or None)
+    except OSError as error:
+        # Drop the file name: the caller's message names the device and the target.
+        raise OSError(error.errno, error.strerror) from error
 
 
 def _escaped(path: str) -> str:
@@ -76,8 +62,3 @@ def _escaped(path: str) -> str:
     for character in ("\\", " ", "\t", "\n"):
         path = path.replace(character, f"\\{ord(character):03o}")
     return path
-
-
-@cache
-def _libc() -> ctypes.CDLL:
-    return ctypes.CDLL(None, use_errno=True)

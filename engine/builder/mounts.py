@@ -17,16 +17,16 @@ import structlog
 
 from api.errors import Internal, SkepError
 from engine.adapters.images.tree_usage import usage_of
-from engine.adapters.mounts import mount
 from engine.adapters.trash import Trash
 from engine.core.runtime.id_maps import IdMaps
+from process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
 from process.streams import send
 from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
 
 _CHUNK = 32 << 10
-_SAFE = 0x2 | 0x4 | 0x8  # nosuid, nodev, noexec
+_SAFE = MS_NOSUID | MS_NODEV | MS_NOEXEC
 _SOCKET = "agent"
 _Answer = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 

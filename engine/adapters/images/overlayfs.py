@@ -35,7 +35,7 @@ from engine.adapters.images import docker_layout
 from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.images.unlisted import is_settled, settle
 from engine.adapters.images.unpack_process import UnpackProcesses
-from engine.adapters.mounts import detach, mount, own_mounts, own_working_directory
+from engine.adapters.mounts import detach, own_mounts, own_working_directory
 from engine.adapters.runtime.mount_namespace import in_own_thread
 from engine.adapters.trash import Trash
 from engine.core.errors import NoSpaceLeft
@@ -43,6 +43,7 @@ from engine.core.images.chain import chain_id
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.storage import Layer
 from process.atomic_files import fsync_paths, replace_file
+from process.linux import MS_RDONLY, mount
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -55,7 +56,6 @@ _PARAMETERS = Path("/sys/module/overlay/parameters")
 _LANES = 4
 _MARK = ".dockerenv"
 _STAGING = "new-"
-_MS_RDONLY = 0x1
 
 
 class OverlaySnapshotter:
@@ -367,7 +367,7 @@ class OverlaySnapshotter:
         lower = ":".join([*(f"l/{link}" for link in links), self._empty()])
         if links:
             with self._naming:
-                mount("overlay", target, "overlay", _MS_RDONLY, f"lowerdir={lower}{self._options}")
+                mount("overlay", target, "overlay", MS_RDONLY, f"lowerdir={lower}{self._options}")
 
     def _empty(self) -> str:
         empty = self._layers / "empty"

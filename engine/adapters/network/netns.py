@@ -2,24 +2,21 @@
 
 from __future__ import annotations
 
-import ctypes
-import errno
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-_CLONE_NEWNET = 0x40000000
-_MS_BIND = 4096
-_MNT_DETACH = 2
-
-_libc = ctypes.CDLL(None, use_errno=True)
+from engine.adapters.mounts import detach
+from process import linux
+from process.linux import mount
 
 
 def unshare_network(path: Path) -> None:
     """Move the calling thread into a new namespace and mount that at `path`. Errors: OSError."""
     with _place_for(path):
-        _check(_libc.unshare(_CLONE_NEWNET), "unshare", path)
+        with _name_error("unshare", path):
+            linux.unshare(linux.CLONE_NEWNET)
         _pin("/proc/thread-self/ns/net", path)
 
 
@@ -42,7 +39,8 @@ def _place_for(path: Path) -> Iterator[None]:
 
 
 def _pin(source: str, path: Path) -> None:
-    _check(_libc.mount(source.encode(), os.fsencode(path), None, _MS_BIND, None), "mount", path)
+    with _name_error("mount", path):
+        mount(source, path, None, linux.MS_BIND, None)
 
 
 def is_pinned(path: Path) -> bool:
@@ -57,21 +55,22 @@ def enter_network(path: Path) -> None:
     """Move the calling thread into the namespace mounted at `path`. Errors: OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        _check(_libc.setns(descriptor, _CLONE_NEWNET), "setns", path)
+        with _name_error("setns", path):
+            linux.setns(descriptor, linux.CLONE_NEWNET)
     finally:
         os.close(descriptor)
 
 
 def unpin_namespace(path: Path) -> None:
     """Unmount the namespace at `path`, if there is one. Errors: OSError."""
-    if _libc.umount2(os.fsencode(path), _MNT_DETACH) != 0:
-        number = ctypes.get_errno()
-        if number not in {errno.EINVAL, errno.ENOENT}:  # not mounted, or missing
-            raise OSError(number, os.strerror(number), str(path))
+    detach(path)
     path.unlink(missing_ok=True)
 
 
-def _check(result: int, call: str, path: Path) -> None:
-    if result != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{call}: {os.strerror(number)}", str(path))
+@contextmanager
+def _name_error(call: str, path: Path) -> Iterator[None]:
+    """Add the system call and the namespace's path to an OSError."""
+    try:
+        yield
+    except OSError as error:
+        raise OSError(error.errno, f"{call}: {error.strerror}", str(path)) from error

@@ -14,9 +14,10 @@ from pathlib import Path
 import structlog
 
 from api.errors import Internal
-from engine.adapters.mounts import detach, mount
+from engine.adapters.mounts import detach
 from engine.adapters.own_thread import in_own_thread
 from engine.adapters.runtime.socket_mount import remount_socket
+from process.linux import mount
 from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)

@@ -8,10 +8,8 @@ which a helper process is locked.
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import errno
 import os
-import platform
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -21,25 +19,12 @@ from typing import TypeVar
 from engine.adapters.mounts import own_mounts
 from engine.adapters.openat2 import open_in_root
 from engine.ports.archiver import Bind, LiveTree, StillTree, TreeView
+from process import linux
 from process.tasks import run_to_completion
 
 Result = TypeVar("Result")
 
-_CLONE_FS, _CLONE_NEWNS = 0x00000200, 0x00020000
-_RDONLY, _REMOUNT, _BIND, _REC = 0x1, 0x20, 0x1000, 0x4000
-_DETACH, _NOFOLLOW = 0x2, 0x8
-_PIVOT_ROOT = 155 if platform.machine() == "x86_64" else 41  # generic number
-_OPEN_TREE, _MOVE_MOUNT = 428, 429  # the same on every architecture
-_OPEN_TREE_CLONE, _AT_EMPTY_PATH, _AT_FDCWD, _MOVE_MOUNT_F_EMPTY_PATH = 1, 0x1000, -100, 0x4
 _NOT_MOUNTED = frozenset({errno.EINVAL, errno.ENOENT, errno.ENOTDIR})
-
-_libc = ctypes.CDLL(None, use_errno=True)
-_libc.mount.argtypes = (
-    ctypes.c_char_p, ctypes.c_char_p, ctypes.c_char_p, ctypes.c_ulong, ctypes.c_char_p,
-)  # fmt: skip
-_libc.umount2.argtypes = (ctypes.c_char_p, ctypes.c_int)
-_libc.unshare.argtypes = (ctypes.c_int,)
-_libc.setns.argtypes = (ctypes.c_int, ctypes.c_int)
 
 
 class ViewGone(OSError):
@@ -107,8 +92,8 @@ def _enter(view: LiveTree) -> None:
     covers = {place: _picked(view.root, place) for place in view.hidden} if view.ids else {}
     namespace = _namespace(view.pid, "mnt")
     try:
-        _check(_libc.unshare(_CLONE_FS), "unshare")
-        _check(_libc.setns(namespace, _CLONE_NEWNS), "setns")
+        linux.unshare(linux.CLONE_FS)
+        linux.setns(namespace, linux.CLONE_NEWNS)
     finally:
         os.close(namespace)
     if os.stat("/").st_dev != device:
@@ -116,11 +101,14 @@ def _enter(view: LiveTree) -> None:
     own_mounts()
     for place, cover in covers.items():
         if cover is not None:
-            _put(cover, place)
+            linux.move_mount(cover, place)
             os.close(cover)
     for place in view.hidden if not covers else ():
-        if _libc.umount2(place.encode(), _DETACH | _NOFOLLOW) != 0:
-            _unless(_NOT_MOUNTED, place)
+        try:
+            linux.umount2(place, linux.MNT_DETACH | linux.UMOUNT_NOFOLLOW)
+        except OSError as error:
+            if error.errno not in _NOT_MOUNTED:
+                raise
 
 
 def _picked(root: Path, place: str) -> int | None:
@@ -133,27 +121,21 @@ def _picked(root: Path, place: str) -> int | None:
     finally:
         os.close(base)
     try:
-        flags = ctypes.c_uint(_OPEN_TREE_CLONE | os.O_CLOEXEC | _AT_EMPTY_PATH)
-        mount = _libc.syscall(ctypes.c_long(_OPEN_TREE), ctypes.c_int(found), b"", flags)
-        _check(0 if mount >= 0 else -1, place)
-        return int(mount)
+        return linux.open_tree(
+            found, "", linux.OPEN_TREE_CLONE | os.O_CLOEXEC | linux.AT_EMPTY_PATH
+        )
+    except OSError as error:
+        error.filename = place
+        raise
     finally:
         os.close(found)
-
-
-def _put(mount: int, place: str) -> None:
-    """Attach a mount to a directory of the thread's tree."""
-    at = ctypes.c_int(_AT_FDCWD)
-    flags = ctypes.c_uint(_MOVE_MOUNT_F_EMPTY_PATH)
-    words = ctypes.c_int(mount), b"", at, place.encode(), flags
-    _check(_libc.syscall(ctypes.c_long(_MOVE_MOUNT), *words), place)
 
 
 def _assemble(view: StillTree) -> None:
     """Add the mounts to a stopped container's tree, and detach the host's mounts."""
     own_mounts()
     if not os.path.ismount(view.root):  # a plain directory: only a mount can become the root
-        _mount(str(view.root), str(view.root), _BIND)
+        _mount(str(view.root), str(view.root), linux.MS_BIND)
     os.chdir(view.root)
     root = os.open(".", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
@@ -162,15 +144,16 @@ def _assemble(view: StillTree) -> None:
     finally:
         os.close(root)
     if view.read_only:
-        _mount(None, ".", _REMOUNT | _BIND | _RDONLY)
-    _check(_libc.syscall(ctypes.c_long(_PIVOT_ROOT), b".", b"."), "pivot_root")
-    _check(_libc.umount2(b".", _DETACH), "the host's root")
+        _mount(None, ".", linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY)
+    linux.pivot_root(".", ".")
+    linux.umount2(".", linux.MNT_DETACH)  # the host's root
     os.chdir("/")
 
 
 def _bind(root: int, bind: Bind) -> None:
     """Add one bind mount; skip it if its source or its destination is gone."""
-    for flags in (_BIND | _REC, *([_REMOUNT | _BIND | _RDONLY] if bind.read_only else [])):
+    remounts = [linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY] if bind.read_only else []
+    for flags in (linux.MS_BIND | linux.MS_REC, *remounts):
         try:
             target = open_in_root(root, bind.destination, os.O_PATH)
         except OSError as error:
@@ -186,19 +169,7 @@ def _bind(root: int, bind: Bind) -> None:
 
 
 def _mount(source: str | None, target: str, flags: int) -> None:
-    name = os.fsencode(source) if source is not None else None
-    _check(_libc.mount(name, os.fsencode(target), None, flags, None), target)
-
-
-def _check(done: int, target: str | Path) -> None:
-    if done != 0:
-        _unless(frozenset(), target)
-
-
-def _unless(passing: frozenset[int], target: str | Path) -> None:
-    number = ctypes.get_errno()
-    if number not in passing:
-        raise OSError(number, os.strerror(number), str(target))
+    linux.mount(source, target, None, flags, None)
 
 
 async def in_own_thread(work: Callable[[], Result], discard: Callable[[Result], None]) -> Result:

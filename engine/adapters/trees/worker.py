@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 NAMESPACE = "ns:"
 _MEMORY_BYTES = 1 << 30
-_CLONE_NEWUSER = 0x10000000
 _KINDS = {
     errno.ENOENT: "missing",
     errno.EROFS: "readonly",
@@ -108,12 +107,12 @@ def _place(ids: str, root: str, path: str, keep: str, owner: str, zstd: str) -> 
 
 def _become_root_of(namespace: int) -> None:
     """Enter a user namespace, and drop all capabilities that its own root lacks."""
-    import ctypes  # noqa: PLC0415 only here
+    from process import linux  # noqa: PLC0415 the other operations do not need ctypes
 
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.setns(namespace, _CLONE_NEWUSER) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"setns: {os.strerror(number)}")
+    try:
+        linux.setns(namespace, linux.CLONE_NEWUSER)
+    except OSError as error:
+        raise OSError(error.errno, f"setns: {error.strerror}") from error
     os.setgroups([])
     os.setresgid(0, 0, 0)
     os.setresuid(0, 0, 0)

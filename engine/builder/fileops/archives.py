@@ -12,7 +12,7 @@ import os
 import resource
 import stat
 
-from engine.adapters.mounts import mount, own_mounts
+from engine.adapters.mounts import own_mounts
 from engine.adapters.trees.extract import place
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.source import (
@@ -23,6 +23,7 @@ from engine.adapters.unpacking.source import (
 )
 from engine.builder.fileops.layer_directory import Refused
 from engine.builder.fileops.select_sources import open_pick
+from process.linux import mount
 
 TYPE_CHECKING = False  # the module typing costs a process milliseconds
 if TYPE_CHECKING:

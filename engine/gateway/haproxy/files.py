@@ -12,16 +12,16 @@ from typing import Final
 import msgspec
 import structlog
 
-from engine.adapters.mounts import mount
 from engine.adapters.volume_mount import unmount_all
 from engine.gateway.core.haproxy.certificates import file_of
 from engine.gateway.core.haproxy.config import LOG, parse_slot_file, slot_file
 from engine.gateway.core.haproxy.slots import Slot
 from process.atomic_files import replace_file_unsynced
+from process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount
 
 log = structlog.get_logger(__name__)
 
-_NOSUID_NODEV_NOEXEC: Final = 0x2 | 0x4 | 0x8
+_NOSUID_NODEV_NOEXEC: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
 _MAX_LOG_BYTES: Final = 2**20
 _OPTIONS: Final = "mode=0700,size=512m"
 

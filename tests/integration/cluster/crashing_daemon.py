@@ -95,7 +95,7 @@ def _count_calls(take: Callable[..., None]) -> None:
     event.listen(Engine, "commit", take)
     for owner, name in (
         (NetlinkSocket, "send"), (NftContext, "run"),
-        (netns._libc, "mount"), (netns._libc, "umount2"),
+        (netns, "mount"), (netns, "detach"),
     ):  # fmt: skip
         setattr(owner, name, _counted(getattr(owner, name), take))
     attach = NodeOverlays.attach

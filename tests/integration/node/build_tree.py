@@ -8,11 +8,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from engine.adapters.mounts import detach, mount
+from engine.adapters.mounts import detach
 from engine.builder.fileops.files import BuildFilesOnDisk
 from engine.builder.plan.steps import CopyFiles, CopyPart, LocalFiles, Source
 from engine.builder.ports.files import FileTree, NewLayer
 from engine.core.runtime.id_maps import IdMaps
+from process.linux import mount
 
 PASSWD = "root:x:0:0::/:\nweb:x:33:44::/:\n"
 

@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 from api.errors import Conflict, Internal, InvalidArgument, NoSuchImage, SkepError
-from engine.adapters.mounts import detach, mount
+from engine.adapters.mounts import detach
 from engine.images.commit import CommitOrder, commit_image, commit_reference
 from engine.images.env import ImageUse
 from engine.images.history import history
@@ -29,6 +29,7 @@ from engine.images.release import restore
 from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.tag import tag
+from process.linux import mount
 from tests.integration.node.image_store import NOTHING, Images, pieces
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 

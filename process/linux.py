@@ -1,0 +1,161 @@
+"""Linux system calls that Python 3.11 does not wrap. No other module loads libc.
+
+Each function is named after its man page, and raises OSError if the call fails. Worker processes
+import this module, so it imports only `ctypes` and `os`.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+
+TYPE_CHECKING = False  # importing typing costs milliseconds
+if TYPE_CHECKING:
+    StrPath = str | os.PathLike[str]
+
+CLONE_FS = 0x200
+CLONE_NEWNS = 0x20000
+CLONE_NEWUSER = 0x10000000
+CLONE_NEWNET = 0x40000000
+
+MS_RDONLY = 0x1
+MS_NOSUID = 0x2
+MS_NODEV = 0x4
+MS_NOEXEC = 0x8
+MS_REMOUNT = 0x20
+MS_BIND = 0x1000
+MS_REC = 0x4000
+MS_PRIVATE = 0x40000
+MS_SLAVE = 0x80000
+MS_SHARED = 0x100000
+
+MNT_DETACH = 0x2
+UMOUNT_NOFOLLOW = 0x8
+
+AT_FDCWD = -100
+AT_EMPTY_PATH = 0x1000
+OPEN_TREE_CLONE = 0x1
+MOVE_MOUNT_F_EMPTY_PATH = 0x4
+MOVE_MOUNT_T_SYMLINKS = 0x10
+
+RESOLVE_NO_MAGICLINKS = 0x2
+RESOLVE_NO_SYMLINKS = 0x4
+RESOLVE_BENEATH = 0x8
+RESOLVE_IN_ROOT = 0x10
+
+_IS_X86_64 = os.uname().machine == "x86_64"
+_SYS_PIVOT_ROOT = 155 if _IS_X86_64 else 41
+_SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_OPENAT2 = 428, 429, 437  # the same on every architecture
+_SYS_X32_GETPID = 0x40000000 + 39
+
+_libc = ctypes.CDLL(None, use_errno=True)
+_libc.mount.argtypes = (
+    ctypes.c_char_p, ctypes.c_char_p, ctypes.c_char_p, ctypes.c_ulong, ctypes.c_char_p,
+)  # fmt: skip
+_libc.inotify_add_watch.argtypes = (ctypes.c_int, ctypes.c_char_p, ctypes.c_uint32)
+
+
+class _OpenHow(ctypes.Structure):
+    _fields_ = (
+        ("flags", ctypes.c_uint64),
+        ("mode", ctypes.c_uint64),
+        ("resolve", ctypes.c_uint64),
+    )
+
+
+def mount(
+    source: str | None, target: StrPath, fstype: str | None, flags: int, data: str | None
+) -> None:
+    """Mount a file system. EINVAL may mean that `data` exceeds a page."""
+    arguments = _encode(source), _encode(target), _encode(fstype), flags, _encode(data)
+    _check(_libc.mount(*arguments), target)
+
+
+def umount2(target: StrPath, flags: int) -> None:
+    """Unmount the topmost file system at `target`."""
+    _check(_libc.umount2(os.fsencode(target), flags), target)
+
+
+def open_tree(dir_fd: int, path: str, flags: int) -> int:
+    """Return a descriptor of a mount; with OPEN_TREE_CLONE, of a detached copy."""
+    return _check(_syscall(_SYS_OPEN_TREE, dir_fd, os.fsencode(path), flags), path)
+
+
+def move_mount(mount_fd: int, target: str, flags: int = 0) -> None:
+    """Attach a mount from `open_tree` at `target`."""
+    flags |= MOVE_MOUNT_F_EMPTY_PATH
+    _check(_syscall(_SYS_MOVE_MOUNT, mount_fd, b"", AT_FDCWD, os.fsencode(target), flags), target)
+
+
+def pivot_root(new_root: str, put_old: str) -> None:
+    """Change the root mount of the calling thread's mount namespace."""
+    _check(_syscall(_SYS_PIVOT_ROOT, os.fsencode(new_root), os.fsencode(put_old)), "pivot_root")
+
+
+def unshare(flags: int) -> None:
+    """Move the calling thread into new namespaces."""
+    _check(_libc.unshare(flags), "unshare")
+
+
+def setns(fd: int, nstype: int) -> None:
+    """Move the calling thread into an existing namespace."""
+    _check(_libc.setns(fd, nstype), "setns")
+
+
+def openat2(dir_fd: int, path: str, flags: int, resolve: int) -> int:
+    """Open an existing path under the RESOLVE_* rules. Errors: also ValueError for a NUL."""
+    if "\0" in path:
+        raise ValueError("a path cannot contain a NUL character")
+    how = _OpenHow(flags, 0, resolve)
+    size = ctypes.c_size_t(ctypes.sizeof(how))
+    return _check(_syscall(_SYS_OPENAT2, dir_fd, os.fsencode(path), ctypes.byref(how), size), path)
+
+
+def syncfs(directory: StrPath) -> None:
+    """Flush the whole file system that holds `directory` to disk."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        _check(_libc.syncfs(descriptor), directory)
+    finally:
+        os.close(descriptor)
+
+
+def inotify_init1(flags: int) -> int:
+    """Return the descriptor of a new inotify instance."""
+    return _check(_libc.inotify_init1(flags), "inotify_init1")
+
+
+def inotify_add_watch(fd: int, path: StrPath, mask: int) -> int:
+    """Watch a path, and return the watch descriptor."""
+    return _check(_libc.inotify_add_watch(fd, os.fsencode(path), mask), path)
+
+
+def inotify_rm_watch(fd: int, watch: int) -> None:
+    """Remove a watch."""
+    _check(_libc.inotify_rm_watch(fd, watch), "inotify_rm_watch")
+
+
+def mallopt(parameter: int, value: int) -> None:
+    """Tune glibc's allocator; do nothing with a C library that lacks the function."""
+    if hasattr(_libc, "mallopt"):
+        _libc.mallopt(parameter, value)
+
+
+def has_x32_abi() -> bool:
+    """Return whether the kernel supports the x32 ABI, by calling getpid through it."""
+    return _IS_X86_64 and _syscall(_SYS_X32_GETPID) == os.getpid()
+
+
+def _syscall(number: int, *arguments: object) -> int:
+    return int(_libc.syscall(ctypes.c_long(number), *arguments))
+
+
+def _encode(text: StrPath | None) -> bytes | None:
+    return None if text is None else os.fsencode(text)
+
+
+def _check(result: int, filename: StrPath) -> int:
+    if result < 0:
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code), os.fspath(filename))
+    return result
