@@ -17,9 +17,9 @@ import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.fileops.files import BuildFilesOnDisk
 from engine.builder.plan.steps import CopyFiles, CopyPart, LocalFiles
-from engine.builder.ports.files import FileTree, NewLayer
 
 ROUNDS = 3
 IN_A_DIRECTORY = 25

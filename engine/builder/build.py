@@ -6,14 +6,14 @@ import asyncio
 
 from engine.builder.attestations.capture import recipe_of, warn_of_unknown
 from engine.builder.cache.prune import collect
+from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export_cache import INLINE
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.linter.lint import open_findings
 from engine.builder.plan.builtin_args import INLINE_CACHE, MULTI_PLATFORM, is_enabled
 from engine.builder.plan.steps import LocalFiles, Source, StepFiles
-from engine.builder.ports.client import BuildClient
-from engine.builder.ports.files import FileTree
 from engine.builder.progress.journal import Journal
 from engine.builder.requests import BuildRequest, Built, BuiltImage
 from engine.builder.solver.import_cache import ImportedCache

@@ -11,11 +11,11 @@ from engine.builder.classic.active_builds import NamedBuilds
 from engine.builder.executor.cgroups import BuildCgroups
 from engine.builder.executor.runc import ForegroundRunner
 from engine.builder.mounts import StepMounts
-from engine.builder.ports.files import BuildFiles
-from engine.builder.ports.sources import BuildSources
-from engine.builder.ports.uploads import BuildUploads
+from engine.builder.sources.uploads import BuildUploads
 from engine.builder.snapshots.snapshotter import StepSnapshotter
+from engine.builder.fileops.file_tree import BuildFiles
 from engine.builder.solver.running_steps import RunningSteps
+from engine.builder.sources.provider import BuildSources
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import host_gateway
 from engine.containers.live import LiveContainers

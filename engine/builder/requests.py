@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from engine.builder.attestations.core.capture import Recipe
 from engine.builder.attestations.core.options import Attestations
-from engine.builder.attestations.core.recipe import Recipe
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.plan.options import CONTEXT, BuildOptions
 from engine.builder.plan.steps import Target

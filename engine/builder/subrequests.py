@@ -11,12 +11,12 @@ from collections.abc import Sequence
 import msgspec
 
 from api.errors import Unsupported
+from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
 from engine.builder.linter.lint import open_findings
 from engine.builder.linter.warnings import Finding, to_report
 from engine.builder.plan.outline import list_targets, outline
-from engine.builder.ports.client import BuildClient
 from engine.builder.progress.journal import Journal
 from engine.builder.requests import BuildRequest
 from engine.builder.solver.resolve_plan import CHECKS, checked_plan, with_images

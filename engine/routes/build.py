@@ -11,7 +11,7 @@ from api.types.system import BuildPruneReport
 from engine.builder.cache.core.usage import reclaimed_bytes
 from engine.builder.cache.prune import prune
 from engine.builder.classic.build import ClassicOrder, FilesFrom, build_classic
-from engine.builder.ports.client import Login
+from engine.builder.client import Login
 from engine.core.images.auth import MalformedAuth, auths_from_header
 from engine.routes.build_query import build_exports, build_request, files_from, prune_rule
 from engine.routes.envs import BuildKit, Builds

@@ -25,11 +25,13 @@ from api.http.app import Api
 from engine.builder.buildkit.deferred import Trace
 from engine.builder.classic import build as classic_build
 from engine.builder.classic.active_builds import NamedBuilds
+from engine.builder.client import BuildClient
+from engine.builder.client import FilesWanted
+from engine.builder.client import Login
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.env import BuildEnv
 from engine.builder.plan.options import StepLimits
-from engine.builder.ports.client import BuildClient, FilesWanted, Login
 from engine.builder.progress.events import LogNews, StatusNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.requests import BuildRequest, Built, Export

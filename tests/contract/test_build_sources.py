@@ -16,9 +16,9 @@ from api.errors import InvalidArgument, NotFound, SkepError, Unavailable, Unsupp
 from engine.builder.fileops.files import BuildFilesOnDisk
 from engine.builder.plan.git_url import parse_git_address
 from engine.builder.plan.steps import InlineFiles, RemoteFile
-from engine.builder.ports.sources import GitAccess, LentFiles
-from engine.builder.sources.disk import BuildSourcesOnDisk
+from engine.builder.sources.disk_provider import BuildSourcesOnDisk
 from engine.builder.sources.http_download import Downloads, WrongChecksum
+from engine.builder.sources.provider import GitAccess, LentFiles
 from engine.builder.sources.source_cache import KeptSources
 from process.clock import SystemClock
 from tests.integration.node.build_servers import (

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from api.errors import NotFound
-from engine.builder.ports.client import FilesWanted, Login
+from engine.builder.client import FilesWanted, Login
 from engine.ports.registry import Registry
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.git_url import GitAddress
 from engine.builder.plan.steps import InlineFiles, RemoteFile
-from engine.builder.ports.files import FileTree
-from engine.builder.ports.sources import GitAccess, KeptSource, LentFiles, Progress
+from engine.builder.sources.provider import GitAccess, KeptSource, LentFiles, Progress
 
 
 class FakeBuildSources:

@@ -16,11 +16,11 @@ from api.errors import NotFound, Unsupported
 from engine.builder.buildkit import control_service, server, solver, worker
 from engine.builder.buildkit.deferred import DeferredBuildServer
 from engine.builder.cache.core.usage import CacheUsage, PruneRule
+from engine.builder.client import BuildClient, FilesWanted, Login
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import Dockerfile, Lines
 from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import Target
-from engine.builder.ports.client import BuildClient, FilesWanted, Login
 from engine.builder.progress.events import CANCELED, LogNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.requests import BuildRequest, Built, BuiltImage, Export

@@ -13,10 +13,10 @@ from api.ids import new_id
 from engine.builder.attestations.core.provenance import predicate_type, provenance
 from engine.builder.attestations.core.statement import Attestation, read_lists, statement, subject
 from engine.builder.env import BuildEnv
+from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.plan.export_options import read_flag
 from engine.builder.plan.sbom_scan import LISTS
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles
-from engine.builder.ports.files import FileTree, NewLayer
 from engine.builder.requests import Built, BuiltImage
 from engine.builder.snapshots.views import viewing
 from engine.core.images.manifest import Descriptor

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.builder.attestations.core.recipe import Recipe
+from engine.builder.attestations.core.capture import Recipe
 from engine.builder.plan.builtin_args import check_arguments
 from engine.builder.plan.export_options import check_cache
 from engine.builder.plan.options import CONTEXT

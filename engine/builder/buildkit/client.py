@@ -18,8 +18,10 @@ from engine.builder.buildkit.session_content_store import ClientStore
 from engine.builder.buildkit.sessions import Session
 from engine.builder.buildkit.small_files import read_files
 from engine.builder.cache.directories import CacheFolders
+from engine.builder.client import BuildClient
+from engine.builder.client import FilesWanted
+from engine.builder.client import Login
 from engine.builder.plan.options import CONTEXT
-from engine.builder.ports.client import BuildClient, FilesWanted, Login
 from engine.ports.registry import Registry
 from process.tasks import cancel
 from protos.buildkit.secrets_pb2 import GetSecretRequest, GetSecretResponse

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, cast
 
 from api.http.hijack import Duplex
 from engine.builder.env import BuildEnv
-from engine.builder.ports.client import BuildClient
 from engine.builder.progress.events import News
+from engine.builder.client import BuildClient
 
 if TYPE_CHECKING:
     from engine.builder.buildkit.server import BuildKitServer

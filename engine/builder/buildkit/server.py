@@ -20,7 +20,7 @@ from engine.builder.buildkit.progress import trace
 from engine.builder.buildkit.sessions import Sessions
 from engine.builder.buildkit.solver import Solver
 from engine.builder.env import BuildEnv
-from engine.builder.ports.client import BuildClient
+from engine.builder.client import BuildClient
 
 
 class BuildKitServer:

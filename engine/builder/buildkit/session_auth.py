@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from api.errors import Forbidden, Unavailable, Unsupported
 from api.types.registry import AuthConfig
 from engine.builder.buildkit.sessions import Session
-from engine.builder.ports.client import Login
+from engine.builder.client import Login
 from engine.core.images.auth import Token, new_token
 from protos.buildkit import session_pb2 as wire
 

@@ -12,7 +12,7 @@ from google.protobuf.message import DecodeError
 from api.errors import InvalidArgument
 from engine.builder.buildkit.file_modes import from_go
 from engine.builder.buildkit.http2.call import Call
-from engine.builder.ports.client import SMALL_FILE_BYTES
+from engine.builder.client import SMALL_FILE_BYTES
 from protos.buildkit.files_pb2 import Packet, Stat
 
 _LINKS_LIMIT = 40

@@ -19,9 +19,9 @@ from engine.builder.buildkit.readable_refs import LookedInto
 from engine.builder.buildkit.sessions import Sessions
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import export
+from engine.builder.client import BuildClient
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import RemoteFile
-from engine.builder.ports.client import BuildClient
 from engine.builder.requests import Built, CacheEntry, Export
 from engine.builder.sources.fetch import Sources
 from engine.builder.subrequests import answer

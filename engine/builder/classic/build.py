@@ -14,14 +14,16 @@ from engine.builder.build import build, release
 from engine.builder.classic.clients import BuildSessions, FilesAndSession
 from engine.builder.classic.output import ClassicOutput
 from engine.builder.classic.progress import Answers, Teller, teller_of
+from engine.builder.client import BuildClient, Login
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import export
-from engine.builder.ports.client import BuildClient, Login
+from engine.builder.client import BuildClient, Login
 from engine.builder.progress.journal import Journal
 from engine.builder.requests import BuildRequest, Export
 from engine.builder.sources.read_dockerfile import dockerfile_names, parse_for
+from engine.builder.sources.uploads import BuildUploads
 
 _COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
 _NEWS_PER_TURN = 500  # of the event loop

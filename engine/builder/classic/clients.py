@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Protocol
 
 from engine.builder.buildkit.deferred import Trace
-from engine.builder.ports.client import BuildClient, FilesWanted, Login
+from engine.builder.client import BuildClient
+from engine.builder.client import FilesWanted
+from engine.builder.client import Login
 from engine.ports.registry import Registry
 
 

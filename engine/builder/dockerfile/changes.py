@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.expand import expand
-from engine.builder.dockerfile.health_change import read_health
-from engine.builder.dockerfile.settings import (
+from engine.builder.dockerfile.healthcheck import read_health
+from engine.builder.dockerfile.image_config import (
     in_shell,
     read_ports,
     variables_of,

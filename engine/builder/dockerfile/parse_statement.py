@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.flags import FlagNames, Flags, read_flags
-from engine.builder.dockerfile.health_change import read_health
+from engine.builder.dockerfile.healthcheck import read_health
 from engine.builder.dockerfile.heredocs import opening
 from engine.builder.dockerfile.instructions import (
     Add,
@@ -31,8 +31,8 @@ from engine.builder.dockerfile.instructions import (
     Words,
 )
 from engine.builder.dockerfile.lexer import Statement
-from engine.builder.dockerfile.parse_removals import check_unset, read_reset
 from engine.builder.dockerfile.suggest import suggest
+from engine.builder.dockerfile.unset_flags import check_unset, read_reset
 from engine.builder.dockerfile.words import (
     json_words,
     key_values,

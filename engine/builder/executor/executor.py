@@ -13,8 +13,8 @@ from engine.builder.executor.sandboxes import Sandboxes
 from engine.builder.executor.step_container import host_config_of
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import Source
-from engine.builder.ports.client import BuildClient
-from engine.builder.ports.files import FileTree
+from engine.builder.client import BuildClient
+from engine.builder.fileops.file_tree import FileTree
 from process.tasks import run_to_completion
 
 

@@ -12,8 +12,9 @@ from api.ids import new_id
 from engine.builder.cache.record import Tree
 from engine.builder.executor.executor import Executor
 from engine.builder.mounts import Access
+from engine.builder.fileops.file_tree import FileTree
+from engine.builder.fileops.file_tree import NewLayer
 from engine.builder.plan.steps import CopyFiles, CopyPart, Mount, Source, StepFiles
-from engine.builder.ports.files import FileTree, NewLayer
 from engine.builder.snapshots.mount_points import Place
 from engine.core.runtime.oci_mounts import SpecMount
 

@@ -11,13 +11,13 @@ import msgspec
 from api.errors import Unsupported
 from api.references import Reference
 from engine.builder.attestations.attest import is_attested
+from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.compression import GZIP, packed, packing_of
 from engine.builder.exporters.image import Say, write_config
 from engine.builder.exporters.index import index_of, with_annotations
 from engine.builder.exporters.layers import image_layers
 from engine.builder.plan.export_options import index_annotations, manifest_annotations, read_flag
-from engine.builder.ports.client import BuildClient
 from engine.builder.requests import Built, BuiltImage, Export
 from engine.builder.sources.blob_stores import client_folder
 from engine.core.images.manifest import Descriptor

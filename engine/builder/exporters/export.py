@@ -10,6 +10,7 @@ from api.references import Reference
 from engine.builder.attestations.attest import is_attested
 from engine.builder.attestations.attest_image import Attester
 from engine.builder.attestations.core.manifest import annotated_manifest
+from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.archive import described, export_archive
 from engine.builder.exporters.export_cache import export_cache
@@ -24,7 +25,6 @@ from engine.builder.plan.export_options import (
     read_epoch_s,
     read_flag,
 )
-from engine.builder.ports.client import BuildClient
 from engine.builder.progress.events import StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.progress.report import Lines, step_id, telling

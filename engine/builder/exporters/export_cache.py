@@ -17,11 +17,11 @@ from engine.builder.cache.core.manifest import (
     make_cache,
     with_inline,
 )
+from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.compression import GZIP, PLAIN, packed, packing_of
 from engine.builder.exporters.layers import image_layers
 from engine.builder.plan.export_options import read_flag
-from engine.builder.ports.client import BuildClient
 from engine.builder.progress.report import Lines
 from engine.builder.requests import Built, CacheEntry
 from engine.builder.sources.blob_stores import BlobPlace, client_folder, repository

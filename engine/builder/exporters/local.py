@@ -6,10 +6,10 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 
 from api.errors import Conflict
 from engine.builder.attestations.attest import attested_view
+from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.core.tars import joined
 from engine.builder.plan.export_options import read_flag
-from engine.builder.ports.client import BuildClient
 from engine.builder.requests import Built, BuiltImage, Export
 from engine.builder.snapshots.views import viewing
 from engine.core.images.platform import write_platform

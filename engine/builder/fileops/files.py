@@ -14,10 +14,11 @@ from typing import TypeVar
 from api.errors import InvalidArgument
 from engine.adapters.tree_delete import delete_tree
 from engine.builder.dockerfile.wildcards import escaped
-from engine.builder.fileops import jobs, reading
+from engine.builder.fileops import jobs, read_files
 from engine.builder.fileops.content_hash import TooMuch
 from engine.builder.fileops.core.chown import NamesWithLink, resolve_owner
 from engine.builder.fileops.errors import translated, words
+from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.fileops.hash_cache import forget_gone, forget_half_written, memory_of
 from engine.builder.fileops.layer_directory import Refused
 from engine.builder.fileops.process import Processes, in_thread
@@ -31,7 +32,6 @@ from engine.builder.plan.steps import (
     RemoteFile,
     Source,
 )
-from engine.builder.ports.files import FileTree, NewLayer
 from engine.core.runtime.id_maps import IdMaps, NotMapped
 
 Result = TypeVar("Result")
@@ -88,11 +88,13 @@ class BuildFilesOnDisk:
 
     async def checksums(self, tree: FileTree) -> dict[str, str]:
         """Return the checksum of each regular file."""
-        return await self._run(lambda _: _read(tree, reading.checksums))
+        return await self._run(lambda _: _read(tree, read_files.checksums))
 
     async def read_folder(self, tree: FileTree, folder: str) -> dict[str, bytes]:
         """Return the files in a folder."""
-        return await self._run(lambda _: _read(tree, lambda top: reading.read_folder(top, folder)))
+        return await self._run(
+            lambda _: _read(tree, lambda top: read_files.read_folder(top, folder))
+        )
 
     async def make_directory(
         self, action: MakeDirectory, layer: NewLayer, ids: IdMaps | None = None

@@ -8,8 +8,8 @@ from dataclasses import replace
 from msgspec import UNSET, structs
 
 from api.types.containers import ContainerConfig
+from engine.builder.dockerfile.image_config import variables_of, with_variables
 from engine.builder.dockerfile.instructions import Copy, Instruction, Run, Words
-from engine.builder.dockerfile.settings import variables_of, with_variables
 from engine.builder.linter.plan_checks import check_base
 from engine.builder.plan.dependencies import origin_of
 from engine.builder.plan.paths import absolute

@@ -13,9 +13,8 @@ from msgspec import UNSET, structs
 
 from api.errors import InvalidArgument
 from api.types.containers import HealthConfig
-from engine.builder.dockerfile.health_change import read_health
-from engine.builder.dockerfile.instructions import Arg, Command, Healthcheck, Pairs, Start, Words
-from engine.builder.dockerfile.settings import (
+from engine.builder.dockerfile.healthcheck import read_health
+from engine.builder.dockerfile.image_config import (
     in_shell,
     read_ports,
     with_labels,
@@ -23,6 +22,7 @@ from engine.builder.dockerfile.settings import (
     with_stop_signal,
     with_volumes,
 )
+from engine.builder.dockerfile.instructions import Arg, Command, Healthcheck, Pairs, Start, Words
 from engine.builder.plan.state import StageState
 from engine.core.containers.health import span_text
 

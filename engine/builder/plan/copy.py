@@ -8,8 +8,8 @@ from itertools import groupby
 
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.expand import expand
+from engine.builder.dockerfile.image_config import with_directory
 from engine.builder.dockerfile.instructions import Add, Copy, Heredoc, Words
-from engine.builder.dockerfile.settings import with_directory
 from engine.builder.linter.plan_checks import check_source, check_workdir
 from engine.builder.plan.bases import source_named
 from engine.builder.plan.git_url import is_download, is_repository, without_password

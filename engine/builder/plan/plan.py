@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from msgspec import structs
 
+from engine.builder.dockerfile.image_config import with_labels
 from engine.builder.dockerfile.instructions import Dockerfile
-from engine.builder.dockerfile.settings import with_labels
 from engine.builder.linter.warnings import Findings
 from engine.builder.plan.local_sources import paths_read
 from engine.builder.plan.options import BuildOptions

@@ -11,7 +11,7 @@ from api.errors import InvalidArgument
 from api.go_text import read_bool
 from api.references import parse_normalized
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.settings import variables_of
+from engine.builder.dockerfile.image_config import variables_of
 from engine.builder.plan.options import CONTEXT, BuildOptions
 from engine.builder.plan.paths import absolute
 from engine.builder.plan.scope import Scope

@@ -12,8 +12,8 @@ from msgspec import structs
 from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.budget import ITEM_BYTES
 from engine.builder.dockerfile.expand import expand
+from engine.builder.dockerfile.image_config import with_variables
 from engine.builder.dockerfile.instructions import Instruction, Lines
-from engine.builder.dockerfile.settings import with_variables
 from engine.builder.linter.plan_checks import check_variables
 from engine.builder.plan.scope import Scope
 from engine.builder.plan.stages import PlacedStage

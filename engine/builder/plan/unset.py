@@ -13,8 +13,8 @@ from msgspec import structs
 
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig
+from engine.builder.dockerfile.image_config import variables_of
 from engine.builder.dockerfile.instructions import Unset
-from engine.builder.dockerfile.settings import variables_of
 from engine.builder.plan.state import StageState
 
 # By the words of `FROM --reset`.

@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.plan.apply import apply
 from engine.builder.plan.bases import begin
 from engine.builder.plan.dependencies import needs_of, triggers_of
+from engine.builder.plan.dispatch import apply
 from engine.builder.plan.scope import Scope
 from engine.builder.plan.stages import PlacedStage, find_target, place_stages
 from engine.builder.plan.state import StageState

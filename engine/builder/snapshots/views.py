@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 from api.ids import new_id
 from engine.builder.env import BuildEnv
-from engine.builder.ports.files import FileTree
+from engine.builder.fileops.file_tree import FileTree
 
 
 @asynccontextmanager

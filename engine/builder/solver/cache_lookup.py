@@ -14,10 +14,11 @@ from engine.builder.cache.core.keys import (
     reads_of,
     tree_word,
 )
-from engine.builder.cache.record import StepRecord, Tree
+from engine.builder.cache.record import StepRecord
+from engine.builder.cache.record import Tree
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import CONTEXT, ContextKind
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles, LocalFiles, Step, StepFiles
-from engine.builder.ports.files import FileTree
 from engine.builder.snapshots.views import viewing
 from engine.builder.solver.job import Course
 

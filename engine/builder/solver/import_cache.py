@@ -16,8 +16,8 @@ from engine.builder.cache.core.manifest import (
     read_cache,
 )
 from engine.builder.cache.record import StepRecord
+from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.ports.client import BuildClient
 from engine.builder.progress.events import StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.progress.report import step_id, telling

@@ -6,13 +6,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
+from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.executor.executor import Executor, start_executor
+from engine.builder.executor.executor import Executor
+from engine.builder.executor.executor import start_executor
 from engine.builder.executor.limits import in_time
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import Source
-from engine.builder.ports.client import BuildClient
-from engine.builder.ports.files import FileTree
 from engine.builder.progress.journal import Journal
 from engine.builder.solver.import_cache import ImportedCache
 

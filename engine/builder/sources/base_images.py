@@ -8,10 +8,10 @@ from collections.abc import Callable, Mapping, Sequence
 from api.errors import NoSuchImage, NotFound, SkepError
 from api.references import parse_normalized
 from engine.builder.cache.core.keys import tree_word
+from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import BaseImage, ImageWanted
-from engine.builder.ports.client import BuildClient
 from engine.builder.progress.events import StatusNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.progress.report import step_id, telling

@@ -8,7 +8,7 @@ from api.errors import InvalidArgument
 from api.ids import new_id
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.builder.ports.client import BuildClient
+from engine.builder.client import BuildClient
 from engine.builder.sources.credentials import registry_login
 from engine.core.images.digest import algorithm_of, digest_of
 from engine.core.images.manifest import Descriptor, Index, Manifest, Platform, read_manifest

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.references import DEFAULT_DOMAIN, Reference
 from api.types.registry import AuthConfig
-from engine.builder.ports.client import BuildClient
+from engine.builder.client import BuildClient
 
 # What the client's own configuration has its login under.
 _DOCKER_HUB = "registry-1.docker.io"

@@ -12,8 +12,10 @@ from urllib.parse import urlsplit
 
 from api.errors import InvalidArgument
 from api.ids import new_id
+from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.mounts import Access
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.git_url import (
     GitAddress,
     is_download,
@@ -21,12 +23,10 @@ from engine.builder.plan.git_url import (
     without_password,
 )
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
-from engine.builder.ports.client import BuildClient
-from engine.builder.ports.files import FileTree
-from engine.builder.ports.sources import BuildSources, GitAccess, LentFiles, Progress
 from engine.builder.progress.events import StatusNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.progress.report import telling
+from engine.builder.sources.provider import BuildSources, GitAccess, LentFiles, Progress
 
 Elsewhere = InlineFiles | RemoteFile | GitFiles
 

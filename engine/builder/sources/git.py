@@ -31,7 +31,7 @@ from engine.builder.plan.git_url import (
     strip_credentials,
     without_password,
 )
-from engine.builder.ports.sources import GitAccess, LentFiles
+from engine.builder.sources.provider import GitAccess, LentFiles
 from engine.builder.sources.source_cache import About, KeptSources
 
 _KIND = "source.git.checkout"

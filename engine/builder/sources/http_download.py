@@ -25,7 +25,7 @@ from engine.adapters.registry.registry_download import BlobFile
 from engine.adapters.registry.registry_session import translated
 from engine.builder.plan.git_url import address_key, without_password
 from engine.builder.plan.steps import RemoteFile
-from engine.builder.ports.sources import LentFiles, Progress
+from engine.builder.sources.provider import LentFiles, Progress
 from engine.builder.sources.source_cache import About, KeptSources
 from engine.core.images.proxies import proxy_for, read_proxies
 from process.tasks import finish_in_thread

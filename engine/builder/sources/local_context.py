@@ -8,11 +8,11 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 
+from engine.builder.client import BuildClient, FilesWanted
 from engine.builder.dockerfile.dockerignore import IGNORE_FILE, read_ignore
 from engine.builder.dockerfile.path_patterns import PathPatterns
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import CONTEXT
-from engine.builder.ports.client import BuildClient, FilesWanted
-from engine.builder.ports.files import FileTree
 from engine.builder.progress.events import StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.progress.report import Transfer, step_id, telling

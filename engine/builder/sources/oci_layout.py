@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 from api.errors import InvalidArgument
 from engine.builder.cache.record import StepRecord
+from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import BaseImage, ImageWanted
-from engine.builder.ports.client import BuildClient
 from engine.builder.sources.blob_stores import BlobPlace, client_folder
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
 from engine.core.images.platform import parse_platform

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from api.errors import NotFound
+from engine.builder.client import BuildClient
 from engine.builder.dockerfile.dockerignore import (
     IGNORE_FILE,
     ignore_files,
@@ -19,7 +20,6 @@ from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.builtin_args import SYNTAX
 from engine.builder.plan.options import CONTEXT, ContextKind
-from engine.builder.ports.client import BuildClient
 from engine.builder.progress.events import StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.progress.report import Transfer, step_id, telling

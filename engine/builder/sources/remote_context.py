@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from engine.builder.client import BuildClient, FilesWanted, Login
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.builtin_args import KEEP_GIT_DIR, is_enabled
 from engine.builder.plan.options import CONTEXT, ContextKind
-from engine.builder.ports.client import BuildClient, FilesWanted, Login
-from engine.builder.ports.files import FileTree
-from engine.builder.ports.sources import BuildSources
 from engine.builder.requests import BuildRequest
 from engine.builder.sources.fetch import Sources
+from engine.builder.sources.provider import BuildSources
 from engine.ports.registry import Registry
 
 

@@ -18,9 +18,10 @@ from msgspec.structs import replace
 
 from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.trash import Trash
-from engine.builder.ports.files import FileTree
-from engine.builder.ports.sources import KeptSource, LentFiles
 from process.atomic_files import replace_file
+from engine.builder.fileops.file_tree import FileTree
+from engine.builder.sources.provider import KeptSource
+from engine.builder.sources.provider import LentFiles
 from process.clock import Clock
 from process.tasks import finish_in_thread
 

@@ -15,10 +15,10 @@ from engine.adapters.openat2 import open_in_root
 from engine.adapters.trash import Trash
 from engine.adapters.unpacking.source import compression
 from engine.adapters.unpacking.tar import BLOCK
+from engine.builder.client import SMALL_FILE_BYTES, BuildClient, FilesWanted, Login
 from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.fileops.xattrs import drop_attributes
 from engine.builder.plan.options import CONTEXT
-from engine.builder.ports.client import SMALL_FILE_BYTES, BuildClient, FilesWanted, Login
 from engine.core.images.auth import registry_domain
 from engine.ports.archiver import PlaceOrder, StillTree, Trees
 from engine.ports.registry import Registry

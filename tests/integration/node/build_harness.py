@@ -17,6 +17,7 @@ from engine.builder.build import build, release
 from engine.builder.dockerfile.instructions import Lines
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import export
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import (
     Action,
@@ -28,7 +29,6 @@ from engine.builder.plan.steps import (
     Step,
     UseImage,
 )
-from engine.builder.ports.files import FileTree
 from engine.builder.progress.events import LogNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.requests import BuildRequest, Built, Export

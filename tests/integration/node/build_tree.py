@@ -9,9 +9,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from engine.adapters.mounts import detach
+from engine.builder.fileops.file_tree import FileTree
+from engine.builder.fileops.file_tree import NewLayer
 from engine.builder.fileops.files import BuildFilesOnDisk
 from engine.builder.plan.steps import CopyFiles, CopyPart, LocalFiles, Source
-from engine.builder.ports.files import FileTree, NewLayer
 from engine.core.runtime.id_maps import IdMaps
 from process.linux import mount
 

@@ -12,9 +12,9 @@ import pytest
 from engine.builder.dockerfile.errors import NoSuchSource
 from engine.builder.fileops import jobs
 from engine.builder.fileops.content_hash import TooMuch
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.fileops.files import BuildFilesOnDisk
 from engine.builder.plan.steps import CopyPart, StepFiles
-from engine.builder.ports.files import FileTree
 from tests.integration.node.build_tree import BuildTree, fill
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

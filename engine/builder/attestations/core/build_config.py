@@ -9,7 +9,7 @@ import base64
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from engine.builder.attestations.core.recipe import Recipe, steps_for
+from engine.builder.attestations.core.capture import Recipe, steps_for
 from engine.builder.cache.core.keys import reads_of
 from engine.builder.plan.git_url import without_password
 from engine.builder.plan.steps import (

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from engine.builder.attestations.core.build_config import StepList
+from engine.builder.attestations.core.capture import Recipe
+from engine.builder.attestations.core.materials import MadeFrom, digest_set, made_from
 from engine.builder.attestations.core.options import ProvenanceOptions
-from engine.builder.attestations.core.recipe import Recipe
-from engine.builder.attestations.core.sources import MadeFrom, digest_set, made_from
 from engine.builder.plan.git_url import without_password
 from engine.builder.plan.steps import Target
 from engine.core.images.manifest import Descriptor

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct, field
 
 from api.errors import InvalidArgument
-from engine.builder.attestations.core.sources import digest_set
+from engine.builder.attestations.core.materials import digest_set
 from engine.builder.plan.sbom_scan import MAIN_LIST
 
 SPDX = "https://spdx.dev/Document"

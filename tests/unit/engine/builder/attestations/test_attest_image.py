@@ -13,8 +13,8 @@ from api.errors import Internal
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
 from engine.builder.attestations.attest_image import Attester
+from engine.builder.attestations.core.capture import Recipe
 from engine.builder.attestations.core.options import Attestations, ProvenanceOptions
-from engine.builder.attestations.core.recipe import Recipe
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.requests import Built, BuiltImage
 from engine.core.images.manifest import DOCKER_MANIFEST, OCI_INDEX

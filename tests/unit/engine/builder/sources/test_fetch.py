@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 
 from engine.builder.mounts import Access
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.git_url import GitAddress
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
-from engine.builder.ports.files import FileTree
 from engine.builder.progress.events import StatusNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.sources.fetch import Sources

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from api.errors import NotFound
-from engine.builder.ports.client import FilesWanted
-from engine.builder.ports.files import FileTree
+from engine.builder.client import FilesWanted
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.progress.events import StatusNews, StepNews
 from engine.builder.progress.journal import Journal
 from engine.builder.sources.local_context import ClientFolders

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from api.errors import InvalidArgument, NotFound
-from engine.builder.ports.client import FilesWanted, Login
+from engine.builder.client import FilesWanted, Login
 from engine.builder.sources.uploaded_contexts import UploadedClient, UploadedContexts
 
 

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
+from engine.builder.attestations.core.capture import Recipe
 from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.attestations.core.provenance import provenance
-from engine.builder.attestations.core.recipe import Recipe
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.steps import Target
 from engine.core.images.manifest import Descriptor

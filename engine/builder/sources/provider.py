@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.git_url import GitAddress
 from engine.builder.plan.steps import InlineFiles, RemoteFile
-from engine.builder.ports.files import FileTree
 
 Progress = Callable[[int, int], None]
 """Gets the number of bytes received so far, and the total, 0 if unknown."""

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
-from engine.builder.ports.client import BuildClient, Login
+from engine.builder.client import BuildClient, Login
 
 
 class BuildUploads(Protocol):

@@ -11,16 +11,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from api.errors import InvalidArgument
+from engine.builder.client import SMALL_FILE_BYTES
 from engine.builder.fileops.archives import open_archive
 from engine.builder.fileops.errors import translated, words
+from engine.builder.fileops.file_tree import BuildFiles, FileTree, NewLayer
 from engine.builder.fileops.select_sources import read_small
 from engine.builder.fileops.xattrs import drop_attributes
 from engine.builder.plan.git_url import GitAddress, without_password
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles, RemoteFile
-from engine.builder.ports.client import SMALL_FILE_BYTES
-from engine.builder.ports.files import BuildFiles, FileTree, NewLayer
-from engine.builder.ports.sources import GitAccess, KeptSource, LentFiles, Progress
 from engine.builder.sources.git import Repositories
+from engine.builder.sources.provider import GitAccess, KeptSource, LentFiles, Progress
 from engine.builder.sources.source_cache import About, KeptSources
 from process.clock import Clock
 from process.tasks import finish_in_thread

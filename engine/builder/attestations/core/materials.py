@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from engine.builder.attestations.core.capture import Recipe, steps_for
 from engine.builder.attestations.core.purl import image_purl
-from engine.builder.attestations.core.recipe import Recipe, steps_for
 from engine.builder.cache.core.keys import reads_of
 from engine.builder.plan.git_url import without_password
 from engine.builder.plan.options import CONTEXT

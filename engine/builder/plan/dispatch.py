@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from engine.builder.dockerfile.image_config import with_trigger
 from engine.builder.dockerfile.instructions import (
     Arg,
     Copy,
@@ -14,7 +15,6 @@ from engine.builder.dockerfile.instructions import (
     Unset,
     Words,
 )
-from engine.builder.dockerfile.settings import with_trigger
 from engine.builder.plan.configure import (
     declare,
     set_health,
