@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from engine.builder.fileops.file_tree import FileTree, NewLayer
-from engine.builder.fileops.files import BuildFilesOnDisk
+from engine.builder.fileops.files import FileOps
 from engine.builder.plan.steps import CopyFiles, CopyPart, LocalFiles
 
 ROUNDS = 3
@@ -74,7 +74,7 @@ class _Bed:
 
     def __init__(self, root: Path) -> None:
         self._root = root
-        self._files = BuildFilesOnDisk(root / "memory")
+        self._files = FileOps(root / "memory")
 
     def digest(self, folder: Path, *, anew: bool = False, change: Path | None = None) -> Work:
         """Digest a folder of the client."""

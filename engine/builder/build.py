@@ -4,32 +4,32 @@ from __future__ import annotations
 
 import asyncio
 
-from engine.builder.attestations.capture import recipe_of, warn_of_unknown
+from engine.builder.attestations.capture import capture_provenance, warn_unsupported_options
 from engine.builder.cache.prune import collect
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export_cache import INLINE
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.linter.lint import open_findings
+from engine.builder.linter.lint import create_linter
 from engine.builder.plan.builtin_args import INLINE_CACHE, MULTI_PLATFORM, is_enabled
 from engine.builder.plan.steps import LocalFiles, Source, StepFiles
-from engine.builder.progress.journal import Journal
+from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, Built, BuiltImage
 from engine.builder.solver.import_cache import ImportedCache
 from engine.builder.solver.job import under_way
 from engine.builder.solver.resolve_plan import CHECKS, checked_plan, tell_findings
 from engine.builder.solver.solve import solve
-from engine.builder.sources.base_images import BaseImages, end_use_of_base
-from engine.builder.sources.fetch import Sources
-from engine.builder.sources.local_context import ClientFolders
-from engine.builder.sources.read_dockerfile import Definition, read_definition
-from engine.builder.sources.remote_context import with_context
+from engine.builder.sources.base_images import BaseImages, release_base_image
+from engine.builder.sources.fetch import SourceFetcher
+from engine.builder.sources.local_context import LocalContexts
+from engine.builder.sources.read_dockerfile import BuildDefinition, read_definition
+from engine.builder.sources.remote_context import with_remote_context
 from process.tasks import run_to_completion
 
 
 async def build(
-    env: BuildEnv, request: BuildRequest, client: BuildClient, journal: Journal
+    env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
 ) -> Built:
     """Return the images that were built, their layers held until `release`.
 
@@ -38,9 +38,9 @@ async def build(
     Errors:  DockerfileError, StepFailed, and what client, registry and disk raise.
     """
     now_ns = env.clock.now_ns
-    begun_ns, sources = now_ns(), Sources(env, client, journal)
+    begun_ns, sources = now_ns(), SourceFetcher(env, client, journal)
     try:
-        client = await with_context(request, client, sources)
+        client = await with_remote_context(request, client, sources)
         definition = await read_definition(request, client, journal, now_ns)
         images = await _build(env, request, client, journal, definition, sources, begun_ns)
     finally:
@@ -51,7 +51,7 @@ async def build(
         dockerfile=definition.dockerfile,
         images=images[: len(request.options.platforms) or 1],
         stages=images[len(request.options.platforms) or 1 :],
-        is_list=is_enabled(request.options.arguments, MULTI_PLATFORM),
+        is_list=is_enabled(request.options.build_args, MULTI_PLATFORM),
         cache_to=cache_to,
         attestations=request.attestations,
     )
@@ -61,15 +61,15 @@ async def _build(
     env: BuildEnv,
     request: BuildRequest,
     client: BuildClient,
-    journal: Journal,
-    definition: Definition,
-    sources: Sources,
+    journal: ProgressJournal,
+    definition: BuildDefinition,
+    sources: SourceFetcher,
     begun_ns: int,
 ) -> tuple[BuiltImage, ...]:
     """Return an image for each platform, followed by the stages that the build exports."""
     dockerfile, now_ns = definition.dockerfile, env.clock.now_ns
     images = BaseImages(env, request, client, journal)
-    folders = ClientFolders(client, journal, now_ns)
+    folders = LocalContexts(client, journal, now_ns)
 
     async def directory(source: Source) -> FileTree:
         assert not isinstance(source, StepFiles)
@@ -78,26 +78,26 @@ async def _build(
         return await sources.tree(source)
 
     try:
-        findings = await asyncio.to_thread(
-            open_findings, dockerfile, request.options.arguments.get(CHECKS)
+        linter = await asyncio.to_thread(
+            create_linter, dockerfile, request.options.build_args.get(CHECKS)
         )
-        plan = await checked_plan(definition, request.options, images, findings)
-        tell_findings(findings, definition, journal)
-        warn_of_unknown(request, definition, journal)
+        plan = await checked_plan(definition, request.options, images, linter)
+        tell_findings(linter, definition, journal)
+        warn_unsupported_options(request, definition, journal)
         folders.fetch(plan.local_paths, definition.ignored)
         imported = ImportedCache(env, client, journal)
         await imported.load(request.cache_from)
         async with under_way(env, request.options, client, journal, directory, imported) as course:
             trees = await solve(course, plan.steps)
             await env.cache.note_use(course.used_layers, now_ns())
-            recipe = recipe_of(request, definition, plan, images, sources, begun_ns)
+            capture = capture_provenance(request, definition, plan, images, sources, begun_ns)
             built = tuple(
                 BuiltImage(
                     target=each,
-                    tree=trees[each.tree] if each.tree else (),
+                    tree=trees[each.rootfs_step] if each.rootfs_step else (),
                     carries_cache=_wants_inline(request),
-                    recipe=recipe,
-                    scan=trees[each.scan] if each.scan else (),
+                    capture=capture,
+                    scan=trees[each.sbom_step] if each.sbom_step else (),
                     bases=tuple(images.records),
                 )
                 for each in (*plan.targets, *plan.stages)
@@ -112,13 +112,13 @@ async def _build(
         error.source = error.source or dockerfile.source
         raise
     finally:
-        images.let_go()
+        images.release()
         await run_to_completion(folders.close())
 
 
 def _wants_inline(request: BuildRequest) -> bool:
     """Tell whether the image shall carry its cache, by the exporter or the older build arg."""
-    return is_enabled(request.options.arguments, INLINE_CACHE) or any(
+    return is_enabled(request.options.build_args, INLINE_CACHE) or any(
         each.kind == INLINE for each in request.cache_to
     )
 
@@ -128,4 +128,4 @@ def release(env: BuildEnv, built: Built) -> None:
     for image in (*built.images, *built.stages):
         env.cache.end_use((*image.tree, *image.scan))
         for base in image.bases:
-            end_use_of_base(env, base)
+            release_base_image(env, base)

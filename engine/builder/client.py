@@ -16,7 +16,7 @@ SMALL_FILE_BYTES = 16 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Login:
+class RegistryCredentials:
     """A registry login; with an empty `username` the secret is an identity token.
 
     With a `keeper` both are empty: the client keeps them. `identity` is the same for equal logins.
@@ -38,7 +38,7 @@ class Login:
 
 
 @dataclass(frozen=True, slots=True)
-class FilesWanted:
+class LocalFilesRequest:
     """Files of a local folder: paths to `follow` through links (() for all), less `exclude`."""
 
     name: str
@@ -52,8 +52,8 @@ class BuildClient(Protocol):
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
         """Return small files of a local folder by path, without missing ones."""
 
-    def folder(
-        self, wanted: FilesWanted, progress: Callable[[int], None]
+    def open_directory(
+        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AbstractAsyncContextManager[Path]:
         """Provide a directory with the wanted files, unchanged until the end of the block.
 
@@ -65,25 +65,27 @@ class BuildClient(Protocol):
         Errors:  NotFound (no such folder is offered), InvalidArgument (bad paths), Unavailable.
         """
 
-    async def login(self, host: str) -> Login | None:
+    async def credentials(self, host: str) -> RegistryCredentials | None:
         """Return the client's login for a registry, None if it has none."""
 
     async def secret(self, secret_id: str) -> bytes | None:
         """Return a secret, None if the client does not provide it."""
 
-    async def has_agent(self, agent_id: str) -> bool:
+    async def has_ssh_agent(self, agent_id: str) -> bool:
         """Tell whether the client forwards this ssh agent."""
 
-    async def agent(self, agent_id: str, reader: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    async def forward_ssh_agent(
+        self, agent_id: str, reader: AsyncIterator[bytes]
+    ) -> AsyncIterator[bytes]:
         """Exchange bytes with an ssh agent for one connection."""
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
         """Send a tar to the client's destination for the result; return once it has all."""
 
-    async def send_folder(self, exporter: int, root: Path, folder: str = "") -> None:
+    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
         """Send a directory's files to the client's folder, or to a new `folder` in it."""
 
-    def store(self, name: str) -> Registry:
+    def content_store(self, name: str) -> Registry:
         """Return a blob store in a client's folder, named `local:DIR` or `oci:ID` by the client.
 
         References to it are resolved by their digests alone. Errors: Unsupported.

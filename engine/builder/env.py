@@ -10,12 +10,12 @@ from engine.builder.cache.store import BuildCache
 from engine.builder.classic.active_builds import NamedBuilds
 from engine.builder.executor.cgroups import BuildCgroups
 from engine.builder.executor.runc import ForegroundRunner
+from engine.builder.fileops.files import FileOps
 from engine.builder.mounts import StepMounts
-from engine.builder.sources.uploads import BuildUploads
 from engine.builder.snapshots.snapshotter import StepSnapshotter
-from engine.builder.fileops.file_tree import BuildFiles
 from engine.builder.solver.running_steps import RunningSteps
-from engine.builder.sources.provider import BuildSources
+from engine.builder.sources.provider import SourceProvider
+from engine.builder.sources.uploads import BuildUploads
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import host_gateway
 from engine.containers.live import LiveContainers
@@ -46,8 +46,8 @@ class BuildEnv:
     containers: ContainersEnv
     pins: PinnedPaths  # provides temporary mount points
     archiver: Trees
-    files: BuildFiles
-    sources: BuildSources
+    files: FileOps
+    sources: SourceProvider
     uploads: BuildUploads
     snapshotter: StepSnapshotter
     runner: ForegroundRunner

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from engine.builder.attestations.core.capture import Recipe
-from engine.builder.attestations.core.options import Attestations
+from engine.builder.attestations.core.capture import ProvenanceCapture
+from engine.builder.attestations.core.options import AttestationOptions
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.plan.options import CONTEXT, BuildOptions
-from engine.builder.plan.steps import Target
+from engine.builder.plan.steps import BuildTarget
 from engine.images.record import ImageRecord
 
 STAGE_IDS = "stages.ids"
@@ -56,7 +56,7 @@ class BuildRequest:
     cache_from: tuple[CacheEntry, ...] = ()
     cache_to: tuple[CacheEntry, ...] = ()
     inputs: Mapping[str, BuiltImage] = field(default_factory=dict)
-    attestations: Attestations = field(default_factory=Attestations)
+    attestations: AttestationOptions = field(default_factory=AttestationOptions)
     frontend: str = ""
     parsed: Dockerfile | None = None
     warnings: tuple[str, ...] = ()
@@ -67,15 +67,15 @@ class BuildRequest:
 class BuiltImage:
     """A target whose tree is made: `tree` are its layers as `layers.py` knows them, base first.
 
-    `carries_cache`: its configuration says by which steps its layers can be found. `recipe` is how
+    `carries_cache`: its configuration says by which steps its layers can be found. `capture` is how
     it was made; `scan` the tree with the lists of its packages, () for none. `bases` are the images
     that the build stood on, which may have been removed since: their layers are still here.
     """
 
-    target: Target
+    target: BuildTarget
     tree: tuple[str, ...]
     carries_cache: bool = False
-    recipe: Recipe | None = None
+    capture: ProvenanceCapture | None = None
     scan: tuple[str, ...] = ()
     bases: tuple[ImageRecord, ...] = ()
 
@@ -91,7 +91,7 @@ class Built:
     dockerfile: Dockerfile
     images: tuple[BuiltImage, ...]
     cache_to: tuple[CacheEntry, ...] = ()
-    attestations: Attestations = field(default_factory=Attestations)
+    attestations: AttestationOptions = field(default_factory=AttestationOptions)
     is_list: bool = False
     stages: tuple[BuiltImage, ...] = ()
 

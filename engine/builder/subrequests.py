@@ -14,16 +14,16 @@ from api.errors import Unsupported
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
-from engine.builder.linter.lint import open_findings
-from engine.builder.linter.warnings import Finding, to_report
-from engine.builder.plan.outline import list_targets, outline
-from engine.builder.progress.journal import Journal
+from engine.builder.linter.lint import create_linter
+from engine.builder.linter.warnings import LintWarning, to_report
+from engine.builder.plan.outline import build_outline, list_targets
+from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest
 from engine.builder.solver.resolve_plan import CHECKS, checked_plan, with_images
 from engine.builder.sources.base_images import BaseImages
-from engine.builder.sources.fetch import Sources
-from engine.builder.sources.read_dockerfile import Definition, read_definition
-from engine.builder.sources.remote_context import with_context
+from engine.builder.sources.fetch import SourceFetcher
+from engine.builder.sources.read_dockerfile import BuildDefinition, read_definition
+from engine.builder.sources.remote_context import with_remote_context
 
 _VERSION = "1.0.0"
 _QUESTIONS = {
@@ -35,7 +35,11 @@ _QUESTIONS = {
 
 
 async def answer(
-    env: BuildEnv, request: BuildRequest, client: BuildClient, journal: Journal, question: str
+    env: BuildEnv,
+    request: BuildRequest,
+    client: BuildClient,
+    journal: ProgressJournal,
+    question: str,
 ) -> dict[str, bytes]:
     """Return the result's metadata: `result.json`, `result.txt`, `result.statuscode`, `version`.
 
@@ -45,9 +49,9 @@ async def answer(
         raise Unsupported(f"unsupported request {question}")
     if question == "frontend.subrequests.describe":
         return _result(*_describe())
-    sources = Sources(env, client, journal)
+    sources = SourceFetcher(env, client, journal)
     try:
-        client = await with_context(request, client, sources)
+        client = await with_remote_context(request, client, sources)
         now_ns = env.clock.now_ns
         definition = await read_definition(request, client, journal, now_ns)
     finally:
@@ -61,31 +65,33 @@ async def answer(
             return await _lint(definition, request, images)
         found = await with_images(
             images,
-            lambda known: outline(definition.dockerfile, request.options, known, images.platform),
+            lambda known: build_outline(
+                definition.dockerfile, request.options, known, images.platform
+            ),
         )
         return _result(found.json, found.text)
     finally:
-        images.let_go()
+        images.release()
 
 
 async def _lint(
-    definition: Definition, request: BuildRequest, images: BaseImages
+    definition: BuildDefinition, request: BuildRequest, images: BaseImages
 ) -> dict[str, bytes]:
     """Return the findings of the build checks, and why the Dockerfile cannot be built, if so."""
     dockerfile, failure = definition.dockerfile, None
-    findings = await asyncio.to_thread(
-        open_findings, dockerfile, request.options.arguments.get(CHECKS)
+    linter = await asyncio.to_thread(
+        create_linter, dockerfile, request.options.build_args.get(CHECKS)
     )
     try:
-        await checked_plan(definition, request.options, images, findings)
+        await checked_plan(definition, request.options, images, linter)
     except DockerfileError as error:
         failure = error
-    found = findings.found
+    found = linter.warnings
     report = to_report(found, dockerfile.filename, dockerfile.source, failure)
     return _result(report, _text(found, dockerfile.filename), is_bad=bool(found or failure))
 
 
-def _text(found: Sequence[Finding], filename: str) -> str:
+def _text(found: Sequence[LintWarning], filename: str) -> str:
     return "\n".join(
         f"WARNING: {each.rule.name} - {each.rule.url}\n{each.text}\n{filename}:{each.lines.first}\n"
         for each in found

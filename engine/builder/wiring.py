@@ -10,11 +10,11 @@ from engine.builder.classic.active_builds import NamedBuilds
 from engine.builder.env import BuildEnv
 from engine.builder.executor.cgroups import BuildCgroups
 from engine.builder.executor.runc import ForegroundRunner
-from engine.builder.fileops.files import BuildFilesOnDisk
+from engine.builder.fileops.files import FileOps
 from engine.builder.mounts import StepMounts
 from engine.builder.snapshots.snapshotter import StepSnapshotter
 from engine.builder.solver.running_steps import RunningSteps
-from engine.builder.sources.disk import BuildSourcesOnDisk
+from engine.builder.sources.disk_provider import DiskSourceProvider
 from engine.builder.sources.uploaded_contexts import UploadedContexts
 from engine.containers.env import ContainersEnv
 from engine.ports.records import Records
@@ -32,9 +32,9 @@ def create_build_env(
     assert isinstance(snapshotter, StepSnapshotter)
     mounts = StepMounts(settings.data_root, settings.id_maps)
     resources.callback(mounts.close)
-    files = BuildFilesOnDisk(root / "files")
+    files = FileOps(root / "files")
     resources.callback(files.close)
-    sources = BuildSourcesOnDisk(root / "sources", files, clock)
+    sources = DiskSourceProvider(root / "sources", files, clock)
     resources.callback(sources.close)
     uploads = UploadedContexts(root / "uploads", containers.trees)
     resources.callback(uploads.close)

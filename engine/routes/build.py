@@ -11,7 +11,7 @@ from api.types.system import BuildPruneReport
 from engine.builder.cache.core.usage import reclaimed_bytes
 from engine.builder.cache.prune import prune
 from engine.builder.classic.build import ClassicOrder, FilesFrom, build_classic
-from engine.builder.client import Login
+from engine.builder.client import RegistryCredentials
 from engine.core.images.auth import MalformedAuth, auths_from_header
 from engine.routes.build_query import build_exports, build_request, files_from, prune_rule
 from engine.routes.envs import BuildKit, Builds
@@ -63,7 +63,7 @@ async def cancel_build(env: Builds, query: Query) -> Empty:
     return Empty(200)
 
 
-def _logins(header: str) -> dict[str, Login]:
+def _logins(header: str) -> dict[str, RegistryCredentials]:
     """Return logins by registry; a malformed header has none, as in Docker."""
     try:
         found = auths_from_header(header)
@@ -71,8 +71,8 @@ def _logins(header: str) -> dict[str, Login]:
         log.warning("registry.malformed_credentials_ignored", reason=error.message)
         return {}
     return {
-        domain: Login(auth.username, auth.password)
+        domain: RegistryCredentials(auth.username, auth.password)
         if auth.username
-        else Login("", auth.identitytoken)
+        else RegistryCredentials("", auth.identitytoken)
         for domain, auth in found.items()
     }

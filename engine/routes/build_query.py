@@ -15,7 +15,7 @@ from api.go_json import decode_like_go
 from api.http.query import Query
 from api.ids import new_id
 from api.references import InvalidReference, parse_normalized
-from engine.builder.attestations.core.options import read_attestations
+from engine.builder.attestations.core.options import parse_attestations
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.classic.build import FilesFrom
 from engine.builder.plan.builtin_args import HOSTNAME
@@ -59,17 +59,17 @@ def build_request(query: Query, machine: Platform) -> BuildRequest:
     _check_protocol(query)
     remote = query.text("remote") if files_from(query) is FilesFrom.BODY else ""
     options = _options(query, machine)
-    attestations = read_attestations(
+    attestations = parse_attestations(
         {
             f"build-arg:{name}": value
-            for name, value in options.arguments.items()
+            for name, value in options.build_args.items()
             if value is not None
         }
     )
     dockerfile = query.text("dockerfile")
     return BuildRequest(
         ref=query.text("buildid") or new_id(),
-        options=replace(options, generator=attestations.generator),
+        options=replace(options, sbom_generator=attestations.sbom_generator),
         attestations=attestations,
         dockerfile="Dockerfile" if dockerfile in {"", "."} else dockerfile,
         dockerfile_folder=CONTEXT if remote else "dockerfile",
@@ -97,7 +97,7 @@ def _check_protocol(query: Query) -> None:
 def _context_kind(query: Query) -> ContextKind:
     files = files_from(query)
     if files is FilesFrom.SESSION:
-        return ContextKind.FOLDER
+        return ContextKind.LOCAL
     if query.text("version") != "2":
         return ContextKind.CLASSIC
     remote = query.text("remote") if files is FilesFrom.BODY else ""
@@ -158,7 +158,7 @@ def _options(query: Query, machine: Platform) -> BuildOptions:
     arguments = _json(query, "buildargs", dict[str, str | None]) or {}
     return BuildOptions(
         target=query.text("target"),
-        arguments=arguments,
+        build_args=arguments,
         hostname=arguments.get(HOSTNAME) or "",
         context_kind=_context_kind(query),
         exports_stages=query.text("version") != "2",

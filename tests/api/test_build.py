@@ -25,15 +25,13 @@ from api.http.app import Api
 from engine.builder.buildkit.deferred import Trace
 from engine.builder.classic import build as classic_build
 from engine.builder.classic.active_builds import NamedBuilds
-from engine.builder.client import BuildClient
-from engine.builder.client import FilesWanted
-from engine.builder.client import Login
+from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.env import BuildEnv
 from engine.builder.plan.options import StepLimits
-from engine.builder.progress.events import LogNews, StatusNews, StepNews
-from engine.builder.progress.journal import Journal
+from engine.builder.progress.events import Vertex, VertexLog, VertexStatus
+from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, Built, Export
 from engine.builder.sources.uploaded_contexts import UploadedClient
 from engine.core.images.manifest import Platform
@@ -55,7 +53,7 @@ class Uploads:
     async def receive(
         self,
         chunks: AsyncIterator[bytes] | None,
-        logins: Mapping[str, Login],
+        logins: Mapping[str, RegistryCredentials],
         *,
         is_classic: bool = False,
     ) -> AsyncIterator[BuildClient]:
@@ -94,7 +92,7 @@ class Builder:
     def __init__(self) -> None:
         self.requests: list[BuildRequest] = []
         self.exports: list[Export] = []
-        self.logins: list[Login | None] = []
+        self.logins: list[RegistryCredentials | None] = []
         self.secrets: list[bytes | None] = []
         self.files: list[str] = []
         self.released = 0
@@ -102,22 +100,22 @@ class Builder:
         self.ended = asyncio.Event()
 
     async def build(
-        self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: Journal
+        self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
     ) -> Built:
         self.requests.append(request)
-        self.logins.append(await client.login("docker.io"))
+        self.logins.append(await client.credentials("docker.io"))
         self.secrets.append(await client.secret("s"))
-        async with client.folder(FilesWanted("context"), lambda _: None) as root:
+        async with client.open_directory(LocalFilesRequest("context"), lambda _: None) as root:
             self.files = sorted(path.name for path in root.iterdir())
         found = await client.read("dockerfile", [request.dockerfile])
         dockerfile = parse_dockerfile(found.get(request.dockerfile, b"FROM remote\nRUN x"))
         if dockerfile.stages[0].image == "missing":
             raise NotFound("pull access denied for missing")
-        journal.add(StatusNews(id="abc", step="s", name="Downloading", current=1, total=2))
-        journal.add(StatusNews(id="abc", step="s", name="Pull complete"))
+        journal.add(VertexStatus(id="abc", step="s", name="Downloading", current=1, total=2))
+        journal.add(VertexStatus(id="abc", step="s", name="Pull complete"))
         runs = [each for each in dockerfile.stages[0].instructions if each.name == "RUN"]
         steps = [
-            StepNews(id=run.text, name=run.text, lines=(run.lines.first, run.lines.last))
+            Vertex(id=run.text, name=run.text, lines=(run.lines.first, run.lines.last))
             for run in runs
         ]
         for step in steps:
@@ -129,9 +127,9 @@ class Builder:
             self.ended.set()
         return Built(dockerfile=dockerfile, images=())
 
-    async def _run(self, step: StepNews, journal: Journal) -> None:
+    async def _run(self, step: Vertex, journal: ProgressJournal) -> None:
         journal.add(replace(step, started_ns=1))
-        journal.add(LogNews(step=step.id, stream=1, data=f"{step.id}\n".encode(), at_ns=1))
+        journal.add(VertexLog(step=step.id, stream=1, data=f"{step.id}\n".encode(), at_ns=1))
         if step.id == "RUN sleep":
             self.sleeping.set()
             await asyncio.Event().wait()
@@ -146,7 +144,7 @@ class Builder:
         built: Built,
         exports: Sequence[Export],
         client: BuildClient,
-        journal: Journal,
+        journal: ProgressJournal,
     ) -> dict[str, str]:
         self.exports += exports
         names = ",".join(each.attributes["name"] for each in exports)
@@ -213,9 +211,9 @@ async def test_build_is_told_in_the_words_of_the_first_builder(
     assert ("abc", {"current": 1, "total": 2}) == (moving["id"], moving["progressDetail"])
     assert [
         {"status": "Pull complete", "progressDetail": {}, "id": "abc"},
-        {"stream": "Step 1/3 : FROM a\n"},
-        {"stream": "Step 2/3 : ENV A=b\n"},
-        {"stream": "Step 3/3 : RUN x\n"},
+        {"stream": "BuildStep 1/3 : FROM a\n"},
+        {"stream": "BuildStep 2/3 : ENV A=b\n"},
+        {"stream": "BuildStep 3/3 : RUN x\n"},
         {"stream": "RUN x\n"},
         {"aux": {"ID": IMAGE}},
         {"stream": f"Successfully built {'5' * 12}\n"},
@@ -255,7 +253,7 @@ async def test_all_arguments_reach_the_builder(client: Client, builder: Builder)
     (request,) = builder.requests
     options = request.options
     assert ("sub", "t") == (request.dockerfile, options.target)
-    assert ({"A": "b", "C": None}, {"l": "m"}) == (options.arguments, options.labels)
+    assert ({"A": "b", "C": None}, {"l": "m"}) == (options.build_args, options.labels)
     assert {"ref": "a:1"} == request.cache_from[0].attributes
     assert (("h", "1.2.3.4"), ("six", "::1")) == options.add_hosts
     assert ("host", (), True) == (options.network, options.no_cache, options.pull)
@@ -299,7 +297,7 @@ async def test_missing_base_image_is_an_error_of_the_first_step(client: Client) 
     assert 200 == reply.status
     message = "pull access denied for missing"
     assert [
-        {"stream": "Step 1/2 : FROM missing\n"},
+        {"stream": "BuildStep 1/2 : FROM missing\n"},
         {"errorDetail": {"message": message}, "error": message},
     ] == lines(reply)
 
@@ -309,7 +307,7 @@ async def test_trace_has_the_news_of_buildkit(client: Client) -> None:
 
     *traces, last = lines(reply)
     assert {"moby.buildkit.trace"} == {line["id"] for line in traces}
-    assert "LogNews" in b"".join(base64.b64decode(line["aux"]) for line in traces).decode()
+    assert "VertexLog" in b"".join(base64.b64decode(line["aux"]) for line in traces).decode()
     assert {"id": "moby.image.id", "aux": {"ID": IMAGE}} == last
 
 
@@ -317,7 +315,7 @@ async def test_remote_context_is_the_builders_to_fetch(client: Client, builder: 
     reply = await post(client, b"", remote="https://r.io/a.git#main")
 
     assert "https://r.io/a.git#main" == builder.requests[0].context
-    assert {"stream": "Step 1/1 : RUN x\n"} in lines(reply)
+    assert {"stream": "BuildStep 1/1 : RUN x\n"} in lines(reply)
 
 
 async def test_another_request_brings_the_files_of_a_session(
@@ -353,7 +351,7 @@ async def test_logins_come_with_the_request(client: Client, builder: Builder) ->
     await post(client, context(Dockerfile="FROM a"), f"X-Registry-Config: {header}\r\n")
     await post(client, context(Dockerfile="FROM a"), "X-Registry-Config: nonsense\r\n")
 
-    assert [Login("ann", "a")] == builder.logins[:1]
+    assert [RegistryCredentials("ann", "a")] == builder.logins[:1]
 
 
 @pytest.mark.parametrize(

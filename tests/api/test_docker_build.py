@@ -107,7 +107,7 @@ async def test_build_gets_the_context_and_prints_the_id(bed: Bed) -> None:
 
     assert (0, f"{DIGEST}\n") == (code, printed)
     assert [{"Dockerfile": b"COPY . /\n", "sub/file": b"text"}] == bed.builder.contexts
-    assert {"V": "2"} == bed.builder.requests[-1].options.arguments
+    assert {"V": "2"} == bed.builder.requests[-1].options.build_args
     assert [Export(kind="moby", attributes={"name": "a:1"})] == bed.builder.exports
 
 

@@ -13,13 +13,13 @@ from pathlib import Path
 import pytest
 
 from api.errors import InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
-from engine.builder.fileops.files import BuildFilesOnDisk
-from engine.builder.plan.git_url import parse_git_address
+from engine.builder.fileops.files import FileOps
+from engine.builder.plan.git_url import parse_git_url
 from engine.builder.plan.steps import InlineFiles, RemoteFile
-from engine.builder.sources.disk_provider import BuildSourcesOnDisk
-from engine.builder.sources.http_download import Downloads, WrongChecksum
-from engine.builder.sources.provider import GitAccess, LentFiles
-from engine.builder.sources.source_cache import KeptSources
+from engine.builder.sources.disk_provider import DiskSourceProvider
+from engine.builder.sources.http_download import ChecksumMismatch, HttpDownloader
+from engine.builder.sources.provider import GitCredentials, SourceLease
+from engine.builder.sources.source_cache import SourceCache
 from process.clock import SystemClock
 from tests.integration.node.build_servers import (
     CONTENT,
@@ -48,26 +48,26 @@ async def site() -> AsyncIterator[Site]:
 
 
 @pytest.fixture
-def sources(tmp_path: Path, files: BuildFilesOnDisk) -> Iterator[BuildSourcesOnDisk]:
+def sources(tmp_path: Path, files: FileOps) -> Iterator[DiskSourceProvider]:
     """Lend an empty store of sources."""
-    made = BuildSourcesOnDisk(tmp_path / "sources", files, SystemClock())
+    made = DiskSourceProvider(tmp_path / "sources", files, SystemClock())
     yield made
     made.close()
 
 
 @pytest.fixture
-def files(tmp_path: Path) -> BuildFilesOnDisk:
+def files(tmp_path: Path) -> FileOps:
     """Lend what copies files."""
-    return BuildFilesOnDisk(tmp_path / "memory")
+    return FileOps(tmp_path / "memory")
 
 
-def only_file(lent: LentFiles) -> Path:
+def only_file(lent: SourceLease) -> Path:
     """Return the file that was lent."""
     [found] = lent.tree.root.iterdir()
     return found
 
 
-async def test_download_has_name_time_and_mode(site: Site, sources: BuildSourcesOnDisk) -> None:
+async def test_download_has_name_time_and_mode(site: Site, sources: DiskSourceProvider) -> None:
     seen: list[tuple[int, int]] = []
 
     lent = await sources.download(
@@ -81,20 +81,18 @@ async def test_download_has_name_time_and_mode(site: Site, sources: BuildSources
     assert (len(CONTENT), len(CONTENT)) == seen[-1]
 
 
-async def test_unchanged_file_is_not_sent_again(
-    site: Site, tmp_path: Path, files: BuildFilesOnDisk
-) -> None:
+async def test_unchanged_file_is_not_sent_again(site: Site, tmp_path: Path, files: FileOps) -> None:
     source = RemoteFile(site.url("/a%20b"))
     for _ in range(2):  # the second time by the next daemon
-        sources = BuildSourcesOnDisk(tmp_path / "sources", files, SystemClock())
+        sources = DiskSourceProvider(tmp_path / "sources", files, SystemClock())
         lent = await sources.download(source, nothing)
         assert ("a b", 1) == (only_file(lent).name, site.sent)
-        lent.give_back()
+        lent.release()
         sources.close()
 
 
 async def test_changed_file_takes_the_place_of_the_kept_one(
-    site: Site, sources: BuildSourcesOnDisk
+    site: Site, sources: DiskSourceProvider
 ) -> None:
     source = RemoteFile(site.url("/file"))
     before = await sources.download(source, nothing)
@@ -104,20 +102,20 @@ async def test_changed_file_takes_the_place_of_the_kept_one(
 
     assert b"new" == only_file(after).read_bytes()
     assert CONTENT == only_file(before).read_bytes()
-    before.give_back()
+    before.release()
     assert not before.tree.root.exists()
-    assert 1 == len(sources.kept())
+    assert 1 == len(sources.list_cached())
 
 
 async def test_checksum_is_verified_and_spares_the_question(
-    site: Site, sources: BuildSourcesOnDisk
+    site: Site, sources: DiskSourceProvider
 ) -> None:
     url = site.url("/file")
-    with pytest.raises(WrongChecksum, match=DIGEST):
+    with pytest.raises(ChecksumMismatch, match=DIGEST):
         await sources.download(RemoteFile(url, f"sha256:{'0' * 64}"), nothing)
-    assert [] == sources.kept()
+    assert [] == sources.list_cached()
 
-    (await sources.download(RemoteFile(url, DIGEST), nothing)).give_back()
+    (await sources.download(RemoteFile(url, DIGEST), nothing)).release()
     assert site.server is not None
     await site.server.close()
 
@@ -135,27 +133,27 @@ async def test_checksum_is_verified_and_spares_the_question(
     ],
 )
 async def test_failure_says_why_and_leaves_nothing(
-    site: Site, sources: BuildSourcesOnDisk, path: str, kind: type[SkepError], words: str
+    site: Site, sources: DiskSourceProvider, path: str, kind: type[SkepError], words: str
 ) -> None:
     with pytest.raises(kind, match=words):
         await sources.download(RemoteFile(site.url(path)), nothing)
 
-    assert [] == sources.kept()
+    assert [] == sources.list_cached()
 
 
 async def test_file_beyond_the_limit_is_refused(site: Site, tmp_path: Path) -> None:
-    kept = KeptSources(tmp_path, SystemClock())
+    kept = SourceCache(tmp_path, SystemClock())
 
     with pytest.raises(InvalidArgument, match="is larger than"):
-        await Downloads(kept, max_bytes=1000).lend(RemoteFile(site.url("/file")), nothing)
+        await HttpDownloader(kept, max_bytes=1000).lend(RemoteFile(site.url("/file")), nothing)
 
-    assert [] == kept.kept()
+    assert [] == kept.list_cached()
     kept.close()
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="unpacking needs root")
 async def test_remote_context_is_an_archive_or_a_dockerfile(
-    site: Site, sources: BuildSourcesOnDisk
+    site: Site, sources: DiskSourceProvider
 ) -> None:
     site.content = gzip.compress(packed((entry("d/Dockerfile"), b"FROM scratch")))
     archive = await sources.context(site.url("/context"), "Dockerfile", nothing)
@@ -168,12 +166,12 @@ async def test_remote_context_is_an_archive_or_a_dockerfile(
     assert {"d/Dockerfile": b"FROM scratch"} == found
 
 
-async def test_here_documents_are_files(sources: BuildSourcesOnDisk) -> None:
+async def test_here_documents_are_files(sources: DiskSourceProvider) -> None:
     lent = await sources.inline(InlineFiles((("EOF", b"text"), ("*", b"star")), mode=0o755))
 
     assert {"EOF": "text", "*": "star"} == listing(lent.tree.root)
     assert 0o755 == stat.S_IMODE((lent.tree.root / "EOF").stat().st_mode)
-    lent.give_back()
+    lent.release()
     assert not lent.tree.root.exists()
     with pytest.raises(InvalidArgument, match="invalid name"):
         await sources.inline(InlineFiles((("../x", b""),)))
@@ -190,17 +188,17 @@ def server(tmp_path: Path) -> Iterator[GitServer]:
         yield made
 
 
-async def tree_of(sources: BuildSourcesOnDisk, address: str) -> dict[str, str]:
+async def tree_of(sources: DiskSourceProvider, address: str) -> dict[str, str]:
     """Return the files that an address means."""
-    lent = await sources.clone(parse_git_address(address), GitAccess())
+    lent = await sources.clone(parse_git_url(address), GitCredentials())
     try:
         return listing(lent.tree.root)
     finally:
-        lent.give_back()
+        lent.release()
 
 
 async def test_branch_tag_commit_and_folder_are_found(
-    server: GitServer, sources: BuildSourcesOnDisk
+    server: GitServer, sources: DiskSourceProvider
 ) -> None:
     server.git("repo", "tag", "-a", "v1", "-m", "first")
     first = server.git("repo", "rev-parse", "HEAD")
@@ -222,7 +220,7 @@ async def test_branch_tag_commit_and_folder_are_found(
             await tree_of(sources, address)
 
 
-async def test_known_commit_needs_no_server(server: GitServer, sources: BuildSourcesOnDisk) -> None:
+async def test_known_commit_needs_no_server(server: GitServer, sources: DiskSourceProvider) -> None:
     commit = server.git("repo", "rev-parse", "HEAD")
     before = await tree_of(sources, f"{server.url}/repo#{commit}")
     (server.root / "repo").rename(server.root / "gone")
@@ -231,19 +229,19 @@ async def test_known_commit_needs_no_server(server: GitServer, sources: BuildSou
 
 
 async def test_git_directory_is_kept_only_if_asked_for(
-    server: GitServer, sources: BuildSourcesOnDisk
+    server: GitServer, sources: DiskSourceProvider
 ) -> None:
     assert {"a", "docs", "docs/b", "docs/link"} == (
         await tree_of(sources, f"{server.url}/repo")
     ).keys()
-    address = parse_git_address(f"{server.url}/repo", keeps_git_dir=True)
+    address = parse_git_url(f"{server.url}/repo", keeps_git_dir=True)
 
-    lent = await sources.clone(address, GitAccess())
+    lent = await sources.clone(address, GitCredentials())
 
     assert (lent.tree.root / ".git/HEAD").is_file()
 
 
-async def test_checksum_names_the_commit(server: GitServer, sources: BuildSourcesOnDisk) -> None:
+async def test_checksum_names_the_commit(server: GitServer, sources: DiskSourceProvider) -> None:
     commit = server.git("repo", "rev-parse", "HEAD")
 
     assert await tree_of(sources, f"{server.url}/repo?branch=main&checksum={commit[:10]}")
@@ -252,7 +250,7 @@ async def test_checksum_names_the_commit(server: GitServer, sources: BuildSource
 
 
 async def test_submodules_come_along_but_not_from_the_host(
-    server: GitServer, sources: BuildSourcesOnDisk
+    server: GitServer, sources: DiskSourceProvider
 ) -> None:
     server.commit("inner", {"x": "x"})
     server.git("repo", "submodule", "-q", "add", f"{server.url}/inner", "sub")
@@ -267,12 +265,12 @@ async def test_submodules_come_along_but_not_from_the_host(
     with pytest.raises(InvalidArgument, match="transport 'file' not allowed"):
         await tree_of(sources, f"{server.url}/bad")
     assert ["repo", "repo"] == [
-        Path(each.description.partition("#")[0]).name for each in sources.kept()
+        Path(each.description.partition("#")[0]).name for each in sources.list_cached()
     ]
 
 
 async def test_ssh_gets_the_clients_agent_and_no_key_of_the_host(
-    server: GitServer, sources: BuildSourcesOnDisk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    server: GitServer, sources: DiskSourceProvider, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A program called ssh tells what it was started with, and does what the far side would."""
     program = fill(tmp_path / "bin", {"ssh": f"""#!{sys.executable}
@@ -283,9 +281,9 @@ sys.exit(subprocess.call(sys.argv[-1], shell=True))
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{program.parent}:{os.environ['PATH']}")
     monkeypatch.setenv("SSH_AUTH_SOCK", "/host/agent")
-    address = parse_git_address(f"git@host.test:{server.root}/repo")
+    address = parse_git_url(f"git@host.test:{server.root}/repo")
 
-    lent = await sources.clone(address, GitAccess(agent=Path("/client/agent")))
+    lent = await sources.clone(address, GitCredentials(agent=Path("/client/agent")))
 
     assert "1" == (lent.tree.root / "a").read_text()
     said = (tmp_path / "said").read_text()
@@ -295,7 +293,7 @@ sys.exit(subprocess.call(sys.argv[-1], shell=True))
 
 
 async def test_missing_git_is_said(
-    sources: BuildSourcesOnDisk, monkeypatch: pytest.MonkeyPatch
+    sources: DiskSourceProvider, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
 
@@ -304,7 +302,7 @@ async def test_missing_git_is_said(
 
 
 async def test_download_keeps_escapes_of_url_and_redirect(
-    site: Site, sources: BuildSourcesOnDisk
+    site: Site, sources: DiskSourceProvider
 ) -> None:
     site.redirects = {"/first": "/signed/a%2Fb c?key=KEY%2F2026%3A1%2C"}
 
@@ -315,7 +313,7 @@ async def test_download_keeps_escapes_of_url_and_redirect(
 
 
 async def test_authorization_is_sent_to_the_first_server_only(
-    site: Site, sources: BuildSourcesOnDisk
+    site: Site, sources: DiskSourceProvider
 ) -> None:
     async with serving() as storage:
         site.redirects = {"/first": "/second", "/second": storage.url("/file")}
@@ -326,7 +324,7 @@ async def test_authorization_is_sent_to_the_first_server_only(
     assert storage.requests == [("/file", "")]
 
 
-async def test_redirect_loop_is_refused(site: Site, sources: BuildSourcesOnDisk) -> None:
+async def test_redirect_loop_is_refused(site: Site, sources: DiskSourceProvider) -> None:
     site.redirects = {"/loop": "/loop"}
 
     with pytest.raises(InvalidArgument, match="stopped after 10 redirects"):
@@ -341,7 +339,7 @@ def files_containing(root: Path, text: bytes) -> list[Path]:
 
 
 async def test_download_password_is_sent_but_not_stored(
-    site: Site, sources: BuildSourcesOnDisk, tmp_path: Path
+    site: Site, sources: DiskSourceProvider, tmp_path: Path
 ) -> None:
     await sources.download(RemoteFile(site.url("/file").replace("//", "//ci:s3cret@")), nothing)
 
@@ -350,7 +348,7 @@ async def test_download_password_is_sent_but_not_stored(
 
 
 async def test_git_password_is_in_no_file_and_no_error(
-    server: GitServer, sources: BuildSourcesOnDisk, tmp_path: Path
+    server: GitServer, sources: DiskSourceProvider, tmp_path: Path
 ) -> None:
     server.commit("inner", {"x": "x"})
     server.git("repo", "submodule", "-q", "add", "../inner", "sub")
@@ -358,10 +356,10 @@ async def test_git_password_is_in_no_file_and_no_error(
     async with serving_git(server.root, "ci:s3cret") as host:
         url = f"http://ci:s3cret@{host}/repo"
 
-        lent = await sources.clone(parse_git_address(url, keeps_git_dir=True), GitAccess())
+        lent = await sources.clone(parse_git_url(url, keeps_git_dir=True), GitCredentials())
         (server.root / "inner").rename(server.root / "gone")
         with pytest.raises(InvalidArgument) as failure:
-            await sources.clone(parse_git_address(url), GitAccess())
+            await sources.clone(parse_git_url(url), GitCredentials())
 
     assert (lent.tree.root / "sub/x").read_text() == "x"
     assert files_containing(tmp_path / "sources", b"s3cret") == []
@@ -373,19 +371,19 @@ async def test_git_password_is_in_no_file_and_no_error(
     [("#v1.0", "tags/v1.0"), ("#light", "tags/light"), ("#main", "heads/main"), ("", "heads/main")],
 )
 async def test_kept_git_directory_has_the_requested_ref(
-    server: GitServer, sources: BuildSourcesOnDisk, fragment: str, described: str
+    server: GitServer, sources: DiskSourceProvider, fragment: str, described: str
 ) -> None:
     server.git("repo", "tag", "-a", "v1.0", "-m", "first")
     server.git("repo", "tag", "light")
     for each in ("#v1.0", fragment):  # the same commit under another ref is another checkout
-        address = parse_git_address(f"{server.url}/repo{each}", keeps_git_dir=True)
-        lent = await sources.clone(address, GitAccess())
+        address = parse_git_url(f"{server.url}/repo{each}", keeps_git_dir=True)
+        lent = await sources.clone(address, GitCredentials())
 
     assert server.git(str(lent.tree.root), "describe", "--all") == described
 
 
 async def test_full_checksum_is_compared_with_the_ref(
-    server: GitServer, sources: BuildSourcesOnDisk
+    server: GitServer, sources: DiskSourceProvider
 ) -> None:
     first = server.git("repo", "rev-parse", "HEAD")
     server.git("repo", "tag", "-a", "v1", "-m", "first")

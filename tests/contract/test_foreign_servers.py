@@ -11,8 +11,8 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from engine.builder.plan.steps import RemoteFile
-from engine.builder.sources.http_download import Downloads
-from engine.builder.sources.source_cache import KeptSources
+from engine.builder.sources.http_download import HttpDownloader
+from engine.builder.sources.source_cache import SourceCache
 from manager.adapters import http_client
 from process.clock import SystemClock
 from tests.certificates import make_certificates
@@ -40,9 +40,9 @@ async def url(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
 
 
 async def test_download_trusts_an_intermediate_authority(url: str, tmp_path: Path) -> None:
-    kept = KeptSources(tmp_path / "kept", SystemClock())
+    kept = SourceCache(tmp_path / "kept", SystemClock())
 
-    lent = await Downloads(kept).lend(RemoteFile(url), lambda *_: None)
+    lent = await HttpDownloader(kept).lend(RemoteFile(url), lambda *_: None)
 
     assert (lent.tree.root / "file").read_text() == TARGET
     kept.close()

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from api.errors import NotFound
-from engine.builder.client import FilesWanted, Login
+from engine.builder.client import LocalFilesRequest, RegistryCredentials
 from engine.ports.registry import Registry
 
 
@@ -31,14 +31,14 @@ class FakeBuildClient:
         return {path: file.read_bytes() for path, file in found.items() if file.is_file()}
 
     @asynccontextmanager
-    async def folder(
-        self, wanted: FilesWanted, progress: Callable[[int], None]
+    async def open_directory(
+        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
         """Lend a folder itself."""
         self.lent += 1
         yield self.folders[wanted.name]
 
-    async def login(self, host: str) -> Login | None:
+    async def credentials(self, host: str) -> RegistryCredentials | None:
         """Return no login."""
         return None
 
@@ -46,11 +46,13 @@ class FakeBuildClient:
         """Return a secret."""
         return self.secrets.get(secret_id)
 
-    async def has_agent(self, agent_id: str) -> bool:
+    async def has_ssh_agent(self, agent_id: str) -> bool:
         """Tell whether there is such an agent."""
         return agent_id in self.agents
 
-    async def agent(self, agent_id: str, reader: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    async def forward_ssh_agent(
+        self, agent_id: str, reader: AsyncIterator[bytes]
+    ) -> AsyncIterator[bytes]:
         """Answer each message with the agent's word."""
 
         async def answers() -> AsyncIterator[bytes]:
@@ -63,12 +65,12 @@ class FakeBuildClient:
         """Keep a tar."""
         self.tars[exporter] = b"".join([chunk async for chunk in chunks])
 
-    async def send_folder(self, exporter: int, root: Path, folder: str = "") -> None:
+    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
         """Keep the names of what is at the top, behind that of its folder."""
         found = [os.path.join(folder, each) for each in sorted(os.listdir(root))]
         self.sent[exporter] = [*(self.sent.get(exporter, []) if folder else []), *found]
 
-    def store(self, name: str) -> Registry:
+    def content_store(self, name: str) -> Registry:
         """Return a folder of blobs."""
         if name not in self.stores:
             raise NotFound(f"unknown store {name}")

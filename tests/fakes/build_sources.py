@@ -6,33 +6,38 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.plan.git_url import GitAddress
+from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import InlineFiles, RemoteFile
-from engine.builder.sources.provider import GitAccess, KeptSource, LentFiles, Progress
+from engine.builder.sources.provider import (
+    CachedSource,
+    DownloadProgress,
+    GitCredentials,
+    SourceLease,
+)
 
 
-class FakeBuildSources:
+class FakeSourceProvider:
     """Fulfils `BuildSources`; `lent` counts what was not given back, `files` are in every tree."""
 
     def __init__(self, files: Mapping[str, bytes] | None = None) -> None:
         self.asked: list[object] = []
-        self.accesses: list[GitAccess] = []
+        self.accesses: list[GitCredentials] = []
         self.files = files or {}
         self.lent = 0
 
-    async def inline(self, source: InlineFiles) -> LentFiles:
+    async def inline(self, source: InlineFiles) -> SourceLease:
         """Lend an empty place."""
         return self._lend(source)
 
     async def download(
-        self, source: RemoteFile, progress: Progress, authorization: str = ""
-    ) -> LentFiles:
+        self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
+    ) -> SourceLease:
         """Lend an empty place, after half of the file and all of it."""
         progress(5, 10)
         progress(10, 10)
         return self._lend(source)
 
-    async def clone(self, address: GitAddress, access: GitAccess) -> LentFiles:
+    async def clone(self, address: GitUrl, access: GitCredentials) -> SourceLease:
         """Lend an empty place."""
         self.accesses.append(access)
         return self._lend(address)
@@ -41,11 +46,11 @@ class FakeBuildSources:
         self,
         url: str,
         dockerfile: str,
-        progress: Progress,
+        progress: DownloadProgress,
         authorization: str = "",
         *,
         owner: str = "",
-    ) -> LentFiles:
+    ) -> SourceLease:
         """Lend an empty place."""
         return self._lend((url, dockerfile))
 
@@ -53,17 +58,17 @@ class FakeBuildSources:
         """Return the files that there are."""
         return {path: self.files[path] for path in paths if path in self.files}
 
-    def kept(self) -> list[KeptSource]:
+    def list_cached(self) -> list[CachedSource]:
         """Return nothing."""
         return []
 
     def remove(self, ids: Sequence[str]) -> None:
         """Delete nothing."""
 
-    def _lend(self, what: object) -> LentFiles:
+    def _lend(self, what: object) -> SourceLease:
         self.asked.append(what)
         self.lent += 1
-        return LentFiles(FileTree(Path(f"/nowhere/{len(self.asked)}")), self._take_back)
+        return SourceLease(FileTree(Path(f"/nowhere/{len(self.asked)}")), self._take_back)
 
     def _take_back(self) -> None:
         self.lent -= 1

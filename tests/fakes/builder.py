@@ -16,13 +16,13 @@ from api.errors import NotFound, Unsupported
 from engine.builder.buildkit import control_service, server, solver, worker
 from engine.builder.buildkit.deferred import DeferredBuildServer
 from engine.builder.cache.core.usage import CacheUsage, PruneRule
-from engine.builder.client import BuildClient, FilesWanted, Login
+from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed
-from engine.builder.dockerfile.instructions import Dockerfile, Lines
+from engine.builder.dockerfile.instructions import Dockerfile, LineRange
 from engine.builder.env import BuildEnv
-from engine.builder.plan.steps import Target
-from engine.builder.progress.events import CANCELED, LogNews, StepNews
-from engine.builder.progress.journal import Journal
+from engine.builder.plan.steps import BuildTarget
+from engine.builder.progress.events import CANCELED, Vertex, VertexLog
+from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, Built, BuiltImage, Export
 from engine.core.images.image_config import ImageConfigFile
 from engine.core.images.manifest import Platform
@@ -61,7 +61,7 @@ class NoUploads:
     def receive(
         self,
         chunks: AsyncIterator[bytes] | None,
-        logins: Mapping[str, Login],
+        logins: Mapping[str, RegistryCredentials],
         *,
         is_classic: bool = False,
     ) -> AbstractAsyncContextManager[BuildClient]:
@@ -114,7 +114,7 @@ class FakeBuilder:
         self.was_released.set()
 
     async def build(
-        self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: Journal
+        self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
     ) -> Built:
         """Fulfil `Builder.build`."""
         self.requests.append(request)
@@ -124,7 +124,9 @@ class FakeBuilder:
         source = read[request.dockerfile]
         for number, line in enumerate(source.decode().splitlines(), 1):
             await self._step(client, journal, number, line, source)
-        target = Target(platform=MACHINE, tree=None, config=ImageConfigFile(architecture="amd64"))
+        target = BuildTarget(
+            platform=MACHINE, rootfs_step=None, config=ImageConfigFile(architecture="amd64")
+        )
         file = Dockerfile(filename=request.dockerfile, source=source)
         return Built(dockerfile=file, images=(BuiltImage(target=target, tree=()),))
 
@@ -134,7 +136,7 @@ class FakeBuilder:
         built: Built,
         exports: Sequence[Export],
         client: BuildClient,
-        journal: Journal,
+        journal: ProgressJournal,
     ) -> dict[str, str]:
         """Fulfil `Builder.export`."""
         self.exports += exports
@@ -150,9 +152,9 @@ class FakeBuilder:
         return gone
 
     async def _step(
-        self, client: BuildClient, journal: Journal, number: int, line: str, source: bytes
+        self, client: BuildClient, journal: ProgressJournal, number: int, line: str, source: bytes
     ) -> None:
-        news = StepNews(
+        news = Vertex(
             id=f"sha256:{hashlib.sha256(line.encode()).hexdigest()}",
             name=f"[{number}] {line}",
             started_ns=time.time_ns(),
@@ -164,20 +166,20 @@ class FakeBuilder:
                 await self._fetch(client)
             elif line == "RUN false":
                 error = "exit code: 1"
-                raise StepFailed(error, 1, "Dockerfile", source, [Lines(number, number)])
+                raise StepFailed(error, 1, "Dockerfile", source, [LineRange(number, number)])
             elif line == "RUN sleep":
                 self.is_sleeping.set()
                 await asyncio.Event().wait()
             elif line.startswith("RUN"):
                 data = f"{line[4:]}\n".encode()
-                journal.add(LogNews(step=news.id, stream=1, data=data, at_ns=time.time_ns()))
+                journal.add(VertexLog(step=news.id, stream=1, data=data, at_ns=time.time_ns()))
         except asyncio.CancelledError:
             error = CANCELED
             self.was_cancelled.set()
             raise
         finally:
             journal.add(
-                StepNews(
+                Vertex(
                     id=news.id,
                     name=news.name,
                     started_ns=news.started_ns,
@@ -188,7 +190,7 @@ class FakeBuilder:
 
     async def _fetch(self, client: BuildClient) -> None:
         self.is_fetching.set()
-        async with client.folder(FilesWanted("context"), lambda _: None) as root:
+        async with client.open_directory(LocalFilesRequest("context"), lambda _: None) as root:
             self.contexts.append(
                 {
                     str(path.relative_to(root)): path.read_bytes()

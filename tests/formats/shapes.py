@@ -23,7 +23,7 @@ from api.types.nodes import NodeDescription
 from api.types.tasks import TaskStatus
 from engine.builder.buildkit.history import PastBuild
 from engine.builder.cache.record import CacheFolderRecord, StepRecord
-from engine.builder.progress.events import LogNews, StatusNews, StepNews, WarningNews
+from engine.builder.progress.events import Vertex, VertexLog, VertexStatus, VertexWarning
 from engine.containers.record import ContainerRecord
 from engine.images.record import ImageRecord, LayerRecord
 from engine.networks.record import NetworkRecord, SandboxRecord
@@ -38,7 +38,7 @@ FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
         ContainerRecord, ImageRecord, LayerRecord, NetworkRecord, SandboxRecord, VolumeRecord,
         StepRecord, CacheFolderRecord,
     ),
-    "build history": (PastBuild, StepNews, StatusNews, LogNews, WarningNews),
+    "build history": (PastBuild, Vertex, VertexStatus, VertexLog, VertexWarning),
     "migration journal": (Journal,),
     "tasks.db": (AssignedTask, TaskStatus, ClusterNetwork),
     "node.json": (NodeState,),
@@ -55,6 +55,10 @@ RENAMED: Mapping[str, str] = {
     "MemberAddress": "Seat",
     "PortRequest": "Wanted",
     "VxlanTunnel": "Tunnel",
+    "Vertex": "StepNews",
+    "VertexLog": "LogNews",
+    "VertexStatus": "StatusNews",
+    "VertexWarning": "WarningNews",
 }
 
 Shape = dict[str, str]

@@ -13,13 +13,13 @@ from bench.fuzz.target import Shape, Target
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.frames import END_HEADERS, PREFACE, Kind, pack
 from engine.builder.buildkit.http2.server import Server
-from engine.builder.dockerfile.dockerignore import read_ignore
+from engine.builder.dockerfile.dockerignore import parse_dockerignore
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.dockerfile.path_patterns import PathPatterns
-from engine.builder.linter.lint import check_dockerfile, open_findings
+from engine.builder.linter.lint import check_dockerfile, create_linter
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
-from engine.builder.plan.steps import BaseImage, ImageWanted, MissingImages
+from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages
 from engine.core.images.image_config import ImageConfigFile
 from engine.core.images.manifest import Platform
 
@@ -103,19 +103,19 @@ IGNORE_WORDS = (*b"* ** ? [ ] ^ - \\ / . .. ! # a <N>".split(), b"\n", b" ", b"\
 def plan_dockerfile(data: bytes) -> None:
     """Parse, check and plan a Dockerfile, as a build does."""
     dockerfile = parse_dockerfile(data)
-    findings = open_findings(dockerfile)
-    check_dockerfile(dockerfile, findings)
-    images: dict[ImageWanted, BaseImage] = {}
+    linter = create_linter(dockerfile)
+    check_dockerfile(dockerfile, linter)
+    images: dict[ImageRequest, BaseImage] = {}
     while True:
-        plan = plan_build(dockerfile, BuildOptions(), images, _MACHINE, findings)
+        plan = plan_build(dockerfile, BuildOptions(), images, _MACHINE, linter)
         if not isinstance(plan, MissingImages):
             return
-        images |= dict.fromkeys(plan.wanted, _IMAGE)
+        images |= dict.fromkeys(plan.requests, _IMAGE)
 
 
 def match_ignore_file(data: bytes) -> None:
     """Compile an ignore file, and match a path."""
-    PathPatterns(read_ignore(data)).matches("a000001/b")
+    PathPatterns(parse_dockerignore(data)).matches("a000001/b")
 
 
 class _Replay:

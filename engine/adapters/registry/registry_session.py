@@ -14,9 +14,9 @@ import aiohttp
 
 from api.errors import InvalidArgument
 from api.exact_url import exact_url
+from api.url_credentials import redact_credentials
 from engine.adapters.registry.registry_certificates import ROOTS, RegistryCertificates
 from engine.adapters.ttl_cache import ShortMemory
-from engine.builder.plan.git_url import without_password
 from engine.core.images.proxies import proxy_for, read_proxies
 from engine.core.images.registry_endpoints import Endpoint
 from engine.core.images.registry_errors import RegistryRefused, RegistryUnreachable
@@ -133,7 +133,7 @@ def _reason(error: Exception) -> str:
         case aiohttp.ClientPayloadError() | aiohttp.ServerDisconnectedError():
             return "unexpected EOF"
         case _:
-            return without_password(str(error)) or type(error).__name__
+            return redact_credentials(str(error)) or type(error).__name__
 
 
 def _connect_reason(error: aiohttp.ClientConnectorError) -> str:

@@ -10,11 +10,11 @@ import msgspec
 
 from api.errors import InvalidArgument
 from api.ids import new_id
-from engine.builder.attestations.core.provenance import predicate_type, provenance
+from engine.builder.attestations.core.provenance import build_provenance, predicate_type
 from engine.builder.attestations.core.statement import Attestation, read_lists, statement, subject
 from engine.builder.env import BuildEnv
 from engine.builder.fileops.file_tree import FileTree, NewLayer
-from engine.builder.plan.export_options import read_flag
+from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.plan.sbom_scan import LISTS
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles
 from engine.builder.requests import Built, BuiltImage
@@ -26,7 +26,7 @@ _PROVENANCE = "provenance.json"
 _MODE = 0o600
 
 
-def is_attested(built: Built, attributes: Mapping[str, str], *, by_itself: bool) -> bool:
+def needs_attestations(built: Built, attributes: Mapping[str, str], *, by_itself: bool) -> bool:
     """Tell whether an exported image shall have attestations with it.
 
     `by_itself`: also those that buildx asks for without a word of the user; the exporter's
@@ -34,7 +34,7 @@ def is_attested(built: Built, attributes: Mapping[str, str], *, by_itself: bool)
     """
     if is_asked_for(built):
         return True
-    wish = read_flag(attributes, "attestation-inline")
+    wish = parse_bool_attribute(attributes, "attestation-inline")
     return built.attestations.provenance is not None and (by_itself if wish is None else wish)
 
 
@@ -42,7 +42,7 @@ def is_asked_for(built: Built) -> bool:
     """Tell whether a user wants attestations, and not buildx alone."""
     provenance = built.attestations.provenance
     is_wish = provenance is not None and not provenance.is_inline_only
-    return is_wish or bool(built.attestations.generator)
+    return is_wish or bool(built.attestations.sbom_generator)
 
 
 async def attestations_of(
@@ -60,19 +60,19 @@ async def attestations_of(
     found = []
     if image.scan:
         async with viewing(env, image.scan) as files:
-            lists = await env.files.read_folder(files, LISTS)
+            lists = await env.files.read_directory(files, LISTS)
         found += await asyncio.to_thread(read_lists, lists)
     options = built.attestations.provenance
-    if options and image.recipe and (is_inline or not options.is_inline_only):
+    if options and image.capture and (is_inline or not options.is_inline_only):
         now_ns = env.clock.now_ns()
-        told = provenance(image.recipe, image.target, options, now_ns, layers)
+        told = build_provenance(image.capture, image.target, options, now_ns, layers)
         kind, content = predicate_type(options), msgspec.json.encode(told)
         found.append(Attestation(_PROVENANCE, kind, content))
     return found
 
 
 @asynccontextmanager
-async def attested_view(
+async def mount_with_attestations(
     env: BuildEnv, built: Built, image: BuiltImage, attributes: Mapping[str, str]
 ) -> AsyncIterator[FileTree]:
     """Lend an image's files, beside them a statement about all of them for each attestation.
@@ -113,4 +113,4 @@ async def _write(env: BuildEnv, documents: InlineFiles, root_layer: NewLayer) ->
         ids = env.settings.current.id_maps
         await env.files.copy([FileTree(lent.tree.root)], copy, root_layer, ids)
     finally:
-        lent.give_back()
+        lent.release()

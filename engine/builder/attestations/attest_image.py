@@ -93,7 +93,7 @@ class Attester:
             await registry.put_manifest(reference, each.mediaType, content, target.auth)
         return index, OCI_INDEX
 
-    async def entry(self, image: ImageRecord, held: ExitStack) -> IndexEntry:
+    async def store(self, image: ImageRecord, held: ExitStack) -> IndexEntry:
         """Store the attestations, as an index lists them beside an image as it is stored.
 
         Errors:  InvalidArgument, NoSpaceLeft, Internal.

@@ -2,29 +2,29 @@
 
 from __future__ import annotations
 
-from engine.builder.attestations.core.capture import Recipe
+from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.plan.builtin_args import check_arguments
 from engine.builder.plan.export_options import check_cache
 from engine.builder.plan.options import CONTEXT
-from engine.builder.plan.steps import Plan
-from engine.builder.progress.events import WarningNews
-from engine.builder.progress.journal import Journal
+from engine.builder.plan.steps import BuildPlan
+from engine.builder.progress.events import VertexWarning
+from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest
 from engine.builder.sources.base_images import BaseImages
-from engine.builder.sources.fetch import Sources
-from engine.builder.sources.read_dockerfile import Definition
+from engine.builder.sources.fetch import SourceFetcher
+from engine.builder.sources.read_dockerfile import BuildDefinition
 
 
-def recipe_of(
+def capture_provenance(
     request: BuildRequest,
-    definition: Definition,
-    plan: Plan,
+    definition: BuildDefinition,
+    plan: BuildPlan,
     images: BaseImages,
-    sources: Sources,
+    sources: SourceFetcher,
     begun_ns: int,
-) -> Recipe:
+) -> ProvenanceCapture:
     """Return how a plan's results are made."""
-    return Recipe(
+    return ProvenanceCapture(
         ref=request.ref,
         frontend=request.frontend,
         attributes=request.attributes,
@@ -32,12 +32,12 @@ def recipe_of(
         is_local_file=not request.context or request.dockerfile_folder != CONTEXT,
         dockerfile=definition.dockerfile,
         steps=plan.steps,
-        images=images.found,
+        images=images.resolved,
         digests=sources.digests,
         inputs={
-            key: (image.recipe, image.target)
+            key: (image.capture, image.target)
             for key, image in request.inputs.items()
-            if image.recipe is not None
+            if image.capture is not None
         },
         machine=images.platform,
         network=request.options.network,
@@ -45,15 +45,17 @@ def recipe_of(
     )
 
 
-def warn_of_unknown(request: BuildRequest, definition: Definition, journal: Journal) -> None:
+def warn_unsupported_options(
+    request: BuildRequest, definition: BuildDefinition, journal: ProgressJournal
+) -> None:
     """Warn of the request's options that have no effect. Errors: InvalidArgument (a value)."""
     warnings = [*request.warnings]
     warnings += [
         f"attestation {name[:100]} is not known here and changes nothing"
         for name in request.attestations.unknown
     ]
-    warnings += check_arguments(request.options.arguments, definition.dockerfile)
+    warnings += check_arguments(request.options.build_args, definition.dockerfile)
     for cache in (*request.cache_from, *request.cache_to):
         warnings += check_cache(cache.kind, cache.attributes)
     for text in dict.fromkeys(warnings):
-        journal.add(WarningNews(step=definition.step, short=text))
+        journal.add(VertexWarning(step=definition.step, short=text))

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 from api.errors import Conflict, InvalidArgument, NotFound
 from engine.builder.buildkit.readable_refs import LookedInto
-from engine.builder.progress.journal import Journal
+from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import Built, BuiltImage
 from protos.buildkit.control_pb2 import SolveRequest
 from protos.buildkit.gateway_pb2 import ReturnRequest
@@ -35,7 +35,7 @@ class ClientBuild:
 
     def __init__(self, ref: str) -> None:
         self.ref = ref
-        self.journal = Journal()
+        self.journal = ProgressJournal()
         self.request = SolveRequest()
         self.begun_ns = 0
         self.begun = asyncio.Event()

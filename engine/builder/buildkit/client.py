@@ -18,9 +18,7 @@ from engine.builder.buildkit.session_content_store import ClientStore
 from engine.builder.buildkit.sessions import Session
 from engine.builder.buildkit.small_files import read_files
 from engine.builder.cache.directories import CacheFolders
-from engine.builder.client import BuildClient
-from engine.builder.client import FilesWanted
-from engine.builder.client import Login
+from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.plan.options import CONTEXT
 from engine.ports.registry import Registry
 from process.tasks import cancel
@@ -56,16 +54,16 @@ class SessionClient:
         """Fulfil `BuildClient.read`."""
         if name == CONTEXT and self.uploaded:
             return await self.uploaded.read(name, paths)
-        async with self._files(FilesWanted(name, follow=paths)) as call:
+        async with self._files(LocalFilesRequest(name, follow=paths)) as call:
             return await read_files(call, paths)
 
     @asynccontextmanager
-    async def folder(
-        self, wanted: FilesWanted, progress: Callable[[int], None]
+    async def open_directory(
+        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
-        """Fulfil `BuildClient.folder`."""
+        """Fulfil `BuildClient.open_directory`."""
         if wanted.name == CONTEXT and self.uploaded:
-            async with self.uploaded.folder(wanted, progress) as root:
+            async with self.uploaded.open_directory(wanted, progress) as root:
                 yield root
             return
         # Builds of one folder that read other parts of it have copies of their own: a copy has no
@@ -78,8 +76,8 @@ class SessionClient:
                 await receive_folder(call, root, progress)
             yield root
 
-    async def login(self, host: str) -> Login | None:
-        """Fulfil `BuildClient.login`."""
+    async def credentials(self, host: str) -> RegistryCredentials | None:
+        """Fulfil `BuildClient.credentials`."""
         return await find_login(self.session, host)
 
     async def secret(self, secret_id: str) -> bytes | None:
@@ -96,8 +94,8 @@ class SessionClient:
             raise InvalidArgument(f"secret {secret_id} is larger than {_SECRET_LIMIT_BYTES} bytes")
         return found.data
 
-    async def has_agent(self, agent_id: str) -> bool:
-        """Fulfil `BuildClient.has_agent`."""
+    async def has_ssh_agent(self, agent_id: str) -> bool:
+        """Fulfil `BuildClient.has_ssh_agent`."""
         if not self.session.offers(_CHECK_AGENT):
             return False
         try:
@@ -106,8 +104,10 @@ class SessionClient:
             return False
         return True
 
-    async def agent(self, agent_id: str, reader: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-        """Fulfil `BuildClient.agent`."""
+    async def forward_ssh_agent(
+        self, agent_id: str, reader: AsyncIterator[bytes]
+    ) -> AsyncIterator[bytes]:
+        """Fulfil `BuildClient.forward_ssh_agent`."""
         return self._forward(agent_id, reader)
 
     async def _forward(self, agent_id: str, reader: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
@@ -126,13 +126,13 @@ class SessionClient:
             while await call.receive():
                 pass
 
-    async def send_folder(self, exporter: int, root: Path, folder: str = "") -> None:
-        """Fulfil `BuildClient.send_folder`."""
+    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
+        """Fulfil `BuildClient.send_directory`."""
         async with self._results(exporter) as call:
             await send_folder(call, root, folder)
 
-    def store(self, name: str) -> Registry:
-        """Fulfil `BuildClient.store`."""
+    def content_store(self, name: str) -> Registry:
+        """Fulfil `BuildClient.content_store`."""
         return ClientStore(self.session, name)
 
     async def upload(self, path: str) -> AsyncIterator[bytes]:
@@ -147,7 +147,7 @@ class SessionClient:
         return self.others.get(folder, self.session)
 
     @asynccontextmanager
-    async def _files(self, wanted: FilesWanted) -> AsyncIterator[Call]:
+    async def _files(self, wanted: LocalFilesRequest) -> AsyncIterator[Call]:
         headers = [
             *encoded("dir-name", [wanted.name]),
             *encoded("followpaths", wanted.follow),

@@ -81,7 +81,7 @@ class Control:
     async def _keep(self, build: ClientBuild, outcome: dict[str, str] | Status) -> None:
         """Add a build that has ended to the history."""
         past, documents = await to_past(build, outcome, time.time_ns())
-        await self._history.add(past, build.journal.news, documents)
+        await self._history.add(past, build.journal.events, documents)
 
     async def _run(self, build: ClientBuild) -> dict[str, str]:
         """Return what the client is told of the export."""

@@ -8,15 +8,15 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, cast
 
 from api.http.hijack import Duplex
-from engine.builder.env import BuildEnv
-from engine.builder.progress.events import News
 from engine.builder.client import BuildClient
+from engine.builder.env import BuildEnv
+from engine.builder.progress.events import ProgressEvent
 
 if TYPE_CHECKING:
     from engine.builder.buildkit.server import BuildKitServer
 
 
-Trace = Callable[[Sequence[News]], Iterable[bytes]]
+Trace = Callable[[Sequence[ProgressEvent]], Iterable[bytes]]
 """Encodes progress events as serialized `StatusResponse` messages."""
 
 

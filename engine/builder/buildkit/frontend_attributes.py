@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 import msgspec
 
 from api.errors import Forbidden, InvalidArgument, Unsupported
-from engine.builder.attestations.core.options import Attestations, read_attestations
+from engine.builder.attestations.core.options import AttestationOptions, parse_attestations
 from engine.builder.plan.builtin_args import HOSTNAME
-from engine.builder.plan.export_options import read_flag
+from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.plan.options import CONTEXT, BuildOptions, StepLimits, remote_context_kind
 from engine.builder.requests import BuildRequest, CacheEntry
 from engine.core.images.manifest import Platform
@@ -80,12 +80,13 @@ def read_attributes(
     upload = context.removeprefix(_UPLOAD) if context.startswith(f"{_UPLOAD}/") else ""
     in_context = context and "dockerfilekey" not in attributes
     question = attributes.get("requestid", "")
-    attestations = Attestations() if question else read_attestations(attributes)
+    attestations = AttestationOptions() if question else parse_attestations(attributes)
     return Asked(
         request=BuildRequest(
             ref=ref,
             options=replace(
-                _options(attributes, entitlements, machine), generator=attestations.generator
+                _options(attributes, entitlements, machine),
+                sbom_generator=attestations.sbom_generator,
             ),
             dockerfile=attributes.get("filename") or "Dockerfile",
             dockerfile_folder=CONTEXT if in_context else attributes.get("dockerfilekey", _FOLDER),
@@ -100,7 +101,9 @@ def read_attributes(
         sessions=_named(attributes, "local-sessionid:"),
         hints=_named(attributes, "sharedkey:localdir:"),
         upload=upload,
-        is_list=bool(attributes.get("multi-platform") and read_flag(attributes, "multi-platform")),
+        is_list=bool(
+            attributes.get("multi-platform") and parse_bool_attribute(attributes, "multi-platform")
+        ),
     )
 
 
@@ -128,7 +131,7 @@ def _options(
     platforms = _texts(attributes, "platform")
     return BuildOptions(
         target=attributes.get("target", ""),
-        arguments=arguments,
+        build_args=arguments,
         labels=_named(attributes, "label:"),
         platforms=tuple(parse_platform(each, machine) for each in platforms),
         no_cache=None if no_cache is None else tuple(_texts(attributes, "no-cache")),

@@ -13,7 +13,7 @@ import structlog
 from msgspec.structs import replace
 
 from api.errors import NotFound
-from engine.builder.progress.events import News
+from engine.builder.progress.events import ProgressEvent
 from process.atomic_files import replace_file_unsynced
 from process.notifier import Notifier
 from process.tasks import finish_in_thread
@@ -89,7 +89,7 @@ class BuildHistory:
         return sorted(self._builds.values(), key=lambda build: build.begun_ns)
 
     async def add(
-        self, build: PastBuild, news: Sequence[News], documents: Sequence[str] = ()
+        self, build: PastBuild, news: Sequence[ProgressEvent], documents: Sequence[str] = ()
     ) -> None:
         """Keep a build, in place of the oldest; `documents` are those of its provenance."""
         await self.all()
@@ -102,9 +102,9 @@ class BuildHistory:
         await self.all()
         return ref in self._builds
 
-    async def news(self, ref: str) -> list[News]:
+    async def news(self, ref: str) -> list[ProgressEvent]:
         """Return all news of a build. Errors: NotFound."""
-        decoder = msgspec.json.Decoder(News)
+        decoder = msgspec.json.Decoder(ProgressEvent)
         return [decoder.decode(line) for line in (await self._lines(ref))[1:]]
 
     async def documents(self, ref: str) -> list[str]:

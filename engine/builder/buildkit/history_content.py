@@ -14,7 +14,7 @@ from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.methods import many, one
 from engine.builder.buildkit.http2.server import Handler
 from engine.builder.buildkit.progress import to_responses
-from engine.builder.progress.events import News
+from engine.builder.progress.events import ProgressEvent
 from protos.buildkit import content_pb2 as wire
 
 LOG_TYPE = "application/vnd.buildkit.status.v0"
@@ -22,7 +22,7 @@ LOG_TYPE = "application/vnd.buildkit.status.v0"
 _PIECE_BYTES = 1 << 20
 
 
-def describe(news: Iterable[News]) -> tuple[str, int]:
+def describe(news: Iterable[ProgressEvent]) -> tuple[str, int]:
     """Return the digest and the size of a build's log."""
     digest, size = hashlib.sha256(), 0
     for piece in _pieces(news):
@@ -76,7 +76,7 @@ class PastContent:
         raise NotFound(f"content {digest[:100]}: not found")
 
 
-def _pieces(news: Iterable[News]) -> Iterator[bytes]:
+def _pieces(news: Iterable[ProgressEvent]) -> Iterator[bytes]:
     for response in to_responses(news):
         message = response.SerializeToString()
         yield len(message).to_bytes(4, "little") + message

@@ -7,9 +7,9 @@ from typing import Any
 
 import msgspec
 
-from engine.builder.attestations.core.manifest import PREDICATE_TYPE, STATEMENT
+from engine.builder.attestations.core.manifest import IN_TOTO_MEDIA_TYPE, PREDICATE_TYPE
 from engine.builder.attestations.core.options import ProvenanceOptions
-from engine.builder.attestations.core.provenance import predicate_type, provenance
+from engine.builder.attestations.core.provenance import build_provenance, predicate_type
 from engine.builder.buildkit.builds import ClientBuild
 from engine.builder.buildkit.history import PastBuild, PastProvenance
 from engine.core.images.digest import digest_of
@@ -24,9 +24,9 @@ def provenance_of(build: ClientBuild) -> tuple[list[PastProvenance], list[str]]:
     """Return what is kept of each image of a build, and the documents. Takes a while."""
     found, documents = [], []
     for image in build.built[-1].images if build.built else ():
-        if image.recipe is None:
+        if image.capture is None:
             continue
-        told = provenance(image.recipe, image.target, _FULL, time.time_ns())
+        told = build_provenance(image.capture, image.target, _FULL, time.time_ns())
         content = msgspec.json.encode(told)
         if len(content) <= _MOST_BYTES:
             platform = write_platform(image.target.platform)
@@ -41,7 +41,7 @@ def to_results(build: PastBuild) -> dict[str, Any]:
         each.platform: BuildResultInfo(
             Attestations=[
                 Descriptor(
-                    media_type=STATEMENT,
+                    media_type=IN_TOTO_MEDIA_TYPE,
                     digest=each.digest,
                     size=each.size,
                     annotations={PREDICATE_TYPE: predicate_type(_FULL)},

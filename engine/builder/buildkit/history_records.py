@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
 
+from api.url_credentials import redact_credentials
 from engine.builder.buildkit.builds import Builds, ClientBuild
 from engine.builder.buildkit.history import BuildHistory, PastBuild, PastExport
 from engine.builder.buildkit.history_content import LOG_TYPE, describe
 from engine.builder.buildkit.history_provenance import provenance_of, to_results
 from engine.builder.buildkit.progress import moment
-from engine.builder.plan.git_url import without_password
-from engine.builder.progress.events import StepNews, WarningNews
+from engine.builder.progress.events import Vertex, VertexWarning
 from process.tasks import cancel
 from protos.buildkit.control_pb2 import (
     COMPLETE,
@@ -33,26 +33,26 @@ async def to_past(
 
     `outcome` is what its client was told, or its error.
     """
-    request, news = build.request, build.journal.news
+    request, news = build.request, build.journal.events
     (log_digest, log_size), (provenance, documents) = await asyncio.to_thread(
         lambda: (describe(news), provenance_of(build))
     )
-    steps = {each.id: each for each in news if isinstance(each, StepNews)}.values()
+    steps = {each.id: each for each in news if isinstance(each, Vertex)}.values()
     error = outcome if isinstance(outcome, Status) else Status()
     past = PastBuild(
         ref=build.ref,
         frontend=request.Frontend,
-        attributes={name: without_password(text) for name, text in request.FrontendAttrs.items()},
+        attributes={name: redact_credentials(text) for name, text in request.FrontendAttrs.items()},
         exports=[PastExport(each.Type, dict(each.Attrs)) for each in request.Exporters],
         response={} if isinstance(outcome, Status) else dict(outcome),
         code=error.code,
-        message=without_password(error.message),
+        message=redact_credentials(error.message),
         begun_ns=build.begun_ns,
         ended_ns=ended_ns,
         steps=len(steps),
         cached=sum(each.is_cached for each in steps),
         completed=sum(each.completed_ns > 0 for each in steps),
-        warnings=sum(isinstance(each, WarningNews) for each in news),
+        warnings=sum(isinstance(each, VertexWarning) for each in news),
         log_digest=log_digest,
         log_size=log_size,
         provenance=provenance,

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from google.protobuf.message import DecodeError
 
 from api.errors import InvalidArgument, Unsupported
-from engine.builder.plan.git_url import is_download
+from engine.builder.plan.git_url import is_http_url
 from protos.buildkit.operations_pb2 import Definition, FileActionCopy, Op, SourceOp
 
 _EMPTY_TREE = -1
@@ -75,7 +75,7 @@ def _files(nodes: Mapping[str, Op], digest: str, depth: int = 0) -> RemoteFiles:
 
 
 def _source(source: SourceOp) -> RemoteFiles:
-    if is_download(source.identifier):
+    if is_http_url(source.identifier):
         name = source.attrs.get("http.filename", "") or posixpath.basename(source.identifier)
         return RemoteFiles(source.identifier, name, source.attrs.get("http.checksum", ""))
     if source.identifier.startswith(_GIT):
@@ -94,7 +94,7 @@ def _part(files: RemoteFiles, copy: FileActionCopy) -> RemoteFiles:
         if copy.attemptUnpackDockerCompatibility and copy.src.strip("/") == files.name:
             return replace(files, name="")
         raise _refused()
-    if is_download(files.address):
+    if is_http_url(files.address):
         raise _refused()
     remote, _, fragment = files.address.partition("#")
     ref, _, folder = fragment.partition(":")

@@ -19,8 +19,8 @@ from engine.builder.buildkit.http2.server import Server
 from engine.builder.buildkit.progress import trace
 from engine.builder.buildkit.sessions import Sessions
 from engine.builder.buildkit.solver import Solver
-from engine.builder.env import BuildEnv
 from engine.builder.client import BuildClient
+from engine.builder.env import BuildEnv
 
 
 class BuildKitServer:

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from api.errors import Forbidden, Unavailable, Unsupported
 from api.types.registry import AuthConfig
 from engine.builder.buildkit.sessions import Session
-from engine.builder.client import Login
+from engine.builder.client import RegistryCredentials
 from engine.core.images.auth import Token, new_token
 from protos.buildkit import session_pb2 as wire
 
@@ -31,7 +31,7 @@ _SIGNATURE_BYTES = 64
 _SALT = secrets.token_bytes(32)
 
 
-async def find_login(session: Session, host: str) -> Login | None:
+async def find_login(session: Session, host: str) -> RegistryCredentials | None:
     """Return the client's login for a registry, None if it has none to give."""
     if all(map(session.offers, (_FETCH, _AUTHORITY, _VERIFY))):
         try:
@@ -39,7 +39,7 @@ async def find_login(session: Session, host: str) -> Login | None:
         except (Unavailable, Unsupported):  # The user has turned it off.
             pass
         else:
-            return Login("", "", ClientTokens(session, host), authority)
+            return RegistryCredentials("", "", ClientTokens(session, host), authority)
     return await _credentials(session, host)
 
 
@@ -64,7 +64,7 @@ class ClientTokens:
         return found.auth if found else None
 
 
-async def _credentials(session: Session, host: str) -> Login | None:
+async def _credentials(session: Session, host: str) -> RegistryCredentials | None:
     if not session.offers(_CREDENTIALS):
         return None
     request = wire.CredentialsRequest(Host=host)
@@ -72,7 +72,7 @@ async def _credentials(session: Session, host: str) -> Login | None:
         found = await session.ask(_CREDENTIALS, request, wire.CredentialsResponse)
     except Unsupported:
         return None
-    return Login(found.Username, found.Secret) if found.Secret else None
+    return RegistryCredentials(found.Username, found.Secret) if found.Secret else None
 
 
 async def _authority(session: Session, host: str) -> str:

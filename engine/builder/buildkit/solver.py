@@ -17,18 +17,18 @@ from engine.builder.buildkit.llb_results import result_of, to_reference
 from engine.builder.buildkit.llb_sources import RemoteFiles, read_remote, with_remote
 from engine.builder.buildkit.readable_refs import LookedInto
 from engine.builder.buildkit.sessions import Sessions
+from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import export
-from engine.builder.client import BuildClient
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import RemoteFile
 from engine.builder.requests import Built, CacheEntry, Export
-from engine.builder.sources.fetch import Sources
+from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.subrequests import answer
 from engine.core.images.platform import write_platform
 from protos.buildkit.control_pb2 import CacheOptions, SolveRequest
 from protos.buildkit.gateway_pb2 import RefMap, Result
-from protos.buildkit.operations_pb2 import Definition
+from protos.buildkit.operations_pb2 import BuildDefinition
 
 _CONFIG = "containerimage.config"
 
@@ -46,7 +46,7 @@ class Solver:
         build: ClientBuild,
         frontend: str,
         attributes: Mapping[str, str],
-        inputs: Mapping[str, Definition],
+        inputs: Mapping[str, BuildDefinition],
     ) -> Result:
         """Build what a Dockerfile describes, and name the result.
 
@@ -77,9 +77,9 @@ class Solver:
         return _named(build, built, is_list=asked.is_list or built.is_list)
 
     async def fetch(self, build: ClientBuild, wanted: RemoteFiles) -> Result:
-        """Fetch files for the client to read, until the build ends. Errors: those of `Sources`."""
+        """Fetch a Git or HTTP source for a build. Errors: as `SourceFetcher.tree`."""
         async with self._client(build) as client:
-            sources = Sources(self.env, client, build.journal)
+            sources = SourceFetcher(self.env, client, build.journal)
             build.lent.callback(sources.close)
             fetching = (
                 sources.tree(RemoteFile(wanted.address, wanted.checksum))

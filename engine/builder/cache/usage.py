@@ -54,7 +54,7 @@ async def usage(env: BuildEnv, age_ns: int = 0) -> list[CacheUsage]:
             uses=each.uses,
             is_in_use=each.is_in_use,
         )
-        for each in env.sources.kept()
+        for each in env.sources.list_cached()
     ]
     return layers + folders + kept
 

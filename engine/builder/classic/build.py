@@ -14,16 +14,14 @@ from engine.builder.build import build, release
 from engine.builder.classic.clients import BuildSessions, FilesAndSession
 from engine.builder.classic.output import ClassicOutput
 from engine.builder.classic.progress import Answers, Teller, teller_of
-from engine.builder.client import BuildClient, Login
+from engine.builder.client import BuildClient, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import export
-from engine.builder.client import BuildClient, Login
-from engine.builder.progress.journal import Journal
+from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, Export
-from engine.builder.sources.read_dockerfile import dockerfile_names, parse_for
-from engine.builder.sources.uploads import BuildUploads
+from engine.builder.sources.read_dockerfile import dockerfile_names, parse_in_thread
 
 _COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
 _NEWS_PER_TURN = 500  # of the event loop
@@ -48,7 +46,7 @@ class ClassicOrder:
 
     request: BuildRequest
     exports: tuple[Export, ...]
-    logins: Mapping[str, Login] = field(default_factory=dict)
+    logins: Mapping[str, RegistryCredentials] = field(default_factory=dict)
     build_id: str = ""
     session: str = ""
     files: FilesFrom = FilesFrom.BODY
@@ -117,11 +115,11 @@ async def _dockerfile(client: BuildClient, request: BuildRequest) -> Dockerfile 
     found = await client.read(request.dockerfile_folder, names)
     if not found:
         raise InvalidArgument(f"Cannot locate specified Dockerfile: {name[:200]}")
-    return await parse_for(request, found[name if name in found else names[-1]])
+    return await parse_in_thread(request, found[name if name in found else names[-1]])
 
 
 async def _make(
-    env: BuildEnv, order: ClassicOrder, client: BuildClient, journal: Journal
+    env: BuildEnv, order: ClassicOrder, client: BuildClient, journal: ProgressJournal
 ) -> dict[str, str]:
     built = await build(env, order.request, client, journal)
     try:
@@ -131,9 +129,9 @@ async def _make(
 
 
 @asynccontextmanager
-async def _followed(teller: Teller) -> AsyncIterator[Journal]:
+async def _followed(teller: Teller) -> AsyncIterator[ProgressJournal]:
     """Yield a journal; in the end the client has been told all of it."""
-    journal = Journal()
+    journal = ProgressJournal()
 
     async def follow() -> None:
         async for news in journal.follow():

@@ -9,9 +9,7 @@ from pathlib import Path
 from typing import Protocol
 
 from engine.builder.buildkit.deferred import Trace
-from engine.builder.client import BuildClient
-from engine.builder.client import FilesWanted
-from engine.builder.client import Login
+from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.ports.registry import Registry
 
 
@@ -36,36 +34,38 @@ class FilesAndSession:
         """Fulfil `BuildClient.read`."""
         return await self.files.read(name, paths)
 
-    def folder(
-        self, wanted: FilesWanted, progress: Callable[[int], None]
+    def open_directory(
+        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AbstractAsyncContextManager[Path]:
-        """Fulfil `BuildClient.folder`."""
-        return self.files.folder(wanted, progress)
+        """Fulfil `BuildClient.open_directory`."""
+        return self.files.open_directory(wanted, progress)
 
-    async def login(self, host: str) -> Login | None:
-        """Fulfil `BuildClient.login`."""
-        return await self.session.login(host) or await self.files.login(host)
+    async def credentials(self, host: str) -> RegistryCredentials | None:
+        """Fulfil `BuildClient.credentials`."""
+        return await self.session.credentials(host) or await self.files.credentials(host)
 
     async def secret(self, secret_id: str) -> bytes | None:
         """Fulfil `BuildClient.secret`."""
         return await self.session.secret(secret_id)
 
-    async def has_agent(self, agent_id: str) -> bool:
-        """Fulfil `BuildClient.has_agent`."""
-        return await self.session.has_agent(agent_id)
+    async def has_ssh_agent(self, agent_id: str) -> bool:
+        """Fulfil `BuildClient.has_ssh_agent`."""
+        return await self.session.has_ssh_agent(agent_id)
 
-    async def agent(self, agent_id: str, reader: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-        """Fulfil `BuildClient.agent`."""
-        return await self.session.agent(agent_id, reader)
+    async def forward_ssh_agent(
+        self, agent_id: str, reader: AsyncIterator[bytes]
+    ) -> AsyncIterator[bytes]:
+        """Fulfil `BuildClient.forward_ssh_agent`."""
+        return await self.session.forward_ssh_agent(agent_id, reader)
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
         """Fulfil `BuildClient.send_tar`."""
         await self.session.send_tar(exporter, chunks)
 
-    async def send_folder(self, exporter: int, root: Path, folder: str = "") -> None:
-        """Fulfil `BuildClient.send_folder`."""
-        await self.session.send_folder(exporter, root, folder)
+    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
+        """Fulfil `BuildClient.send_directory`."""
+        await self.session.send_directory(exporter, root, folder)
 
-    def store(self, name: str) -> Registry:
-        """Fulfil `BuildClient.store`."""
-        return self.session.store(name)
+    def content_store(self, name: str) -> Registry:
+        """Fulfil `BuildClient.content_store`."""
+        return self.session.content_store(name)

@@ -9,15 +9,15 @@ import codecs
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
+from api.url_credentials import redact_credentials
 from engine.builder.dockerfile.instructions import Dockerfile, Instruction, Stage
-from engine.builder.plan.git_url import without_password
 from engine.builder.progress.events import (
     IMAGE_EXISTS,
-    LogNews,
-    News,
-    StatusNews,
-    StepNews,
-    WarningNews,
+    ProgressEvent,
+    Vertex,
+    VertexLog,
+    VertexStatus,
+    VertexWarning,
 )
 
 _CACHED = " ---> Using cache\n"
@@ -28,11 +28,11 @@ _STDERR = 2
 class _Shown:
     """A step of the plan: its output as far as it was not shown, and how it ended."""
 
-    news: StepNews
+    news: Vertex
     waiting: list[str] = field(default_factory=list)
     decoders: dict[int, codecs.IncrementalDecoder] = field(default_factory=dict)
 
-    def log(self, news: LogNews) -> None:
+    def log(self, news: VertexLog) -> None:
         """Keep output until the step's turn; standard error is red."""
         if news.stream not in self.decoders:
             self.decoders[news.stream] = codecs.getincrementaldecoder("utf-8")("replace")
@@ -82,16 +82,16 @@ class ClassicOutput:
         self._warnings: list[str] = []
         self._image_exists = False
 
-    def take(self, news: Iterable[News]) -> Iterator[str]:
+    def take(self, news: Iterable[ProgressEvent]) -> Iterator[str]:
         """Yield what there is to show after some news."""
         for each in news:
-            if isinstance(each, StepNews) and each.lines != (0, 0):
+            if isinstance(each, Vertex) and each.lines != (0, 0):
                 self._step(each)
-            elif isinstance(each, LogNews) and each.step in self._steps:
+            elif isinstance(each, VertexLog) and each.step in self._steps:
                 self._steps[each.step].log(each)
-            elif isinstance(each, StatusNews) and each.id == IMAGE_EXISTS:
+            elif isinstance(each, VertexStatus) and each.id == IMAGE_EXISTS:
                 self._image_exists = True
-            elif isinstance(each, WarningNews) and not each.url:  # build checks have a URL
+            elif isinstance(each, VertexWarning) and not each.url:  # build checks have a URL
                 self._warnings.append(f"[Warning] {each.short}\n")
         if self._entries:
             yield from self._show()
@@ -114,7 +114,7 @@ class ClassicOutput:
         yield from self._show(is_finished=True)
         yield from self._warnings
 
-    def _step(self, news: StepNews) -> None:
+    def _step(self, news: Vertex) -> None:
         if news.id in self._steps:
             self._steps[news.id].news = news
         else:
@@ -177,5 +177,5 @@ class ClassicOutput:
         return entry.cached_with is not None and self._image_exists and self._uses_cache
 
     def _heading(self) -> str:
-        text = without_password(self._entries[self._at].text)
+        text = redact_credentials(self._entries[self._at].text)
         return f"Step {self._at + 1}/{len(self._entries)} : {text}\n"

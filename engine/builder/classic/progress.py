@@ -9,7 +9,7 @@ from typing import Protocol
 from api.references import parse_normalized
 from engine.builder.buildkit.deferred import Trace
 from engine.builder.classic.output import ClassicOutput
-from engine.builder.progress.events import News, StatusNews
+from engine.builder.progress.events import ProgressEvent, VertexStatus
 from engine.builder.requests import STAGE_IDS
 
 _TRACE = "moby.buildkit.trace"
@@ -36,7 +36,7 @@ class Answers(Protocol):
 class Teller(Protocol):
     """Turns news into answers."""
 
-    def take(self, news: Sequence[News]) -> None:
+    def take(self, news: Sequence[ProgressEvent]) -> None:
         """Tell of news."""
 
     def fail(self) -> None:
@@ -74,14 +74,14 @@ class _Talking:
         self._answers = answers
         self._output = output
 
-    def take(self, news: Sequence[News]) -> None:
+    def take(self, news: Sequence[ProgressEvent]) -> None:
         for each in news:
-            if isinstance(each, StatusNews) and each.name:  # of a pull: its id is a layer's
+            if isinstance(each, VertexStatus) and each.name:  # of a pull: its id is a layer's
                 self._move(each)
         for text in self._output.take(news):
             self._answers.show(text)
 
-    def _move(self, status: StatusNews) -> None:
+    def _move(self, status: VertexStatus) -> None:
         if status.total:
             self._answers.move(status.name, status.id, status.current, status.total)
         else:
@@ -111,7 +111,7 @@ class _Quiet:
         self._output = output
         self._kept: list[str] = []
 
-    def take(self, news: Sequence[News]) -> None:
+    def take(self, news: Sequence[ProgressEvent]) -> None:
         self._kept += self._output.take(news)
 
     def fail(self) -> None:
@@ -130,7 +130,7 @@ class _Tracing:
         self._answers = answers
         self._trace = trace
 
-    def take(self, news: Sequence[News]) -> None:
+    def take(self, news: Sequence[ProgressEvent]) -> None:
         for message in self._trace(news):
             self._answers.give(base64.b64encode(message).decode(), _TRACE)
 

@@ -21,7 +21,7 @@ class BudgetExceeded(InvalidArgument):
         )
 
 
-class Budget:
+class ExpansionBudget:
     """Counts the bytes that one plan reads from variables and produces."""
 
     def __init__(self) -> None:

@@ -22,7 +22,7 @@ def ignore_files(dockerfile: str) -> tuple[str, str]:
     return f"{dockerfile}{IGNORE_FILE}", IGNORE_FILE
 
 
-def read_ignore(content: bytes) -> tuple[str, ...]:
+def parse_dockerignore(content: bytes) -> tuple[str, ...]:
     """Return an ignore file's patterns, in the form in which clients take them.
 
     Errors:  InvalidArgument (too large).

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from api.errors import InvalidArgument, NotFound
-from engine.builder.dockerfile.instructions import Lines
+from engine.builder.dockerfile.instructions import LineRange
 
 
 class DockerfileError(InvalidArgument):
@@ -15,7 +15,7 @@ class DockerfileError(InvalidArgument):
     """
 
     def __init__(
-        self, message: str, filename: str = "", source: bytes = b"", lines: Sequence[Lines] = ()
+        self, message: str, filename: str = "", source: bytes = b"", lines: Sequence[LineRange] = ()
     ) -> None:
         super().__init__(message)
         self.filename = filename
@@ -32,7 +32,7 @@ class StepFailed(DockerfileError):
         exit_code: int,
         filename: str = "",
         source: bytes = b"",
-        lines: Sequence[Lines] = (),
+        lines: Sequence[LineRange] = (),
     ) -> None:
         super().__init__(message, filename, source, lines)
         self.exit_code = exit_code

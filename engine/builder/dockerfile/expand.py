@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from functools import cache
 
 from api.errors import InvalidArgument
-from engine.builder.dockerfile.budget import Budget
+from engine.builder.dockerfile.budget import ExpansionBudget
 from engine.builder.dockerfile.glob import replace_glob, without_prefix, without_suffix
 from engine.builder.dockerfile.words import BACKSLASH
 
@@ -26,7 +26,7 @@ def expand(
     *,
     keeps_quotes: bool = False,
     undefined: set[str] | None = None,
-    budget: Budget | None = None,
+    budget: ExpansionBudget | None = None,
 ) -> str:
     """Return the expanded word. An unknown variable is empty, and its name is added to `undefined`.
 
@@ -42,7 +42,7 @@ def expand(
         escape,
         keeps_quotes,
         set() if undefined is None else undefined,
-        budget or Budget(),
+        budget or ExpansionBudget(),
     )
     try:
         return reader.read("")
@@ -60,7 +60,7 @@ class _Reader:
         escape: str,
         keeps_quotes: bool,
         undefined: set[str],
-        budget: Budget,
+        budget: ExpansionBudget,
     ) -> None:
         self._text = text
         self._variables = variables

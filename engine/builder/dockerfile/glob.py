@@ -8,7 +8,7 @@ from __future__ import annotations
 import re2
 
 from api.errors import InvalidArgument
-from engine.builder.dockerfile.budget import Budget
+from engine.builder.dockerfile.budget import ExpansionBudget
 
 
 def without_prefix(value: str, pattern: str, *, is_longest: bool) -> str:
@@ -24,7 +24,9 @@ def without_suffix(value: str, pattern: str, *, is_longest: bool) -> str:
     return value[: len(value) - found.end()] if found else value
 
 
-def replace_glob(value: str, pattern: str, other: str, budget: Budget, *, is_all: bool) -> str:
+def replace_glob(
+    value: str, pattern: str, other: str, budget: ExpansionBudget, *, is_all: bool
+) -> str:
     """Return a value with the first match of a pattern replaced, or all matches.
 
     Errors:  InvalidArgument, BudgetExceeded.

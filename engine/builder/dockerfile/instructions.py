@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
-class Lines:
+class LineRange:
     """The lines of a piece of the file, from 1, both included."""
 
     first: int
@@ -32,7 +32,7 @@ class Heredoc:
 
 
 @dataclass(frozen=True, slots=True)
-class Command:
+class CommandSpec:
     """A command line: words of the JSON form, or one text for the shell."""
 
     words: tuple[str, ...] = ()
@@ -43,7 +43,7 @@ class Command:
 class Instruction:
     """Any instruction: where it stands, its name in capitals, and its text without line breaks."""
 
-    lines: Lines
+    lines: LineRange
     name: str
     text: str
 
@@ -56,7 +56,7 @@ class Arg(Instruction):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Pairs(Instruction):
+class KeyValueInstruction(Instruction):
     """ENV or LABEL: keys and values; `is_legacy` for the form `ENV key value`."""
 
     pairs: tuple[tuple[str, str], ...]
@@ -74,7 +74,7 @@ class Unset(Instruction):
 class Run(Instruction):
     """RUN: `mounts` are the texts of `--mount`, to be read after variables were filled in."""
 
-    command: Command
+    command: CommandSpec
     mounts: tuple[str, ...] = ()
     network: str = ""
     security: str = ""
@@ -107,17 +107,17 @@ class Add(Copy):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Words(Instruction):
+class SimpleInstruction(Instruction):
     """EXPOSE, VOLUME, SHELL, WORKDIR, USER, STOPSIGNAL, MAINTAINER: their words in order."""
 
     words: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Start(Instruction):
+class CmdOrEntrypoint(Instruction):
     """CMD or ENTRYPOINT."""
 
-    command: Command
+    command: CommandSpec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -141,7 +141,7 @@ class Stage:
     `reset` has the words of `--reset`: parts of the configuration that are not inherited.
     """
 
-    lines: Lines
+    lines: LineRange
     text: str
     image: str
     platform: str = ""

@@ -14,7 +14,7 @@ from itertools import islice
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.heredocs import Opening, openings
-from engine.builder.dockerfile.instructions import Heredoc, Lines
+from engine.builder.dockerfile.instructions import Heredoc, LineRange
 from engine.builder.dockerfile.words import BACKSLASH
 
 _BYTES = 16 << 20
@@ -38,7 +38,7 @@ class Statement:
     `comments` are those right above, without their sign; `empty_lines` those in the midst of it.
     """
 
-    lines: Lines
+    lines: LineRange
     text: str
     heredocs: tuple[Heredoc, ...] = ()
     comments: tuple[str, ...] = ()
@@ -102,10 +102,10 @@ def _with_directives(lines: list[str]) -> Source:
         at += 1
         if name in found:
             message = f"only one {name} parser directive can be used"
-            raise DockerfileError(message, lines=[Lines(at, at)])
+            raise DockerfileError(message, lines=[LineRange(at, at)])
         if name == "escape" and directive[2] not in {"\\", "`"}:
             message = f"invalid escape token '{directive[2][:64]}' does not match ` or \\"
-            raise DockerfileError(message, lines=[Lines(at, at)])
+            raise DockerfileError(message, lines=[LineRange(at, at)])
         found[name] = directive[2]
     return Source(lines, found, at)
 
@@ -149,16 +149,16 @@ class _Reader:
         self._letters += len(text)
         if self._statements > _STATEMENTS or self._letters > _LETTERS:
             message = f"more than {_STATEMENTS} instructions, or {_LETTERS >> 20} MiB of them"
-            raise DockerfileError(message, lines=[Lines(first, self._at)])
+            raise DockerfileError(message, lines=[LineRange(first, self._at)])
         self._words += sum(1 for _ in islice(_WORD.finditer(text), _WORDS + 1))
         if self._words > _WORDS:
             message = f"the instructions have more than {_WORDS} words"
-            raise DockerfileError(message, lines=[Lines(first, self._at)])
+            raise DockerfileError(message, lines=[LineRange(first, self._at)])
         try:
             heredocs = tuple(self._heredoc(each) for each in openings(text, self._escape))
         except InvalidArgument as error:
-            raise DockerfileError(error.message, lines=[Lines(first, self._at)]) from None
-        return Statement(Lines(first, self._at), text, heredocs, comments, tuple(empty))
+            raise DockerfileError(error.message, lines=[LineRange(first, self._at)]) from None
+        return Statement(LineRange(first, self._at), text, heredocs, comments, tuple(empty))
 
     def _pieces(self, empty: list[int]) -> Iterator[str]:
         """Yield a statement's lines without what continues them; note empty lines between."""

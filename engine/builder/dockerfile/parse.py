@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.instructions import Arg, Dockerfile, Instruction, Lines, Stage
+from engine.builder.dockerfile.instructions import Arg, Dockerfile, Instruction, LineRange, Stage
 from engine.builder.dockerfile.lexer import Source, Statement, read_source, read_statements
 from engine.builder.dockerfile.parse_statement import check_trigger, parse_statement
 from engine.builder.dockerfile.words import BACKSLASH
@@ -42,7 +42,7 @@ def parse_dockerfile(source: bytes, filename: str = "Dockerfile", syntax: str = 
     )
 
 
-def parse_trigger(text: str, lines: Lines) -> Instruction:
+def parse_trigger(text: str, lines: LineRange) -> Instruction:
     """Return the instruction that a base image's ONBUILD left for the build that stands on it.
 
     `lines` are those of the FROM that names the image.
@@ -74,7 +74,7 @@ def _check_syntax(source: Source, override: str) -> None:
         raise DockerfileError(
             f'unsupported syntax "{frontend[:200]}": docker/dockerfile is built in, '
             "and no other frontend can be used",
-            lines=[] if override else [Lines(1, source.directive_lines)],
+            lines=[] if override else [LineRange(1, source.directive_lines)],
         )
 
 

@@ -16,19 +16,19 @@ from engine.builder.dockerfile.heredocs import opening
 from engine.builder.dockerfile.instructions import (
     Add,
     Arg,
-    Command,
+    CmdOrEntrypoint,
+    CommandSpec,
     Copy,
     Healthcheck,
     Heredoc,
     Instruction,
-    Lines,
+    KeyValueInstruction,
+    LineRange,
     OnBuild,
-    Pairs,
     Run,
+    SimpleInstruction,
     Stage,
-    Start,
     Unset,
-    Words,
 )
 from engine.builder.dockerfile.lexer import Statement
 from engine.builder.dockerfile.suggest import suggest
@@ -64,7 +64,7 @@ _SECURITY = frozenset({"", "sandbox", "insecure"})
 class _Given:
     """A statement taken apart; `arguments` are what follows the flags."""
 
-    lines: Lines
+    lines: LineRange
     name: str
     text: str
     arguments: str
@@ -131,9 +131,9 @@ def _given(statement: Statement, escape: str) -> _Given:
     return _Given(statement.lines, name, statement.text, behind, flags, heredocs, escape)
 
 
-def _command(given: _Given) -> Command:
+def _command(given: _Given) -> CommandSpec:
     words = json_words(given.arguments)
-    return Command(shell_text=given.arguments) if words is None else Command(tuple(words))
+    return CommandSpec(shell_text=given.arguments) if words is None else CommandSpec(tuple(words))
 
 
 def _run(given: _Given) -> Run:
@@ -156,8 +156,10 @@ def _run(given: _Given) -> Run:
     )
 
 
-def _start(given: _Given) -> Start:
-    return Start(lines=given.lines, name=given.name, text=given.text, command=_command(given))
+def _start(given: _Given) -> CmdOrEntrypoint:
+    return CmdOrEntrypoint(
+        lines=given.lines, name=given.name, text=given.text, command=_command(given)
+    )
 
 
 def _paths(given: _Given) -> tuple[tuple[str, ...], str]:
@@ -233,27 +235,27 @@ def _arg(given: _Given) -> Arg:
     )
 
 
-def _pairs(given: _Given) -> Pairs | Unset:
+def _pairs(given: _Given) -> KeyValueInstruction | Unset:
     if given.flags.switch("unset"):
         return _unset(given, check_unset(given.name, split(given.arguments, given.escape)))
     pairs, is_legacy = key_values(given.name, given.arguments, given.escape)
-    return Pairs(
+    return KeyValueInstruction(
         lines=given.lines, name=given.name, text=given.text, pairs=tuple(pairs), is_legacy=is_legacy
     )
 
 
-def _whole(given: _Given) -> Words:
+def _whole(given: _Given) -> SimpleInstruction:
     """Return an instruction that takes all that follows as one word."""
     if not given.arguments:
         raise InvalidArgument(f"{given.name} requires exactly one argument")
     return _words(given, [given.arguments])
 
 
-def _expose(given: _Given) -> Words:
+def _expose(given: _Given) -> SimpleInstruction:
     return _words(given, split_at_blanks(given.arguments))
 
 
-def _volume(given: _Given) -> Words | Unset:
+def _volume(given: _Given) -> SimpleInstruction | Unset:
     words = json_words(given.arguments)
     words = split_at_blanks(given.arguments) if words is None else words
     if not all(word.strip() for word in words):
@@ -266,17 +268,19 @@ def _unset(given: _Given, names: tuple[str, ...]) -> Unset:
     return Unset(lines=given.lines, name=given.name, text=given.text, names=names)
 
 
-def _shell(given: _Given) -> Words:
+def _shell(given: _Given) -> SimpleInstruction:
     words = json_words(given.arguments)
     if words is None and given.arguments:
         raise InvalidArgument("SHELL requires the arguments to be in JSON form")
     return _words(given, words or [])
 
 
-def _words(given: _Given, words: list[str]) -> Words:
+def _words(given: _Given, words: list[str]) -> SimpleInstruction:
     if not words:
         raise InvalidArgument(f"{given.name} requires at least one argument")
-    return Words(lines=given.lines, name=given.name, text=given.text, words=tuple(words))
+    return SimpleInstruction(
+        lines=given.lines, name=given.name, text=given.text, words=tuple(words)
+    )
 
 
 def _healthcheck(given: _Given) -> Healthcheck:

@@ -7,14 +7,14 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 from api.types.containers import HostConfig
+from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.executor.limits import in_own_group
 from engine.builder.executor.sandboxes import Sandboxes
 from engine.builder.executor.step_container import host_config_of
+from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import Source
-from engine.builder.client import BuildClient
-from engine.builder.fileops.file_tree import FileTree
 from process.tasks import run_to_completion
 
 

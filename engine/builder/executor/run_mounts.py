@@ -11,9 +11,8 @@ from api.errors import InvalidArgument
 from api.ids import new_id
 from engine.builder.cache.record import Tree
 from engine.builder.executor.executor import Executor
+from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.mounts import Access
-from engine.builder.fileops.file_tree import FileTree
-from engine.builder.fileops.file_tree import NewLayer
 from engine.builder.plan.steps import CopyFiles, CopyPart, Mount, Source, StepFiles
 from engine.builder.snapshots.mount_points import Place
 from engine.core.runtime.oci_mounts import SpecMount
@@ -146,13 +145,13 @@ class _Making:
 
     async def _agent(self, mount: Mount) -> None:
         agent_id = mount.id or "default"
-        if not await self._executor.client.has_agent(agent_id):
+        if not await self._executor.client.has_ssh_agent(agent_id):
             if mount.is_required:
                 raise InvalidArgument(f"unset ssh forward key {agent_id}")
             return
 
         async def exchange(sent: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-            return await self._executor.client.agent(agent_id, sent)
+            return await self._executor.client.forward_ssh_agent(agent_id, sent)
 
         place = await self._pins.place(self._key, self._number())
         access = Access(mount.uid, mount.gid, mount.mode)

@@ -34,9 +34,9 @@ def host_config_of(env: ContainersEnv, options: BuildOptions) -> HostConfig:
     Errors:  InvalidArgument (limits, hosts); Forbidden (the host's network without leave).
     """
     allowed = env.settings.current.builder
-    limits = options.limits.within(allowed.step_memory_bytes, allowed.step_cpus)
+    limits = options.limits.capped_at(allowed.step_memory_bytes, allowed.step_cpus)
     # Version 1 of control groups refuses a child with more processors than its parent.
-    limits = limits.within(allowed.build_limits.memory_bytes, allowed.build_limits.cpus)
+    limits = limits.capped_at(allowed.build_limits.memory_bytes, allowed.build_limits.cpus)
     ulimits = [Ulimit(Name=name, Soft=soft, Hard=hard) for name, soft, hard in limits.ulimits]
     host = HostConfig(
         NetworkMode=_network_mode(env, options.network, options),

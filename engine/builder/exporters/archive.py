@@ -10,16 +10,20 @@ import msgspec
 
 from api.errors import Unsupported
 from api.references import Reference
-from engine.builder.attestations.attest import is_attested
+from engine.builder.attestations.attest import needs_attestations
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.compression import GZIP, packed, packing_of
 from engine.builder.exporters.image import Say, write_config
 from engine.builder.exporters.index import index_of, with_annotations
 from engine.builder.exporters.layers import image_layers
-from engine.builder.plan.export_options import index_annotations, manifest_annotations, read_flag
+from engine.builder.plan.export_options import (
+    index_annotations,
+    manifest_annotations,
+    parse_bool_attribute,
+)
 from engine.builder.requests import Built, BuiltImage, Export
-from engine.builder.sources.blob_stores import client_folder
+from engine.builder.sources.blob_stores import open_client_store
 from engine.core.images.manifest import Descriptor
 from engine.images.env import ImagesEnv
 from engine.images.layer_forms import layers_to_decompress
@@ -64,7 +68,7 @@ async def export_archive(
                 say(f"exporting manifest {descriptor.digest}")
                 say(f"exporting config {image.id}")
             choice = Choice(listed[0], list(names))
-            attested = is_attested(built, asked.attributes, by_itself=False)
+            attested = needs_attestations(built, asked.attributes, by_itself=False)
             if attested or len(listed) > 1 or index_annotations(asked.attributes):
                 index = await index_of(
                     env, built, listed, names, held, asked.attributes, attested=attested
@@ -72,7 +76,7 @@ async def export_archive(
                 choice.image = next(each for each in listed if each.id == index.image)
                 choice.index, descriptor = saved_index(images, index), index.descriptor
                 say(f"exporting manifest list {descriptor.digest}")
-            if read_flag(asked.attributes, "tar") is not False:
+            if parse_bool_attribute(asked.attributes, "tar") is not False:
                 say("sending tarball")
                 await client.send_tar(asked.index, write_archive(images, [choice]))
             else:
@@ -110,7 +114,7 @@ def described(image_id: str, descriptor: Descriptor, names: Sequence[Reference])
 
 async def _to_folder(images: ImagesEnv, choice: Choice, client: BuildClient) -> None:
     """Put an image into a folder of the client that is an OCI layout; the client gives it names."""
-    place = client_folder(images, client, _FOLDER)
+    place = open_client_store(images, client, _FOLDER)
     registry, reference = place.images.registry, place.reference
     for digest in sorted(choice.blobs):
         if await registry.blob_size(reference, digest, None) is None:

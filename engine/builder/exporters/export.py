@@ -7,9 +7,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from api.references import Reference
-from engine.builder.attestations.attest import is_attested
+from engine.builder.attestations.attest import needs_attestations
 from engine.builder.attestations.attest_image import Attester
-from engine.builder.attestations.core.manifest import annotated_manifest
+from engine.builder.attestations.core.manifest import annotate_manifest
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.archive import described, export_archive
@@ -21,15 +21,15 @@ from engine.builder.plan.export_options import (
     check_exporter,
     index_annotations,
     manifest_annotations,
-    read_annotations,
-    read_epoch_s,
-    read_flag,
+    parse_annotations,
+    parse_bool_attribute,
+    parse_epoch_s,
 )
-from engine.builder.progress.events import StepNews
-from engine.builder.progress.journal import Journal
-from engine.builder.progress.report import Lines, step_id, telling
+from engine.builder.progress.events import Vertex
+from engine.builder.progress.journal import ProgressJournal
+from engine.builder.progress.report import StatusLines, report_step, vertex_id
 from engine.builder.requests import STAGE_IDS, Built, Export
-from engine.builder.sources.credentials import registry_login
+from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.image_names import new_name
 from engine.core.images.manifest import OCI_MANIFEST, Platform
 from engine.images.push import Accompany, push
@@ -46,7 +46,11 @@ _TITLES = {
 
 
 async def export(
-    env: BuildEnv, built: Built, exports: Sequence[Export], client: BuildClient, journal: Journal
+    env: BuildEnv,
+    built: Built,
+    exports: Sequence[Export],
+    client: BuildClient,
+    journal: ProgressJournal,
 ) -> dict[str, str]:
     """Return BuildKit's exporter response: `containerimage.config.digest` and the like.
 
@@ -67,26 +71,26 @@ async def export(
 
 
 async def _export(
-    env: BuildEnv, built: Built, asked: Export, client: BuildClient, lines: Lines
+    env: BuildEnv, built: Built, asked: Export, client: BuildClient, lines: StatusLines
 ) -> dict[str, str]:
     if asked.kind in {"moby", "image"}:
         return await _to_store(env, built, asked, client, lines)
     if asked.kind in {"docker", "oci"}:
-        return await export_archive(env, built, _names(asked), asked, client, lines.say)
+        return await export_archive(env, built, _names(asked), asked, client, lines.start)
     if any(image.target.epoch_s is not None for image in built.images):
         lines.warn("SOURCE_DATE_EPOCH does not change the times of exported files")
     if asked.kind == "tar":
-        lines.say("sending tarball")
+        lines.start("sending tarball")
         await export_tar(env, built, asked, client)
     else:
-        lines.say("copying files")
+        lines.start("copying files")
         await export_folder(env, built, asked, client)
     return {}
 
 
 def _with_epoch(built: Built, asked: Export) -> Built:
     """Return the result with the exporter's `source-date-epoch`, which overrides the argument."""
-    epoch_s = read_epoch_s(asked.attributes.get("source-date-epoch", ""), "source-date-epoch")
+    epoch_s = parse_epoch_s(asked.attributes.get("source-date-epoch", ""), "source-date-epoch")
     if epoch_s is None or asked.kind in {"local", "tar"}:
         return built
     images = [replace(each, target=replace(each.target, epoch_s=epoch_s)) for each in built.images]
@@ -94,13 +98,13 @@ def _with_epoch(built: Built, asked: Export) -> Built:
 
 
 async def _to_store(
-    env: BuildEnv, built: Built, asked: Export, client: BuildClient, lines: Lines
+    env: BuildEnv, built: Built, asked: Export, client: BuildClient, lines: StatusLines
 ) -> dict[str, str]:
     """Make images of the result; push them if that is asked for."""
     names, attributes = _names(asked), asked.attributes
-    is_pushed = bool(read_flag(attributes, "push"))
-    attested = is_attested(built, attributes, by_itself=is_pushed)
-    annotated = any(each.level in {"manifest", "index"} for each in read_annotations(attributes))
+    is_pushed = bool(parse_bool_attribute(attributes, "push"))
+    attested = needs_attestations(built, attributes, by_itself=is_pushed)
+    annotated = any(each.level in {"manifest", "index"} for each in parse_annotations(attributes))
     if not names:
         _warn_unnamed(lines, is_pushed=is_pushed, attested=attested, annotated=annotated)
         attested = annotated = False
@@ -108,29 +112,31 @@ async def _to_store(
     needs_index = len(built.images) > 1 or (
         bool(names and index_annotations(attributes)) if is_pushed else attested or annotated
     )
-    if read_flag(attributes, "oci-mediatypes") is False and (needs_index or attested or annotated):
+    if parse_bool_attribute(attributes, "oci-mediatypes") is False and (
+        needs_index or attested or annotated
+    ):
         lines.warn("oci-mediatypes=false has no effect on indexes, attestations and annotations")
     stages = [await export_image(env, stage, (), lambda _: None) for stage in built.stages]
     accompany = None
     if needs_index:
-        index = await export_index(env, built, names, lines.say, attributes, attested=attested)
+        index = await export_index(env, built, names, lines.start, attributes, attested=attested)
         response = described(index.image, index.descriptor, names)
     else:
-        image = await export_image(env, built.images[0], names, lines.say)
+        image = await export_image(env, built.images[0], names, lines.start)
         response = {"containerimage.config.digest": image.id, "containerimage.digest": image.id}
         if names:
             response["image.name"] = ",".join(map(str, names))
         attest = Attester(env, built, built.images[0], names).push if attested else None
         accompany = _rewrite_manifest(attributes, built.images[0].target.platform, attest)
     for name in names if is_pushed else ():
-        lines.say(f"pushing {name}")
-        auth = await registry_login(client, name)
+        lines.start(f"pushing {name}")
+        auth = await get_registry_auth(client, name)
         [pushed] = await push(env.images, str(name), "", None, auth, accompany=accompany)
         response["containerimage.digest"] = pushed.digest
     return response | ({STAGE_IDS: ",".join(each.id for each in stages)} if stages else {})
 
 
-def _warn_unnamed(lines: Lines, *, is_pushed: bool, attested: bool, annotated: bool) -> None:
+def _warn_unnamed(lines: StatusLines, *, is_pushed: bool, attested: bool, annotated: bool) -> None:
     if is_pushed:
         lines.warn("nothing is pushed: the image has no name")
     for what, is_lost in (("attestations", attested), ("annotations", annotated)):
@@ -143,25 +149,27 @@ def _rewrite_manifest(
 ) -> Accompany | None:
     """Return the push hook that applies annotations and `oci-mediatypes`, then calls `attest`."""
     annotations = manifest_annotations(attributes, platform)
-    if not (annotations or read_flag(attributes, "oci-mediatypes")):
+    if not (annotations or parse_bool_attribute(attributes, "oci-mediatypes")):
         return attest
 
     async def rewrite(target: Target, document: bytes, _: str) -> tuple[bytes, str]:
-        document = annotated_manifest(document, annotations)
+        document = annotate_manifest(document, annotations)
         return await attest(target, document, OCI_MANIFEST) if attest else (document, OCI_MANIFEST)
 
     return rewrite
 
 
 @contextmanager
-def _step(env: BuildEnv, journal: Journal, asked: Export, name: str) -> Iterator[Lines]:
+def _step(
+    env: BuildEnv, journal: ProgressJournal, asked: Export, name: str
+) -> Iterator[StatusLines]:
     """Tell of an export as a step of the build, with lines below it."""
     now_ns = env.clock.now_ns
-    step = step_id(f"{name} {asked.index}")
-    lines = Lines(journal, now_ns, step)
-    with telling(journal, now_ns, StepNews(id=step, name=name)):
+    step = vertex_id(f"{name} {asked.index}")
+    lines = StatusLines(journal, now_ns, step)
+    with report_step(journal, now_ns, Vertex(id=step, name=name)):
         yield lines
-        lines.end()
+        lines.finish()
 
 
 def _names(asked: Export) -> list[Reference]:

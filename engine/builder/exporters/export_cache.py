@@ -21,10 +21,14 @@ from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.compression import GZIP, PLAIN, packed, packing_of
 from engine.builder.exporters.layers import image_layers
-from engine.builder.plan.export_options import read_flag
-from engine.builder.progress.report import Lines
+from engine.builder.plan.export_options import parse_bool_attribute
+from engine.builder.progress.report import StatusLines
 from engine.builder.requests import Built, CacheEntry
-from engine.builder.sources.blob_stores import BlobPlace, client_folder, repository
+from engine.builder.sources.blob_stores import (
+    RemoteBlobStore,
+    open_client_store,
+    open_registry_store,
+)
 from engine.core.images.digest import digest_of
 from engine.core.images.manifest import OCI_LAYER, OCI_MANIFEST, Descriptor, Manifest
 from engine.core.images.push_plan import encode_manifest
@@ -46,7 +50,7 @@ def with_cache(env: BuildEnv, tree: Sequence[str], diff_ids: Sequence[str], conf
 
 
 async def export_cache(
-    env: BuildEnv, built: Built, entry: CacheEntry, client: BuildClient, lines: Lines
+    env: BuildEnv, built: Built, entry: CacheEntry, client: BuildClient, lines: StatusLines
 ) -> dict[str, str]:
     """Bring a cache to a registry, or to a folder of the client, which is told its manifest.
 
@@ -58,7 +62,7 @@ async def export_cache(
         place = await _place(env, entry, client)
         manifest = await _send(env, built, entry.attributes, place, lines)
     except SkepError as error:
-        if not read_flag(entry.attributes, "ignore-error"):
+        if not parse_bool_attribute(entry.attributes, "ignore-error"):
             raise
         lines.warn(f"the cache was not exported: {error.message}")
         return {}
@@ -75,14 +79,14 @@ def _check_folders(entries: Sequence[CacheEntry]) -> None:
         raise InvalidArgument("caches in several folders must have the same mode and compression")
 
 
-async def _place(env: BuildEnv, entry: CacheEntry, client: BuildClient) -> BlobPlace:
+async def _place(env: BuildEnv, entry: CacheEntry, client: BuildClient) -> RemoteBlobStore:
     images = env.images
     match entry.kind:
         case "registry":
             reference = parse_normalized(entry.attributes.get("ref", "")).with_default_tag()
-            return await repository(images, client, reference)
+            return await open_registry_store(images, client, reference)
         case "local":
-            return client_folder(images, client, f"local:{entry.attributes.get('dest', '')}")
+            return open_client_store(images, client, f"local:{entry.attributes.get('dest', '')}")
     raise Unsupported(
         f"cache export of type {entry.kind[:64]!r} is not supported: use registry, local or inline"
     )
@@ -105,8 +109,8 @@ async def _send(
     env: BuildEnv,
     built: Built,
     attributes: Mapping[str, str],
-    place: BlobPlace,
-    lines: Lines,
+    place: RemoteBlobStore,
+    lines: StatusLines,
 ) -> Descriptor:
     """Send the layers, what they are found by, and last the manifest; return what that is."""
     mode, packing = attributes.get("mode", ""), packing_of(attributes)
@@ -115,13 +119,13 @@ async def _send(
     layers = _Layers()
     try:
         with ExitStack() as held:
-            lines.say("preparing build cache for export")
+            lines.start("preparing build cache for export")
             for tree in _trees(env, built, with_sources=mode == "max"):
                 await layers.add(env, tree, held)
             steps = [(each, blob) for each, blob in layers.found.items() if _has_key(env, each)]
             sent = []
             for _, blob in steps:
-                lines.say(f"writing layer {blob.diff_id}")
+                lines.start(f"writing layer {blob.diff_id}")
                 sent.append(await _send_layer(env, place, blob, packing))
             cache = _cache(env, steps, [each.digest for each in sent])
     finally:
@@ -136,21 +140,23 @@ def _has_key(env: BuildEnv, layer_id: str) -> bool:
 
 
 async def _send_manifest(
-    place: BlobPlace, cache: bytes, layers: list[Descriptor], lines: Lines
+    place: RemoteBlobStore, cache: bytes, layers: list[Descriptor], lines: StatusLines
 ) -> Descriptor:
     registry, reference = place.images.registry, place.reference
-    lines.say(f"writing config {digest_of(cache)}")
+    lines.start(f"writing config {digest_of(cache)}")
     await registry.upload(reference, Document(cache), place.auth)
     config = _descriptor(CACHE_CONFIG, cache)
     manifest = encode_manifest(
         Manifest(schemaVersion=2, mediaType=OCI_MANIFEST, config=config, layers=layers)
     )
-    lines.say(f"writing cache image manifest {digest_of(manifest)}")
+    lines.start(f"writing cache image manifest {digest_of(manifest)}")
     await registry.put_manifest(reference, OCI_MANIFEST, manifest, place.auth)
     return _descriptor(OCI_MANIFEST, manifest)
 
 
-async def _send_layer(env: BuildEnv, place: BlobPlace, blob: LayerBlob, packing: str) -> Descriptor:
+async def _send_layer(
+    env: BuildEnv, place: RemoteBlobStore, blob: LayerBlob, packing: str
+) -> Descriptor:
     """Send a layer in the wanted compression, gzip if it has none and none is wanted."""
     made: list[str] = []
     try:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from api.references import Reference
 from engine.builder.attestations.attest_image import Attester
-from engine.builder.attestations.core.manifest import annotated_manifest
+from engine.builder.attestations.core.manifest import annotate_manifest
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.compression import GZIP, packed
 from engine.builder.exporters.image import Say, export_image
@@ -78,7 +78,7 @@ async def index_of(
     for image, each in zip(listed, built.images, strict=True):
         spoken = []
         if attested:
-            spoken.append(await Attester(env, built, each, names).entry(image, held))
+            spoken.append(await Attester(env, built, each, names).store(image, held))
         parts.append(Part(image=image, platform=each.target.platform, attestations=spoken))
     images = env.images
     own = next((each for each in parts if fits(each.platform, images.platform)), parts[0])
@@ -92,7 +92,7 @@ async def with_annotations(
     """Return the image with an annotated manifest, which `held` keeps in the blob store."""
     if not annotations:
         return image
-    document = annotated_manifest(manifest_of(images, image)[1], annotations)
+    document = annotate_manifest(manifest_of(images, image)[1], annotations)
     return replace(image, manifest_digest=await store_document(images, document, held))
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Mapping, Sequence
 
 from api.errors import Conflict
-from engine.builder.attestations.attest import attested_view
+from engine.builder.attestations.attest import mount_with_attestations
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.core.tars import joined
-from engine.builder.plan.export_options import read_flag
+from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.requests import Built, BuiltImage, Export
 from engine.builder.snapshots.views import viewing
 from engine.core.images.platform import write_platform
@@ -23,8 +23,8 @@ async def export_folder(env: BuildEnv, built: Built, asked: Export, client: Buil
     Errors:  Conflict (two platforms have a file of the same name), and the client's own.
     """
     for image, folder in await _placed(env, built, asked.attributes):
-        async with attested_view(env, built, image, asked.attributes) as files:
-            await client.send_folder(asked.index, files.root, folder)
+        async with mount_with_attestations(env, built, image, asked.attributes) as files:
+            await client.send_directory(asked.index, files.root, folder)
 
 
 async def export_tar(env: BuildEnv, built: Built, asked: Export, client: BuildClient) -> None:
@@ -37,7 +37,7 @@ async def _tar(
     env: BuildEnv, built: Built, asked: Export, image: BuiltImage, folder: str
 ) -> AsyncGenerator[bytes, None]:
     trees = env.archiver
-    async with attested_view(env, built, image, asked.attributes) as files:
+    async with mount_with_attestations(env, built, image, asked.attributes) as files:
         tree = StillTree(files.root, ids=env.packed_ids)
         if folder:
             _, chunks = await trees.pack(tree, "/", folder)
@@ -54,7 +54,7 @@ async def _placed(
     env: BuildEnv, built: Built, attributes: Mapping[str, str]
 ) -> Sequence[tuple[BuiltImage, str]]:
     """Return each image with the name of its folder, `linux_arm_v7`, "" for none."""
-    split = read_flag(attributes, "platform-split")
+    split = parse_bool_attribute(attributes, "platform-split")
     if built.is_list if split is None else split:
         return [
             (each, write_platform(each.target.platform).replace("/", "_")) for each in built.images

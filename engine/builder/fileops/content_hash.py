@@ -27,7 +27,7 @@ _READ_BYTES = 256 << 10  # what one thread holds in memory
 Entry = tuple[int, int, int, int, bytes]
 
 
-class TooMuch(Exception):
+class HashBudgetExceeded(Exception):
     """There is more to read than was allowed."""
 
 
@@ -35,7 +35,7 @@ class Digester:
     """Digests picks of one tree, whose root is open.
 
     `known` are its files if they are never changed in place. `budget` is how many entries may be
-    read that are not known, -1 for any number: `TooMuch` beyond it.
+    read that are not known, -1 for any number: `HashBudgetExceeded` beyond it.
     """
 
     def __init__(
@@ -198,7 +198,7 @@ class Digester:
         if self._budget >= 0:
             self._budget -= count
             if self._budget < 0:
-                raise TooMuch
+                raise HashBudgetExceeded
 
 
 def _joined(entries: Mapping[str, tuple[int, bytes]]) -> bytes:

@@ -15,7 +15,7 @@ from api.errors import InvalidArgument
 from engine.adapters.tree_delete import delete_tree
 from engine.builder.dockerfile.wildcards import escaped
 from engine.builder.fileops import jobs, read_files
-from engine.builder.fileops.content_hash import TooMuch
+from engine.builder.fileops.content_hash import HashBudgetExceeded
 from engine.builder.fileops.core.chown import NamesWithLink, resolve_owner
 from engine.builder.fileops.errors import translated, words
 from engine.builder.fileops.file_tree import FileTree, NewLayer
@@ -41,8 +41,8 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _ACCOUNTS_BYTES = 16 << 20
 
 
-class BuildFilesOnDisk:
-    """Fulfils `BuildFiles`. What is known of folders is kept below `memory`."""
+class FileOps:
+    """Fulfils `FileOps`. What is known of folders is kept below `memory`."""
 
     def __init__(self, memory: Path) -> None:
         memory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -71,7 +71,7 @@ class BuildFilesOnDisk:
             with _opened(tree.root) as root:
                 try:
                     return jobs.digest(root, known, *choice, budget=jobs.FEW_ENTRIES)
-                except TooMuch:
+                except HashBudgetExceeded:
                     return processes.job("digest", (root, known, *choice), [root])
 
         return await self._run(run)
@@ -90,10 +90,10 @@ class BuildFilesOnDisk:
         """Return the checksum of each regular file."""
         return await self._run(lambda _: _read(tree, read_files.checksums))
 
-    async def read_folder(self, tree: FileTree, folder: str) -> dict[str, bytes]:
+    async def read_directory(self, tree: FileTree, folder: str) -> dict[str, bytes]:
         """Return the files in a folder."""
         return await self._run(
-            lambda _: _read(tree, lambda top: read_files.read_folder(top, folder))
+            lambda _: _read(tree, lambda top: read_files.read_directory(top, folder))
         )
 
     async def make_directory(

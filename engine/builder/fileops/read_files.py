@@ -28,7 +28,7 @@ def checksums(root: int) -> dict[str, str]:
     return found
 
 
-def read_folder(root: int, folder: str) -> dict[str, bytes]:
+def read_directory(root: int, folder: str) -> dict[str, bytes]:
     """Return the files of a folder in an open tree, {} without it; links stay in the tree.
 
     Errors:  InvalidArgument (too large), OSError.

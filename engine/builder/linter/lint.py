@@ -12,19 +12,19 @@ from engine.builder.dockerfile.instructions import (
     Arg,
     Dockerfile,
     Instruction,
-    Lines,
+    LineRange,
     Stage,
 )
 from engine.builder.dockerfile.lexer import Statement, read_source, read_statements
 from engine.builder.linter import rules
 from engine.builder.linter.instruction_checks import check_instruction, check_used_once
 from engine.builder.linter.stage_checks import check_bases, check_names
-from engine.builder.linter.warnings import Findings, read_settings
+from engine.builder.linter.warnings import Linter, read_settings
 
 _CHECK = re.compile(r"check\s*=\s*(\S.*)")
 
 
-def open_findings(dockerfile: Dockerfile, setting: str | None = None) -> Findings:
+def create_linter(dockerfile: Dockerfile, setting: str | None = None) -> Linter:
     """Return empty findings with the settings of a file, or those that the client prefers.
 
     Errors:  DockerfileError for a malformed setting.
@@ -37,31 +37,31 @@ def open_findings(dockerfile: Dockerfile, setting: str | None = None) -> Finding
             with suppress(InvalidArgument):
                 skipped[statement.lines.first] = read_settings(options[0]).skipped
     try:
-        return Findings(read_settings(text), skipped)
+        return Linter(read_settings(text), skipped)
     except InvalidArgument as error:
         raise DockerfileError(error.message, dockerfile.filename, dockerfile.source) from None
 
 
 def check_dockerfile(
-    dockerfile: Dockerfile, findings: Findings, built: Collection[int] | None = None
+    dockerfile: Dockerfile, linter: Linter, built: Collection[int] | None = None
 ) -> None:
     """Add what is wrong with a file; of the instructions only those in stages that are `built`.
 
     `built` are numbers of stages, None for all.
     """
-    _check_statements(dockerfile, findings)
-    _check_casing(dockerfile, findings)
-    check_names(dockerfile.stages, findings)
-    check_bases(dockerfile, findings)
+    _check_statements(dockerfile, linter)
+    _check_casing(dockerfile, linter)
+    check_names(dockerfile.stages, linter)
+    check_bases(dockerfile, linter)
     with_shell: set[str] = set()
     for number, stage in enumerate(dockerfile.stages):
         has_shell = stage.image.lower() in with_shell
         for instruction in stage.instructions:
             has_shell = has_shell or instruction.name == "SHELL"
             if built is None or number in built:
-                check_instruction(instruction, findings, has_shell=has_shell)
+                check_instruction(instruction, linter, has_shell=has_shell)
         if built is None or number in built:
-            check_used_once(stage, findings)
+            check_used_once(stage, linter)
         if has_shell:
             with_shell |= {stage.alias or str(number), str(number)}
 
@@ -70,7 +70,7 @@ def _statements(dockerfile: Dockerfile) -> Iterator[Statement]:
     return read_statements(read_source(dockerfile.source))
 
 
-def _check_statements(dockerfile: Dockerfile, findings: Findings) -> None:
+def _check_statements(dockerfile: Dockerfile, linter: Linter) -> None:
     """Check what only the file's own lines show: empty lines and comments."""
     names = {stage.lines.first: ("FROM", [stage.alias]) for stage in dockerfile.stages}
     others = [each for stage in dockerfile.stages for each in stage.instructions]
@@ -79,16 +79,16 @@ def _check_statements(dockerfile: Dockerfile, findings: Findings) -> None:
             names[each.lines.first] = ("ARG", [name for name, _ in each.variables])
     for statement in _statements(dockerfile):
         if statement.empty_lines:
-            last = Lines(statement.lines.last, statement.lines.last)
-            findings.add(rules.NO_EMPTY_CONTINUATION, last, "Empty continuation line")
+            last = LineRange(statement.lines.last, statement.lines.last)
+            linter.warn(rules.NO_EMPTY_CONTINUATION, last, "Empty continuation line")
         kind, keys = names.get(statement.lines.first, ("", [""]))
         if keys[0] and statement.comments and statement.comments[-1].split(None, 1)[0] not in keys:
             key = "<arg_key>" if keys[1:] else keys[0]
             text = f"Comment for {kind} should follow the format: `# {key} <description>`"
-            findings.add(rules.DEFINITION_DESCRIPTION, statement.lines, text)
+            linter.warn(rules.DEFINITION_DESCRIPTION, statement.lines, text)
 
 
-def _check_casing(dockerfile: Dockerfile, findings: Findings) -> None:
+def _check_casing(dockerfile: Dockerfile, linter: Linter) -> None:
     pieces: list[Stage | Instruction] = []
     for stage in dockerfile.stages:
         pieces += [stage, *stage.instructions]
@@ -98,4 +98,4 @@ def _check_casing(dockerfile: Dockerfile, findings: Findings) -> None:
     for piece, word in zip(pieces, words, strict=True):
         if not (word.islower() if is_lower else word.isupper()):
             text = f"Command '{word}' should match the case of the command majority ({casing})"
-            findings.add(rules.CONSISTENT_CASING, piece.lines, text)
+            linter.warn(rules.CONSISTENT_CASING, piece.lines, text)

@@ -14,10 +14,10 @@ import msgspec
 from api.errors import InvalidArgument
 from api.go_text import read_bool
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.instructions import Dockerfile, Lines
+from engine.builder.dockerfile.instructions import Dockerfile, LineRange
 from engine.builder.linter import rules as check_rules
 from engine.builder.linter.rules import Rule
-from engine.builder.progress.events import WarningNews
+from engine.builder.progress.events import VertexWarning
 
 _ALL = "all"
 _NAMES = frozenset(
@@ -29,12 +29,12 @@ _MAX_SETTING = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class LintWarning:
     """A place in a Dockerfile, and what is wrong there."""
 
     rule: Rule
     text: str
-    lines: Lines
+    lines: LineRange
 
     @property
     def short(self) -> str:
@@ -75,8 +75,8 @@ def read_settings(text: str) -> CheckSettings:
     return CheckSettings(**values)
 
 
-class Findings:
-    """Collects the first 1,000 findings, each once.
+class Linter:
+    """Collects the first 1,000 linter, each once.
 
     `skipped` are the checks that an instruction's comment leaves out, by its first line.
     """
@@ -88,24 +88,24 @@ class Findings:
     ) -> None:
         self._settings = settings or CheckSettings()
         self._skipped = skipped or {}
-        self._found: dict[Finding, None] = {}
-        self.attempts = 0  # calls of `add`, also for checks that are skipped
+        self._found: dict[LintWarning, None] = {}
+        self.attempts = 0  # calls of `warn`, also for checks that are skipped
 
     @property
-    def found(self) -> list[Finding]:
-        """All findings, in the order of the file."""
+    def warnings(self) -> list[LintWarning]:
+        """All linter, in the order of the file."""
         return sorted(self._found, key=lambda finding: finding.lines.first)
 
-    def add(self, rule: Rule, lines: Lines, text: str) -> None:
+    def warn(self, rule: Rule, lines: LineRange, text: str) -> None:
         """Note what a check found, unless the Dockerfile does not want to know."""
         self.attempts += 1
         if len(self._found) >= _MAX_FINDINGS:
             return
         skipped = self._skipped.get(lines.first, frozenset())
         if self._settings.want(rule) and not {rule.name, _ALL} & skipped:
-            self._found[Finding(rule, text[:_MAX_TEXT], lines)] = None
+            self._found[LintWarning(rule, text[:_MAX_TEXT], lines)] = None
 
-    def refuse(self, dockerfile: Dockerfile) -> None:
+    def raise_if_error(self, dockerfile: Dockerfile) -> None:
         """Fail the build if there are findings and the Dockerfile has `error=true`.
 
         Errors:  DockerfileError.
@@ -117,9 +117,9 @@ class Findings:
             )
 
 
-def to_news(finding: Finding, dockerfile: Dockerfile, step: str) -> WarningNews:
+def to_vertex_warning(finding: LintWarning, dockerfile: Dockerfile, step: str) -> VertexWarning:
     """Return a finding as clients are shown it, below a step."""
-    return WarningNews(
+    return VertexWarning(
         step=step,
         short=finding.short,
         detail=(finding.rule.description,),
@@ -131,7 +131,7 @@ def to_news(finding: Finding, dockerfile: Dockerfile, step: str) -> WarningNews:
 
 
 def to_report(
-    found: Sequence[Finding], filename: str, source: bytes, error: DockerfileError | None = None
+    found: Sequence[LintWarning], filename: str, source: bytes, error: DockerfileError | None = None
 ) -> bytes:
     """Return the JSON that `docker build --check` reads. Source: BuildKit's `result.json`."""
     report: dict[str, Any] = {
@@ -152,6 +152,6 @@ def to_report(
     return msgspec.json.encode(report)
 
 
-def _location(pieces: Sequence[Lines]) -> dict[str, Any]:
+def _location(pieces: Sequence[LineRange]) -> dict[str, Any]:
     ranges = [{"start": {"line": each.first}, "end": {"line": each.last}} for each in pieces]
     return {"sourceIndex": 0, "ranges": ranges}

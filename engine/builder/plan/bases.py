@@ -9,7 +9,7 @@ from msgspec import UNSET, structs
 
 from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.image_config import variables_of, with_variables
-from engine.builder.dockerfile.instructions import Copy, Instruction, Run, Words
+from engine.builder.dockerfile.instructions import Copy, Instruction, Run, SimpleInstruction
 from engine.builder.linter.plan_checks import check_base
 from engine.builder.plan.dependencies import origin_of
 from engine.builder.plan.paths import absolute
@@ -19,11 +19,11 @@ from engine.builder.plan.stages import PlacedStage
 from engine.builder.plan.state import StageState, step_id
 from engine.builder.plan.steps import (
     BaseImage,
+    BuildStep,
     CopyFiles,
     CopyPart,
-    ImageWanted,
+    ImageRequest,
     Source,
-    Step,
     StepFiles,
     UseImage,
 )
@@ -56,7 +56,7 @@ def begin(
     match placed.base:
         case int(number):
             state = _on_stage(state, finished[number])
-        case ImageWanted() as wanted:
+        case ImageRequest() as wanted:
             image = scope.images[wanted]
             _check_platform(state, image)
             state = _on_image(state, image)
@@ -85,11 +85,11 @@ def source_named(state: StageState, name: str) -> tuple[StageState, Source]:
         if tree is not None:
             return state, StepFiles(tree)
         origin = None
-    if not (origin is None or isinstance(origin, ImageWanted)):
+    if not (origin is None or isinstance(origin, ImageRequest)):
         return state, origin
     image = state.scope.images[origin] if origin else None
     action = _use(image)
-    step = Step(id=step_id(action, None), name=f"FROM {action.reference}", action=action)
+    step = BuildStep(id=step_id(action, None), name=f"FROM {action.reference}", action=action)
     return replace(state, steps=(*state.steps, step)), StepFiles(step.id)
 
 
@@ -98,11 +98,11 @@ def _check_platform(state: StageState, image: BaseImage) -> None:
     wanted = state.placed.platform
     if found.os and found.architecture:
         names = [f"{each.os}/{each.architecture}" for each in (wanted, normalized(found))]
-        check_base(state.scope.findings, state.lines, state.placed.stage.image, *names)
+        check_base(state.scope.linter, state.lines, state.placed.stage.image, *names)
 
 
 def _makes_layer(instruction: Instruction) -> bool:
-    is_directory = isinstance(instruction, Words) and instruction.name == "WORKDIR"
+    is_directory = isinstance(instruction, SimpleInstruction) and instruction.name == "WORKDIR"
     return is_directory or isinstance(instruction, (Run, Copy))
 
 

@@ -22,7 +22,14 @@ from engine.builder.dockerfile.image_config import (
     with_stop_signal,
     with_volumes,
 )
-from engine.builder.dockerfile.instructions import Arg, Command, Healthcheck, Pairs, Start, Words
+from engine.builder.dockerfile.instructions import (
+    Arg,
+    CmdOrEntrypoint,
+    CommandSpec,
+    Healthcheck,
+    KeyValueInstruction,
+    SimpleInstruction,
+)
 from engine.builder.plan.state import StageState
 from engine.core.containers.health import span_text
 
@@ -31,7 +38,7 @@ _PORT_BYTES = 200
 
 def declare(state: StageState, instruction: Arg) -> StageState:
     """ARG: a value is the client's, else the default, else that of the global argument."""
-    given, shown = state.scope.options.arguments, []
+    given, shown = state.scope.options.build_args, []
     for name, default in instruction.variables:
         if name in given:
             value = given[name]
@@ -47,7 +54,7 @@ def declare(state: StageState, instruction: Arg) -> StageState:
     return state.recorded(" ".join(["ARG", *shown]))
 
 
-def set_pairs(state: StageState, instruction: Pairs) -> StageState:
+def set_pairs(state: StageState, instruction: KeyValueInstruction) -> StageState:
     """ENV and LABEL: variables mean what they were before the instruction."""
     pairs = {state.fill(key): state.fill(value) for key, value in instruction.pairs}
     if "" in pairs:
@@ -62,7 +69,7 @@ def set_pairs(state: StageState, instruction: Pairs) -> StageState:
     )
 
 
-def set_start(state: StageState, instruction: Start) -> StageState:
+def set_start(state: StageState, instruction: CmdOrEntrypoint) -> StageState:
     """CMD and ENTRYPOINT; a new ENTRYPOINT drops a CMD that was meant for that of before."""
     words = command_words(state, instruction.command)
     if instruction.name == "CMD":
@@ -82,7 +89,7 @@ def set_health(state: StageState, instruction: Healthcheck) -> StageState:
     return state.recorded(f"HEALTHCHECK {_health_text(health)}")
 
 
-def set_words(state: StageState, instruction: Words) -> StageState:
+def set_words(state: StageState, instruction: SimpleInstruction) -> StageState:
     """EXPOSE, VOLUME, USER, STOPSIGNAL, SHELL and MAINTAINER."""
     config, words = state.config, list(instruction.words)
     if instruction.name not in {"SHELL", "MAINTAINER"}:
@@ -108,7 +115,7 @@ def set_words(state: StageState, instruction: Words) -> StageState:
     return state.configured(config).recorded(f"{instruction.name} {shown}")
 
 
-def command_words(state: StageState, command: Command) -> list[str]:
+def command_words(state: StageState, command: CommandSpec) -> list[str]:
     """Return the words of a command; a text is run by the stage's shell."""
     if command.shell_text is None:
         return list(command.words)

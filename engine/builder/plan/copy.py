@@ -7,12 +7,13 @@ from dataclasses import replace
 from itertools import groupby
 
 from api.errors import InvalidArgument
+from api.url_credentials import redact_credentials
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.image_config import with_directory
-from engine.builder.dockerfile.instructions import Add, Copy, Heredoc, Words
+from engine.builder.dockerfile.instructions import Add, Copy, Heredoc, SimpleInstruction
 from engine.builder.linter.plan_checks import check_source, check_workdir
 from engine.builder.plan.bases import source_named
-from engine.builder.plan.git_url import is_download, is_repository, without_password
+from engine.builder.plan.git_url import is_git_url, is_http_url
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.paths import absolute, destination
 from engine.builder.plan.state import StageState
@@ -30,11 +31,11 @@ from engine.builder.plan.steps import (
 _NUMBERS = re.compile(r"(?:[0-9]+(?::[0-9]+)?)?")
 
 
-def change_directory(state: StageState, instruction: Words) -> StageState:
+def change_directory(state: StageState, instruction: SimpleInstruction) -> StageState:
     """WORKDIR: the directory is made, and is the user's."""
     written = state.fill(instruction.words[0])
     if not state.has_directory:
-        check_workdir(state.scope.findings, instruction.lines, written)
+        check_workdir(state.scope.linter, instruction.lines, written)
     state = state.configured(with_directory(state.config, written))
     path = absolute("/", state.config.WorkingDir)
     state.scope.budget.spend_on([path, path])
@@ -71,7 +72,7 @@ def copy(state: StageState, instruction: Copy) -> StageState:
     flags += [f"--chown={owner}"] if owner else []
     flags += [f"--chmod={mode}"] if mode else []
     text = " ".join(
-        [instruction.name, *flags, *map(without_password, sources), target, "# buildkit"]
+        [instruction.name, *flags, *map(redact_credentials, sources), target, "# buildkit"]
     )
     state.scope.budget.spend_on([action.destination])
     _check_ignored(state, instruction, action)
@@ -83,7 +84,7 @@ def _check(instruction: Copy, sources: list[str]) -> None:
     if isinstance(instruction, Add) and instruction.checksum:
         if len(sources) != 1:
             raise InvalidArgument("checksum can't be specified for multiple sources")
-        if not (is_repository(sources[0]) or is_download(sources[0])):
+        if not (is_git_url(sources[0]) or is_http_url(sources[0])):
             raise InvalidArgument("checksum requires HTTP(S) or Git sources")
 
 
@@ -92,7 +93,7 @@ def _check_ignored(state: StageState, instruction: Copy, action: CopyFiles) -> N
         if part.source == LocalFiles(CONTEXT):
             for path in part.paths:
                 if absolute("/", path)[1:] in state.scope.ignored:
-                    check_source(state.scope.findings, instruction.lines, instruction.name, path)
+                    check_source(state.scope.linter, instruction.lines, instruction.name, path)
 
 
 def _parts(
@@ -104,10 +105,10 @@ def _parts(
     for path in sources:
         if path in documents:
             part = _document(state, documents[path])
-        elif isinstance(instruction, Add) and (is_repository(path) or is_download(path)):
+        elif isinstance(instruction, Add) and (is_git_url(path) or is_http_url(path)):
             part = CopyPart(source=_remote(state, instruction, path))
-        elif is_repository(path) or is_download(path):
-            kind = "a git ref" if is_repository(path) else "a URL"
+        elif is_git_url(path) or is_http_url(path):
+            kind = "a git ref" if is_git_url(path) else "a URL"
             raise InvalidArgument(f"source can't be {kind} for COPY")
         else:
             part = CopyPart(source=files, paths=(path,))
@@ -134,6 +135,6 @@ def _document(state: StageState, document: Heredoc) -> CopyPart:
 
 def _remote(state: StageState, instruction: Add, address: str) -> Source:
     checksum = state.fill(instruction.checksum)
-    if is_repository(address):
+    if is_git_url(address):
         return GitFiles(address, keep_git_dir=instruction.keep_git_dir, checksum=checksum)
     return RemoteFile(address, checksum=checksum)

@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.budget import ITEM_BYTES
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.instructions import Copy, Instruction, Lines, OnBuild, Run
+from engine.builder.dockerfile.instructions import Copy, Instruction, LineRange, OnBuild, Run
 from engine.builder.dockerfile.parse import parse_trigger
 from engine.builder.plan.resolve_name import Origin, outside
 from engine.builder.plan.scope import Scope
 from engine.builder.plan.stages import PlacedStage, find_stage
-from engine.builder.plan.steps import ImageWanted
+from engine.builder.plan.steps import ImageRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class Needs:
     """Numbers of the needed stages, in order, and the images that they use."""
 
     stages: tuple[int, ...]
-    images: tuple[ImageWanted, ...]
+    images: tuple[ImageRequest, ...]
 
 
 def needs_of(scope: Scope, stages: Sequence[PlacedStage], target: PlacedStage) -> Needs:
@@ -31,7 +31,7 @@ def needs_of(scope: Scope, stages: Sequence[PlacedStage], target: PlacedStage) -
     Triggers of an image that is not found yet are not known, and may need more.
     """
     needed = {target.number}
-    images: dict[ImageWanted, None] = {}
+    images: dict[ImageRequest, None] = {}
     # A stage needs none behind it, so that one way back through the file finds all.
     for placed in reversed(stages[: target.number + 1]):
         if placed.number not in needed:
@@ -40,7 +40,7 @@ def needs_of(scope: Scope, stages: Sequence[PlacedStage], target: PlacedStage) -
         for origin, lines in origins:
             if isinstance(origin, int):
                 needed.add(origin)
-            elif isinstance(origin, ImageWanted):
+            elif isinstance(origin, ImageRequest):
                 images.setdefault(replace(origin, lines=lines))
     return Needs(tuple(sorted(needed)), tuple(images))
 
@@ -79,7 +79,7 @@ def triggers_of(
         case int(number):
             before = stages[number].instructions
             texts = [each.trigger for each in before if isinstance(each, OnBuild)]
-        case ImageWanted() as wanted if wanted in scope.images:
+        case ImageRequest() as wanted if wanted in scope.images:
             texts = scope.images[wanted].config.config.OnBuild or ()
         case _:
             return ()
@@ -89,7 +89,7 @@ def triggers_of(
 
 def _origins(
     scope: Scope, stages: Sequence[PlacedStage], placed: PlacedStage
-) -> Iterator[tuple[Origin, Lines]]:
+) -> Iterator[tuple[Origin, LineRange]]:
     """Yield what a stage's instructions read, each with the instruction's lines."""
     for instruction in (*triggers_of(scope, stages, placed), *placed.instructions):
         try:

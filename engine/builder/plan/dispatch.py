@@ -5,15 +5,15 @@ from __future__ import annotations
 from engine.builder.dockerfile.image_config import with_trigger
 from engine.builder.dockerfile.instructions import (
     Arg,
+    CmdOrEntrypoint,
     Copy,
     Healthcheck,
     Instruction,
+    KeyValueInstruction,
     OnBuild,
-    Pairs,
     Run,
-    Start,
+    SimpleInstruction,
     Unset,
-    Words,
 )
 from engine.builder.plan.configure import (
     declare,
@@ -30,7 +30,9 @@ from engine.builder.plan.unset import unset
 
 def apply(state: StageState, instruction: Instruction) -> StageState:  # noqa: C901, PLR0911  (a row of a table each)
     """Return the stage after an instruction. Errors: InvalidArgument."""
-    if isinstance(instruction, (Words, Pairs, Unset)):  # these may copy a collection
+    if isinstance(
+        instruction, (SimpleInstruction, KeyValueInstruction, Unset)
+    ):  # these may copy a collection
         config = state.config
         sizes = (len(each or ()) for each in (config.Labels, config.ExposedPorts, config.Volumes))
         state.scope.budget.spend(sum(sizes) // 4)
@@ -39,17 +41,17 @@ def apply(state: StageState, instruction: Instruction) -> StageState:  # noqa: C
             return run(state, instruction)
         case Copy():
             return copy(state, instruction)
-        case Words(name="WORKDIR"):
+        case SimpleInstruction(name="WORKDIR"):
             return change_directory(state, instruction)
-        case Words():
+        case SimpleInstruction():
             return set_words(state, instruction)
         case Arg():
             return declare(state, instruction)
-        case Pairs():
+        case KeyValueInstruction():
             return set_pairs(state, instruction)
         case Unset():
             return unset(state, instruction)
-        case Start():
+        case CmdOrEntrypoint():
             return set_start(state, instruction)
         case Healthcheck():
             return set_health(state, instruction)

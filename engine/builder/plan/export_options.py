@@ -57,7 +57,7 @@ class Annotation:
     value: str
 
 
-def read_flag(attributes: Mapping[str, str], name: str) -> bool | None:
+def parse_bool_attribute(attributes: Mapping[str, str], name: str) -> bool | None:
     """Return a boolean attribute, None if it is absent; an empty value is true.
 
     Errors:  InvalidArgument.
@@ -70,7 +70,7 @@ def read_flag(attributes: Mapping[str, str], name: str) -> bool | None:
     return flag
 
 
-def read_epoch_s(text: str, name: str) -> int | None:
+def parse_epoch_s(text: str, name: str) -> int | None:
     """Return seconds since 1970, None for an empty text. Errors: InvalidArgument."""
     if not text:
         return None
@@ -79,7 +79,7 @@ def read_epoch_s(text: str, name: str) -> int | None:
     return int(text[:20])
 
 
-def read_annotations(attributes: Mapping[str, str]) -> list[Annotation]:
+def parse_annotations(attributes: Mapping[str, str]) -> list[Annotation]:
     """Return an exporter's annotations. Errors: InvalidArgument."""
     annotations = []
     for name, value in attributes.items():
@@ -93,7 +93,7 @@ def read_annotations(attributes: Mapping[str, str]) -> list[Annotation]:
 
 def manifest_annotations(attributes: Mapping[str, str], platform: Platform) -> dict[str, str]:
     """Return the annotations of one platform's manifest. Errors: InvalidArgument."""
-    annotations = sorted(read_annotations(attributes), key=lambda each: (each.key, each.platform))
+    annotations = sorted(parse_annotations(attributes), key=lambda each: (each.key, each.platform))
     return {
         each.key: each.value
         for each in annotations
@@ -103,7 +103,7 @@ def manifest_annotations(attributes: Mapping[str, str], platform: Platform) -> d
 
 def index_annotations(attributes: Mapping[str, str]) -> dict[str, str]:
     """Return the annotations of the index. Errors: InvalidArgument."""
-    return {each.key: each.value for each in read_annotations(attributes) if each.level == "index"}
+    return {each.key: each.value for each in parse_annotations(attributes) if each.level == "index"}
 
 
 def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
@@ -115,10 +115,12 @@ def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
         raise Unsupported(
             f"exporter {kind[:64]!r} is not supported: use image, docker, oci, local or tar"
         )
-    if read_flag(attributes, "push-by-digest") and read_flag(attributes, "push"):
+    if parse_bool_attribute(attributes, "push-by-digest") and parse_bool_attribute(
+        attributes, "push"
+    ):
         raise Unsupported("push-by-digest is not supported: push the image under a tag")
-    read_epoch_s(attributes.get("source-date-epoch", ""), "source-date-epoch")
-    read_annotations(attributes)
+    parse_epoch_s(attributes.get("source-date-epoch", ""), "source-date-epoch")
+    parse_annotations(attributes)
     honoured = _HONOURED[kind]
     if honoured is _IMAGE and attributes.get("compression") == "gzip":
         honoured |= {"compression"}  # a push compresses new layers with gzip
@@ -146,7 +148,9 @@ def check_cache(kind: str, attributes: Mapping[str, str]) -> list[str]:
 def _without_effect(attributes: Mapping[str, str], honoured: frozenset[str]) -> Iterator[str]:
     """Yield the names that are not honoured, except flags that ask for the default."""
     for name in sorted(attributes):
-        is_default = name in _FLAGS and read_flag(attributes, name) == (name in _ON_BY_DEFAULT)
+        is_default = name in _FLAGS and parse_bool_attribute(attributes, name) == (
+            name in _ON_BY_DEFAULT
+        )
         if name not in honoured and not is_default:
             yield name
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import parse_qsl, urlsplit, urlunsplit
 
 from api.errors import InvalidArgument
+from api.url_credentials import redact_credentials
 
 _SHORT = re.compile(r"(?P<user>[\w.-]+)@(?P<host>[\w.-]+):(?P<path>[^?#]+)(?P<rest>.*)", re.DOTALL)
 _SCHEMES = frozenset({"http", "https", "ssh", "git"})
@@ -23,19 +24,17 @@ _BAD_REF = re.compile(r"-|.*([\x00-\x20\x7f~^:?*\[\\]|\.\.|@\{)", re.DOTALL)
 _FLAGS = {"1": True, "t": True, "true": True, "": True, "0": False, "f": False, "false": False}
 
 _REPOSITORY = re.compile(r"(?:git|ssh)://|git@|https?://[^?#]*\.git/?(?:[?#]|$)")
-# Over HTTP a user name alone may be a token.
-_CREDENTIALS = re.compile(r"(https?://)[^/?#\s]*@|((?:ssh|git)://)[^/?#\s:]*:[^/?#\s]*@", re.I)
 
 
-class BadGitAddress(InvalidArgument):
+class InvalidGitUrl(InvalidArgument):
     """An address of a repository says something that cannot be."""
 
     def __init__(self, address: str, why: str) -> None:
-        super().__init__(f"invalid git address {without_password(address)[:200]}: {why}")
+        super().__init__(f"invalid git address {redact_credentials(address)[:200]}: {why}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GitAddress:
+class GitUrl:
     """Where a repository is, and what of it is wanted.
 
     `ref` is a branch, a tag, a commit or "" for the default branch; `folder` "" the whole tree;
@@ -55,34 +54,32 @@ class GitAddress:
         return next((each for each in (self.ref, self.checksum) if _COMMIT.fullmatch(each)), "")
 
 
-def is_repository(address: str) -> bool:
+def is_git_url(address: str) -> bool:
     """Tell whether an address is that of a git repository: another http address is a download."""
     return _REPOSITORY.match(address) is not None
 
 
-def is_download(address: str) -> bool:
+def is_http_url(address: str) -> bool:
     """Tell whether an address is that of a file to download."""
-    return address.startswith(("http://", "https://")) and not is_repository(address)
+    return address.startswith(("http://", "https://")) and not is_git_url(address)
 
 
-def parse_git_address(
-    address: str, *, keeps_git_dir: bool = False, checksum: str = ""
-) -> GitAddress:
+def parse_git_url(address: str, *, keeps_git_dir: bool = False, checksum: str = "") -> GitUrl:
     """Return what an address means, with what the instruction says beside it.
 
-    Errors:  BadGitAddress.
+    Errors:  InvalidGitUrl.
     """
     remote, query, fragment = _split(address)
     ref, _, folder = fragment.partition(":")
-    found = GitAddress(
+    found = GitUrl(
         remote=remote, ref=ref, folder=folder, checksum=checksum, keeps_git_dir=keeps_git_dir
     )
     found = _with_query(address, found, query)
     if found.checksum and not _PART_OF_COMMIT.fullmatch(found.checksum):
-        raise BadGitAddress(address, f"checksum {found.checksum[:80]!r} is no commit")
+        raise InvalidGitUrl(address, f"checksum {found.checksum[:80]!r} is no commit")
     found = replace(found, ref=found.ref or found.checksum, folder=_clean(found.folder))
     if found.ref and _BAD_REF.match(found.ref):
-        raise BadGitAddress(address, f"{found.ref[:80]!r} cannot be the name of a branch or tag")
+        raise InvalidGitUrl(address, f"{found.ref[:80]!r} cannot be the name of a branch or tag")
     return found
 
 
@@ -106,20 +103,9 @@ def is_part_of_commit(ref: str) -> bool:
     return _PART_OF_COMMIT.fullmatch(ref) is not None
 
 
-def without_password(text: str) -> str:
-    """Return a text in which `xxxxx` replaces the credentials of every URL."""
-    return _CREDENTIALS.sub(r"\1\2xxxxx@", text)
-
-
-def strip_credentials(address: str) -> str:
-    """Return an HTTP address without its user and password; other addresses stay unchanged."""
-    found = _CREDENTIALS.match(address)
-    return found[1] + address[found.end() :] if found and found[1] else address
-
-
-def address_key(address: str) -> str:
+def url_cache_key(address: str) -> str:
     """Return a cache key that tells credentials apart without containing them."""
-    public = without_password(address)
+    public = redact_credentials(address)
     if public == address:
         return address
     return f"{public} {hashlib.sha256(address.encode(errors='replace')).hexdigest()}"
@@ -137,17 +123,17 @@ def _split(address: str) -> tuple[str, str, str]:
         parts = urlsplit(address)
         host = parts.hostname
     except ValueError as error:
-        raise BadGitAddress(address, str(error)) from None
+        raise InvalidGitUrl(address, str(error)) from None
     if parts.scheme not in _SCHEMES or not host or host.startswith("-"):
-        raise BadGitAddress(address, "it must begin with https://, http://, ssh://, git:// or git@")
+        raise InvalidGitUrl(address, "it must begin with https://, http://, ssh://, git:// or git@")
     return urlunsplit(parts._replace(query="", fragment="")), parts.query, parts.fragment
 
 
-def _with_query(address: str, found: GitAddress, query: str) -> GitAddress:
+def _with_query(address: str, found: GitUrl, query: str) -> GitUrl:
     seen: set[str] = set()
     for name, value in parse_qsl(query, keep_blank_values=True):
         if name in seen:
-            raise BadGitAddress(address, f"query {name!r} has multiple values")
+            raise InvalidGitUrl(address, f"query {name!r} has multiple values")
         seen.add(name)
         match name:
             case "ref" | "branch" | "tag":
@@ -163,22 +149,22 @@ def _with_query(address: str, found: GitAddress, query: str) -> GitAddress:
             case "submodules":
                 found = replace(found, has_submodules=_flag(address, name, value))
             case _:
-                raise BadGitAddress(address, f"unexpected query {name!r}")
+                raise InvalidGitUrl(address, f"unexpected query {name!r}")
     return found
 
 
 def _agreed(address: str, name: str, before: str, value: str) -> str:
     """Return a value that may be said twice, but not differently."""
     if not value:
-        raise BadGitAddress(address, f"query {name!r} has no value")
+        raise InvalidGitUrl(address, f"query {name!r} has no value")
     if before and before != value:
-        raise BadGitAddress(address, f"{name} conflicts: {before!r} vs {value!r}")
+        raise InvalidGitUrl(address, f"{name} conflicts: {before!r} vs {value!r}")
     return value
 
 
 def _flag(address: str, name: str, value: str) -> bool:
     if value.lower() not in _FLAGS:
-        raise BadGitAddress(address, f"invalid {name} value: {value!r}")
+        raise InvalidGitUrl(address, f"invalid {name} value: {value!r}")
     return _FLAGS[value.lower()]
 
 

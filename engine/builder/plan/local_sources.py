@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from engine.builder.plan.paths import absolute
-from engine.builder.plan.steps import CopyFiles, LocalFiles, RunCommand, Source, Step
+from engine.builder.plan.steps import BuildStep, CopyFiles, LocalFiles, RunCommand, Source
 
 
-def paths_read(steps: Iterable[Step]) -> dict[str, tuple[str, ...]]:
+def paths_read(steps: Iterable[BuildStep]) -> dict[str, tuple[str, ...]]:
     """Return the paths read of each local folder, wildcards as written; () means all of it."""
     found: dict[str, set[str]] = {}
     for step in steps:
@@ -19,7 +19,7 @@ def paths_read(steps: Iterable[Step]) -> dict[str, tuple[str, ...]]:
     return {name: () if "" in paths else tuple(sorted(paths)) for name, paths in found.items()}
 
 
-def _reads(step: Step) -> list[tuple[Source | None, tuple[str, ...]]]:
+def _reads(step: BuildStep) -> list[tuple[Source | None, tuple[str, ...]]]:
     match step.action:
         case CopyFiles(parts=parts):
             return [(part.source, part.paths) for part in parts]

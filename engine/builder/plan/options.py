@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
-from engine.builder.plan.git_url import is_download
+from engine.builder.plan.git_url import is_http_url
 from engine.core.images.manifest import Platform
 
 CONTEXT = "context"  # the name of the client's own context among the local ones
@@ -16,9 +16,9 @@ CPU_PERIOD_US = 100_000  # the kernel's default
 class ContextKind(Enum):
     """The origin of a build's main context, which decides what the build takes from it."""
 
-    FOLDER = auto()
+    LOCAL = auto()
     """A client's folder: the ignore file applies, and root owns all files."""
-    REPOSITORY = auto()
+    GIT = auto()
     """A git repository: no ignore file applies."""
     ARCHIVE = auto()
     """A tar for BuildKit: no ignore file applies, and files keep their owners."""
@@ -30,8 +30,8 @@ class ContextKind(Enum):
 def remote_context_kind(address: str) -> ContextKind:
     """Return the kind of a context that BuildKit gets by its address; "" is the client's folder."""
     if not address:
-        return ContextKind.FOLDER
-    return ContextKind.ARCHIVE if is_download(address) else ContextKind.REPOSITORY
+        return ContextKind.LOCAL
+    return ContextKind.ARCHIVE if is_http_url(address) else ContextKind.GIT
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,7 +52,7 @@ class StepLimits:
     cgroup_parent: str = ""
     ulimits: tuple[tuple[str, int, int], ...] = ()
 
-    def within(self, memory_bytes: int, cpus: float) -> StepLimits:
+    def capped_at(self, memory_bytes: int, cpus: float) -> StepLimits:
         """Return these limits, lowered to the operator's; 0 is no limit, and swap counts."""
         limits = self
         if memory_bytes:
@@ -66,19 +66,19 @@ class StepLimits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildOptions:
-    """Choices that decide what is built; where files and results go is said elsewhere.
+    """Options that determine what is built. Context and exporters are set elsewhere.
 
-    `arguments` are build args, None for one that the client wants unset. `no_cache` None uses the
-    cache, () builds every stage anew, names build those stages anew. `named_contexts` replace the
-    stage or image of that name: `local:NAME`, `docker-image://REF`, `input:KEY`, a URL.
+    `build_args` has None for an argument that the client unsets. `no_cache` is None to use the
+    cache, () to rebuild every stage, or the names of the stages to rebuild. `named_contexts`
+    replace the stage or image of that name: `local:NAME`, `docker-image://REF`, `input:KEY`, a URL.
     `add_hosts` are (name, address). `network` is "" (the default), "none", "host" or a network's
-    name. `pull` asks the registry for base images even if they are here.
-    `platforms` () is the machine's own. `generator` is the image that lists the packages in each
-    result, "" for no list. `exports_stages` also makes an image of each stage before the target.
+    name. `pull` queries the registry even for base images that exist locally. An empty `platforms`
+    means the host's. `sbom_generator` is the scanner image, "" for no SBOM. `exports_stages` also
+    creates an image for each stage before the target.
     """
 
     target: str = ""
-    arguments: Mapping[str, str | None] = field(default_factory=dict)
+    build_args: Mapping[str, str | None] = field(default_factory=dict)
     labels: Mapping[str, str] = field(default_factory=dict)
     platforms: tuple[Platform, ...] = ()
     no_cache: tuple[str, ...] | None = None
@@ -90,6 +90,6 @@ class BuildOptions:
     allow_host_network: bool = False
     hostname: str = ""
     limits: StepLimits = field(default_factory=StepLimits)
-    generator: str = ""
-    context_kind: ContextKind = ContextKind.FOLDER
+    sbom_generator: str = ""
+    context_kind: ContextKind = ContextKind.LOCAL
     exports_stages: bool = False

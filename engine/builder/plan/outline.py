@@ -14,11 +14,11 @@ import msgspec
 
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.expand import expand
-from engine.builder.dockerfile.instructions import Arg, Dockerfile, Lines
+from engine.builder.dockerfile.instructions import Arg, Dockerfile, LineRange
 from engine.builder.dockerfile.lexer import read_source, read_statements
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.scope import Scope, scopes_of
-from engine.builder.plan.steps import BaseImage, ImageWanted, MissingImages, RunCommand
+from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages, RunCommand
 from engine.builder.plan.walk_stages import Finished, finish
 from engine.core.images.manifest import Platform
 
@@ -26,14 +26,14 @@ Row = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class SubrequestResult:
     """What a client is told: JSON for programs, a table for people."""
 
     json: bytes
     text: str
 
 
-def list_targets(dockerfile: Dockerfile) -> Answer:
+def list_targets(dockerfile: Dockerfile) -> SubrequestResult:
     """Return the stages that can be built."""
     last = dockerfile.stages[-1]
     rows = [
@@ -52,15 +52,15 @@ def list_targets(dockerfile: Dockerfile) -> Answer:
         for stage in dockerfile.stages
     ]
     table = _table([("TARGET", "DESCRIPTION"), *shown], gap=1)
-    return Answer(_json(dockerfile, {"targets": rows}), table)
+    return SubrequestResult(_json(dockerfile, {"targets": rows}), table)
 
 
-def outline(
+def build_outline(
     dockerfile: Dockerfile,
     options: BuildOptions,
-    images: Mapping[ImageWanted, BaseImage],
+    images: Mapping[ImageRequest, BaseImage],
     machine: Platform,
-) -> Answer | MissingImages:
+) -> SubrequestResult | MissingImages:
     """Return the arguments, secrets and ssh agents that a target takes.
 
     Errors:  DockerfileError.
@@ -86,10 +86,10 @@ def outline(
         _section(("SECRET", "REQUIRED"), secrets, "required"),
         _section(("SSH", "REQUIRED"), agents, "required"),
     ]
-    return Answer(_json(dockerfile, {**named, **content}), "".join(parts))
+    return SubrequestResult(_json(dockerfile, {**named, **content}), "".join(parts))
 
 
-def _arguments(scope: Scope, finished: Finished) -> dict[str, tuple[Lines, str]]:
+def _arguments(scope: Scope, finished: Finished) -> dict[str, tuple[LineRange, str]]:
     """Return where each argument that a build may give is declared, and its value."""
     declared = {
         name: (each.lines, default or "")
@@ -97,7 +97,7 @@ def _arguments(scope: Scope, finished: Finished) -> dict[str, tuple[Lines, str]]
         for name, default in each.variables
     }
     used: list[str] = []
-    found: dict[str, tuple[Lines, str]] = {}
+    found: dict[str, tuple[LineRange, str]] = {}
     for state in finished.stages:
         used += _names_in(state.placed.stage.image) + _names_in(state.placed.stage.platform)
         for instruction in state.placed.instructions:
@@ -141,13 +141,13 @@ def _comments(dockerfile: Dockerfile) -> dict[int, list[str]]:
     return {each.lines.first: list(each.comments) for each in statements}
 
 
-def _description(notes: Mapping[int, Sequence[str]], lines: Lines, name: str) -> str:
+def _description(notes: Mapping[int, Sequence[str]], lines: LineRange, name: str) -> str:
     """Return what a comment says of an argument: `# NAME what it is`."""
     texts = [text for text in notes.get(lines.first, ()) if text.startswith(f"{name} ")]
     return texts[0].removeprefix(name).strip() if texts else ""
 
 
-def _row(lines: Lines, **fields: str | bool) -> Row:
+def _row(lines: LineRange, **fields: str | bool) -> Row:
     """Return an entry with its place; what is empty or false is left out."""
     place = {"start": {"line": lines.first}, "end": {"line": lines.last}}
     given = {name: value for name, value in fields.items() if value}

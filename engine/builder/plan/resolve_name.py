@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from api.errors import InvalidArgument
 from api.references import parse_normalized
-from engine.builder.plan.git_url import is_repository, without_password
+from api.url_credentials import redact_credentials
+from engine.builder.plan.git_url import is_git_url
 from engine.builder.plan.options import CONTEXT, BuildOptions
 from engine.builder.plan.steps import (
     GitFiles,
-    ImageWanted,
+    ImageRequest,
     LocalFiles,
     RemoteFile,
     Source,
@@ -19,7 +20,7 @@ from engine.core.images.platform import write_platform
 SCRATCH = "scratch"
 
 # The number of a stage, an image, files, or None for the empty tree.
-Origin = int | ImageWanted | Source | None
+Origin = int | ImageRequest | Source | None
 
 
 def outside(options: BuildOptions, name: str, platform: Platform) -> Origin:
@@ -47,21 +48,21 @@ def context_address(options: BuildOptions, name: str, platform: Platform) -> str
     return contexts.get(f"{name}::{write_platform(platform)}") or contexts.get(name, "")
 
 
-def _image(name: str, platform: Platform) -> ImageWanted:
+def _image(name: str, platform: Platform) -> ImageRequest:
     try:
         reference = parse_normalized(name).with_default_tag()
     except InvalidArgument as error:
         raise InvalidArgument(f'failed to parse stage name "{name[:200]}": {error}') from None
-    return ImageWanted(str(reference), write_platform(platform))
+    return ImageRequest(str(reference), write_platform(platform))
 
 
 def _at_address(name: str, address: str, platform: Platform) -> Origin:
     kind, colon, rest = address.partition(":")
     if not colon:
         raise InvalidArgument(
-            f"invalid context specifier {without_password(address)[:200]} for {name}"
+            f"invalid context specifier {redact_credentials(address)[:200]} for {name}"
         )
-    if is_repository(address):
+    if is_git_url(address):
         return GitFiles(address)
     match kind:
         case "docker-image":
@@ -72,5 +73,5 @@ def _at_address(name: str, address: str, platform: Platform) -> Origin:
         case "http" | "https":
             return RemoteFile(address)
         case "input" | "oci-layout":
-            return ImageWanted(address, write_platform(platform))
+            return ImageRequest(address, write_platform(platform))
     raise InvalidArgument(f"unsupported context source {kind[:64]} for {name}")

@@ -6,7 +6,7 @@ from dataclasses import replace
 from itertools import chain
 
 from engine.builder.dockerfile.heredocs import script, shell_text
-from engine.builder.dockerfile.instructions import Command, Run
+from engine.builder.dockerfile.instructions import CommandSpec, Run
 from engine.builder.plan.bases import source_named
 from engine.builder.plan.builtin_args import CACHE_MOUNT_NS
 from engine.builder.plan.configure import command_words
@@ -24,12 +24,12 @@ def run(state: StageState, instruction: Run) -> StageState:
     """Return the stage after a command."""
     command = instruction.command
     if command.shell_text is not None:
-        command = Command(shell_text=shell_text(instruction))
+        command = CommandSpec(shell_text=shell_text(instruction))
     mounts: list[Mount] = []
     document = script(instruction)
     if document is not None and document.content.startswith("#!"):
         state.scope.budget.spend_on([document.content])
-        command = Command(shell_text=f"{_SCRIPTS}/{document.name}")
+        command = CommandSpec(shell_text=f"{_SCRIPTS}/{document.name}")
         mounts.append(_script_mount(document.name, document.content))
     words = command_words(state, command)
     for flag in read_mounts(instruction.mounts, state.directory, state.fill):
@@ -61,7 +61,7 @@ def _arguments(state: StageState) -> list[str]:
 
 def _mount(state: StageState, flag: MountFlag) -> tuple[StageState, Mount]:
     """Return a mount with its source; a new cache may be filled from one, a bind always is."""
-    namespace = state.scope.options.arguments.get(CACHE_MOUNT_NS)
+    namespace = state.scope.options.build_args.get(CACHE_MOUNT_NS)
     if namespace and flag.mount.kind == "cache":
         flag = replace(flag, mount=replace(flag.mount, id=f"{namespace}/{flag.mount.id}"))
     if flag.from_:
@@ -81,7 +81,7 @@ def _proxies(state: StageState) -> tuple[str, ...]:
     """Return the client's proxies in both spellings, which no ARG needs to name."""
     given = {
         name.lower(): value
-        for name, value in state.scope.options.arguments.items()
+        for name, value in state.scope.options.build_args.items()
         if value and name.lower() in _PROXIES
     }
     return tuple(

@@ -19,14 +19,14 @@ from engine.builder.plan.state import StageState, step_id
 from engine.builder.plan.steps import (
     Action,
     BaseImage,
-    ImageWanted,
+    BuildStep,
+    ImageRequest,
     InlineFiles,
     LocalFiles,
     MakeDirectory,
     Mount,
     RunCommand,
     Source,
-    Step,
     StepFiles,
     UseImage,
 )
@@ -41,18 +41,18 @@ _CORE, _EXTRAS = "/run/src/core", "/run/src/extras"
 _SCAN_STAGE, _SCAN_CONTEXT = "BUILDKIT_SBOM_SCAN_STAGE", "BUILDKIT_SBOM_SCAN_CONTEXT"
 
 
-def generator_wanted(options: BuildOptions, machine: Platform) -> ImageWanted:
+def generator_wanted(options: BuildOptions, machine: Platform) -> ImageRequest:
     """Return the generator's image, which runs on this machine. Errors: DockerfileError."""
     try:
-        reference = parse_normalized(options.generator).with_default_tag()
+        reference = parse_normalized(options.sbom_generator).with_default_tag()
     except InvalidArgument as error:
         raise DockerfileError(
-            f"invalid SBOM generator {options.generator[:200]!r}: {error.message}"
+            f"invalid SBOM generator {options.sbom_generator[:200]!r}: {error.message}"
         ) from None
-    return ImageWanted(str(reference), write_platform(machine))
+    return ImageRequest(str(reference), write_platform(machine))
 
 
-def scan(scope: Scope, finished: Finished, generator: BaseImage) -> tuple[Step, ...]:
+def scan(scope: Scope, finished: Finished, generator: BaseImage) -> tuple[BuildStep, ...]:
     """Return the steps that list the packages of a target; the last one's tree has the lists.
 
     Errors:  DockerfileError (the image has no command).
@@ -93,9 +93,11 @@ def scan(scope: Scope, finished: Finished, generator: BaseImage) -> tuple[Step, 
     return tuple(steps)
 
 
-def _step(action: Action, name: str, below: Step | None, *, ignores_cache: bool = False) -> Step:
+def _step(
+    action: Action, name: str, below: BuildStep | None, *, ignores_cache: bool = False
+) -> BuildStep:
     base = below.id if below else None
-    return Step(
+    return BuildStep(
         id=step_id(action, base), name=name, action=action, base=base, ignores_cache=ignores_cache
     )
 

@@ -6,14 +6,14 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 
 from api.errors import InvalidArgument
-from engine.builder.dockerfile.budget import ITEM_BYTES, Budget
+from engine.builder.dockerfile.budget import ITEM_BYTES, ExpansionBudget
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.instructions import Dockerfile
-from engine.builder.linter.warnings import Findings
-from engine.builder.plan.export_options import read_epoch_s
+from engine.builder.linter.warnings import Linter
+from engine.builder.plan.export_options import parse_epoch_s
 from engine.builder.plan.options import BuildOptions
-from engine.builder.plan.steps import BaseImage, ImageWanted
+from engine.builder.plan.steps import BaseImage, ImageRequest
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import normalized, write_platform
 
@@ -30,28 +30,28 @@ class Scope:
 
     dockerfile: Dockerfile
     options: BuildOptions
-    images: Mapping[ImageWanted, BaseImage]
+    images: Mapping[ImageRequest, BaseImage]
     platform: Platform
     arguments: Mapping[str, str]
-    findings: Findings = field(default_factory=Findings)
+    linter: Linter = field(default_factory=Linter)
     ignored: Container[str] = ()
-    budget: Budget = field(default_factory=Budget)
+    budget: ExpansionBudget = field(default_factory=ExpansionBudget)
 
     @property
     def epoch_s(self) -> int | None:
         """The time that SOURCE_DATE_EPOCH says. Errors: InvalidArgument."""
-        text = self.options.arguments.get(_EPOCH) or self.arguments.get(_EPOCH)
-        return read_epoch_s(text or "", _EPOCH)
+        text = self.options.build_args.get(_EPOCH) or self.arguments.get(_EPOCH)
+        return parse_epoch_s(text or "", _EPOCH)
 
 
 def scopes_of(
     dockerfile: Dockerfile,
     options: BuildOptions,
-    images: Mapping[ImageWanted, BaseImage],
+    images: Mapping[ImageRequest, BaseImage],
     machine: Platform,
 ) -> list[Scope]:
     """Return what a build asks for, once for each platform. Errors: DockerfileError."""
-    machine, budget = normalized(machine), Budget()
+    machine, budget = normalized(machine), ExpansionBudget()
     return [
         Scope(
             dockerfile=dockerfile,
@@ -70,7 +70,7 @@ def _global_arguments(
     options: BuildOptions,
     platform: Platform,
     machine: Platform,
-    budget: Budget,
+    budget: ExpansionBudget,
 ) -> dict[str, str]:
     """Return the arguments that FROM lines see: of the platforms, and those before the first FROM.
 
@@ -82,7 +82,7 @@ def _global_arguments(
         **_platform_arguments("TARGET", platform),
         "TARGETSTAGE": options.target or last or "default",
     }
-    given = options.arguments
+    given = options.build_args
     known = {name: given.get(name) or value for name, value in known.items()}
     for argument in dockerfile.arguments:
         for name, default in argument.variables:

@@ -13,18 +13,18 @@ from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.budget import ITEM_BYTES
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.image_config import with_variables
-from engine.builder.dockerfile.instructions import Instruction, Lines
+from engine.builder.dockerfile.instructions import Instruction, LineRange
 from engine.builder.linter.plan_checks import check_variables
 from engine.builder.plan.scope import Scope
 from engine.builder.plan.stages import PlacedStage
 from engine.builder.plan.step_names import shown_platforms, shown_text, step_name
 from engine.builder.plan.steps import (
     Action,
+    BuildStep,
     CopyFiles,
     CopyPart,
     InlineFiles,
     RunCommand,
-    Step,
     UseImage,
 )
 from engine.core.images.image_config import History, ImageConfigFile
@@ -60,9 +60,9 @@ class StageState:
     base_digest: str = ""
     tree: str | None = None
     layers: tuple[str, ...] = ()
-    steps: tuple[Step, ...] = ()
+    steps: tuple[BuildStep, ...] = ()
     numbered: int = 0
-    lines: Lines
+    lines: LineRange
     is_trigger: bool = False
     has_command: bool = False
     has_directory: bool = False
@@ -82,7 +82,7 @@ class StageState:
         found = expand(word, self.variables, escape, undefined=undefined, budget=budget)
         budget.spend_on([found])
         if unknown := undefined.difference(self.arguments):
-            check_variables(self.scope.findings, self.lines, unknown, self.variables)
+            check_variables(self.scope.linter, self.lines, unknown, self.variables)
         return found
 
     def recorded(self, text: str, *, has_layer: bool = False) -> StageState:
@@ -139,11 +139,11 @@ class StageState:
             steps=(*self.steps, step),
         )
 
-    def step(self, action: Action, shown: str) -> Step:
+    def step(self, action: Action, shown: str) -> BuildStep:
         """Return a numbered step on top of the stage's tree."""
         is_one_of_many = len(self.scope.options.platforms) > 1
         platforms = shown_platforms(self.placed.platform, self.variables) if is_one_of_many else ""
-        return Step(
+        return BuildStep(
             id=step_id(action, self.tree),
             name=step_name(
                 shown,

@@ -6,11 +6,11 @@ import re
 from collections.abc import Mapping
 
 from api.errors import InvalidArgument
-from engine.builder.dockerfile.budget import Budget, BudgetExceeded
+from api.url_credentials import redact_credentials
+from engine.builder.dockerfile.budget import BudgetExceeded, ExpansionBudget
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.heredocs import script
 from engine.builder.dockerfile.instructions import Instruction, Run
-from engine.builder.plan.git_url import without_password
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import write_platform
 
@@ -30,7 +30,7 @@ def step_name(
     """Return an instruction's text behind its stage and its number, padded to the total's width."""
     place = f"{number:{len(str(total))}}/{total}"
     words = " ".join(word for word in (platforms, label, place) if word)
-    return f"[{words}] {'ONBUILD ' if is_trigger else ''}{without_password(shown)}"
+    return f"[{words}] {'ONBUILD ' if is_trigger else ''}{redact_credentials(shown)}"
 
 
 def shown_platforms(platform: Platform, variables: Mapping[str, str]) -> str:
@@ -43,7 +43,7 @@ def shown_platforms(platform: Platform, variables: Mapping[str, str]) -> str:
 
 
 def shown_text(
-    instruction: Instruction, variables: Mapping[str, str], escape: str, budget: Budget
+    instruction: Instruction, variables: Mapping[str, str], escape: str, budget: ExpansionBudget
 ) -> str:
     """Return an instruction in one line, with variables filled in where that is possible.
 
@@ -61,7 +61,9 @@ def shown_text(
         return f"{name.upper()} {rest}"
 
 
-def _shown_command(run: Run, text: str, variables: Mapping[str, str], budget: Budget) -> str:
+def _shown_command(
+    run: Run, text: str, variables: Mapping[str, str], budget: ExpansionBudget
+) -> str:
     """Return a command with the variables that the build knows; the shell's own stay."""
 
     def value(found: re.Match[str]) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from engine.builder.dockerfile.instructions import Lines
+from engine.builder.dockerfile.instructions import LineRange
 from engine.core.images.image_config import ImageConfigFile
 from engine.core.images.manifest import Platform
 
@@ -28,7 +28,7 @@ class BaseImage:
 
 
 @dataclass(frozen=True, slots=True)
-class ImageWanted:
+class ImageRequest:
     """A reference in full, and the platform it is wanted for, written `linux/arm/v7`.
 
     A named context that is no image of a registry is wanted by its own address: `input:KEY`,
@@ -37,14 +37,14 @@ class ImageWanted:
 
     reference: str
     platform: str
-    lines: Lines = field(default=Lines(0, 0), compare=False)
+    lines: LineRange = field(default=LineRange(0, 0), compare=False)
 
 
 @dataclass(frozen=True, slots=True)
 class MissingImages:
     """What must be found before a plan can be made; then ask again with these."""
 
-    wanted: tuple[ImageWanted, ...]
+    requests: tuple[ImageRequest, ...]
 
 
 # Where files come from.
@@ -189,7 +189,7 @@ Action = UseImage | RunCommand | CopyFiles | MakeDirectory
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Step:
+class BuildStep:
     """One node of the graph.
 
     `id` is `sha256:<64 hex>` of the definition, the same in the next build of an unchanged file;
@@ -202,38 +202,38 @@ class Step:
     action: Action
     base: str | None = None
     stage: str = ""
-    lines: Lines = Lines(0, 0)  # noqa: RUF009 a frozen value
+    lines: LineRange = LineRange(0, 0)  # noqa: RUF009 a frozen value
     ignores_cache: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Target:
-    """One image to be made: the step whose tree it has (None: empty), and its configuration.
+class BuildTarget:
+    """One image to build: the step that produces its rootfs (None if empty), and its config.
 
-    `config` has everything but the creation time, the layers and the history's times; a history
-    entry without `empty_layer` stands for each step in `layers`, in order, after the base image's.
-    `epoch_s` is SOURCE_DATE_EPOCH, if the build has one: nothing in the image is younger. `scan` is
-    the step that lists the packages in the image, if that was asked for.
+    `config` lacks only the creation time, the layers and the history timestamps. After the base
+    image's history, each entry without `empty_layer` corresponds to a step in `layers`, in order.
+    `epoch_s` is SOURCE_DATE_EPOCH, if set: no timestamp in the image is later. `sbom_step` is the
+    step that generates the SBOM, if one was requested.
     """
 
     platform: Platform
-    tree: str | None
+    rootfs_step: str | None
     config: ImageConfigFile
     layers: tuple[str, ...] = ()
     base_digest: str = ""
     epoch_s: int | None = None
-    scan: str | None = None
+    sbom_step: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class BuildPlan:
     """Steps in an order in which they may run, each after those it needs.
 
     `local_paths` says which paths of each local folder are read; () means all of it. `stages` are
     the stages before the target, if the options ask for their images.
     """
 
-    steps: tuple[Step, ...]
-    targets: tuple[Target, ...]
-    stages: tuple[Target, ...] = ()
+    steps: tuple[BuildStep, ...]
+    targets: tuple[BuildTarget, ...]
+    stages: tuple[BuildTarget, ...] = ()
     local_paths: Mapping[str, tuple[str, ...]] = field(default_factory=dict)

@@ -7,13 +7,11 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from engine.builder.dockerfile.instructions import Lines
-
 CANCELED = "context canceled"  # an error with this ending is shown as CANCELED
 IMAGE_EXISTS = "image exists already"  # the export's line when a build changed nothing
 
 
-class StepNews(Struct, frozen=True, kw_only=True, tag="step"):
+class Vertex(Struct, frozen=True, kw_only=True, tag="step"):
     """A step as it stands now; sent whole at each change. Times are nanoseconds, 0 for not yet.
 
     `lines` are its first and last in the Dockerfile, (0, 0) for a step that is not written there.
@@ -29,7 +27,7 @@ class StepNews(Struct, frozen=True, kw_only=True, tag="step"):
     error: str = ""
 
 
-class StatusNews(Struct, frozen=True, kw_only=True, tag="status"):
+class VertexStatus(Struct, frozen=True, kw_only=True, tag="status"):
     """A line below a step: a transfer, a layer; `id` is the text shown, counts are bytes."""
 
     id: str
@@ -42,7 +40,7 @@ class StatusNews(Struct, frozen=True, kw_only=True, tag="status"):
     completed_ns: int = 0
 
 
-class LogNews(Struct, frozen=True, kw_only=True, tag="log"):
+class VertexLog(Struct, frozen=True, kw_only=True, tag="log"):
     """Output of a step; stream 1 is stdout, 2 stderr."""
 
     step: str
@@ -51,7 +49,7 @@ class LogNews(Struct, frozen=True, kw_only=True, tag="log"):
     at_ns: int
 
 
-class WarningNews(Struct, frozen=True, kw_only=True, tag="warning"):
+class VertexWarning(Struct, frozen=True, kw_only=True, tag="warning"):
     """A finding of the build checks."""
 
     step: str
@@ -64,9 +62,4 @@ class WarningNews(Struct, frozen=True, kw_only=True, tag="warning"):
     lines: tuple[tuple[int, int], ...] = ()
 
 
-News = StepNews | StatusNews | LogNews | WarningNews
-
-
-def lines_of(pieces: tuple[Lines, ...]) -> tuple[tuple[int, int], ...]:
-    """Return pieces of a file as a warning keeps them."""
-    return tuple((each.first, each.last) for each in pieces)
+ProgressEvent = Vertex | VertexStatus | VertexLog | VertexWarning

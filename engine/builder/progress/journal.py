@@ -4,26 +4,26 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from engine.builder.progress.events import LogNews, News
+from engine.builder.progress.events import ProgressEvent, VertexLog
 from process.notifier import Notifier
 
 _LOG_BYTES = 2 << 20  # of one step, as BuildKit cuts it; a note says so
 _BUILD_LOG_BYTES = 128 << 20
 
 
-class Journal:
+class ProgressJournal:
     """News in order. Many may follow it, each from its beginning."""
 
     def __init__(self) -> None:
-        self._news: list[News] = []
+        self._news: list[ProgressEvent] = []
         self._is_closed = False
         self._changed = Notifier()
         self._logged: dict[str, int] = {}
         self._kept_bytes = 0
 
-    def add(self, news: News) -> None:
+    def add(self, news: ProgressEvent) -> None:
         """Append what happened, and wake those who follow."""
-        if isinstance(news, LogNews) and not self._may_log(news):
+        if isinstance(news, VertexLog) and not self._may_log(news):
             return
         self._news.append(news)
         self._changed.notify()
@@ -34,11 +34,11 @@ class Journal:
         self._changed.notify()
 
     @property
-    def news(self) -> tuple[News, ...]:
+    def events(self) -> tuple[ProgressEvent, ...]:
         """Everything so far."""
         return tuple(self._news)
 
-    async def follow(self) -> AsyncIterator[list[News]]:
+    async def follow(self) -> AsyncIterator[list[ProgressEvent]]:
         """Yield everything, a list for each wait, until the journal is closed."""
         at = 0
         while True:
@@ -50,7 +50,7 @@ class Journal:
             else:
                 await self._changed.wait()
 
-    def _may_log(self, news: LogNews) -> bool:
+    def _may_log(self, news: VertexLog) -> bool:
         """Count output; a step that reaches its own limit or the build's gets a note instead."""
         before = self._logged.get(news.step, 0)
         if before >= _LOG_BYTES:
@@ -65,8 +65,10 @@ class Journal:
         self._kept_bytes += len(news.data)
         return True
 
-    def _clip(self, news: LogNews, limit_bytes: int) -> None:
+    def _clip(self, news: VertexLog, limit_bytes: int) -> None:
         self._logged[news.step] = _LOG_BYTES
         note = f"\n[output clipped, log limit {limit_bytes >> 20}MiB reached]\n".encode()
-        self._news.append(LogNews(step=news.step, stream=news.stream, data=note, at_ns=news.at_ns))
+        self._news.append(
+            VertexLog(step=news.step, stream=news.stream, data=note, at_ns=news.at_ns)
+        )
         self._changed.notify()

@@ -9,19 +9,21 @@ from contextlib import contextmanager
 from msgspec.structs import replace
 
 from api.errors import SkepError
-from engine.builder.progress.events import CANCELED, StatusNews, StepNews, WarningNews
-from engine.builder.progress.journal import Journal
+from engine.builder.progress.events import CANCELED, Vertex, VertexStatus, VertexWarning
+from engine.builder.progress.journal import ProgressJournal
 
 _SHOWN_EVERY_NS = 100_000_000
 
 
-def step_id(name: str) -> str:
+def vertex_id(name: str) -> str:
     """Return the id of a step that is in no plan, the same in each build."""
     return f"sha256:{hashlib.sha256(name.encode()).hexdigest()}"
 
 
 @contextmanager
-def telling(journal: Journal, now_ns: Callable[[], int], step: StepNews) -> Iterator[None]:
+def report_step(
+    journal: ProgressJournal, now_ns: Callable[[], int], step: Vertex
+) -> Iterator[None]:
     """Tell that a step began, and how it ended: done, failed or cancelled."""
     step = replace(step, started_ns=now_ns())
     journal.add(step)
@@ -34,27 +36,27 @@ def telling(journal: Journal, now_ns: Callable[[], int], step: StepNews) -> Iter
     journal.add(replace(step, completed_ns=now_ns()))
 
 
-class Lines:
+class StatusLines:
     """The lines below a step, one after the other: each is done when the next one begins."""
 
-    def __init__(self, journal: Journal, now_ns: Callable[[], int], step: str) -> None:
+    def __init__(self, journal: ProgressJournal, now_ns: Callable[[], int], step: str) -> None:
         self._journal = journal
         self._now_ns = now_ns
         self._step = step
-        self._last: StatusNews | None = None
+        self._last: VertexStatus | None = None
 
-    def say(self, text: str) -> None:
+    def start(self, text: str) -> None:
         """Begin a line."""
-        self.end()
+        self.finish()
         now = self._now_ns()
-        self._last = StatusNews(id=text, step=self._step, started_ns=now, at_ns=now)
+        self._last = VertexStatus(id=text, step=self._step, started_ns=now, at_ns=now)
         self._journal.add(self._last)
 
     def warn(self, text: str) -> None:
         """Have the client print a warning at the end of the build."""
-        self._journal.add(WarningNews(step=self._step, short=text))
+        self._journal.add(VertexWarning(step=self._step, short=text))
 
-    def end(self) -> None:
+    def finish(self) -> None:
         """End the last line."""
         if self._last is not None:
             now = self._now_ns()
@@ -62,22 +64,24 @@ class Lines:
             self._last = None
 
 
-class Transfer:
+class TransferProgress:
     """A line below a step that says how many bytes came."""
 
-    def __init__(self, journal: Journal, now_ns: Callable[[], int], step: str, text: str) -> None:
+    def __init__(
+        self, journal: ProgressJournal, now_ns: Callable[[], int], step: str, text: str
+    ) -> None:
         self._journal = journal
         self._now_ns = now_ns
-        self._line = StatusNews(id=text, step=step, started_ns=now_ns())
+        self._line = VertexStatus(id=text, step=step, started_ns=now_ns())
 
-    def moved(self, current: int) -> None:
+    def update(self, current: int) -> None:
         """Show how many there are now, but not more often than people can read it."""
         now, self._line = self._now_ns(), replace(self._line, current=current)
         if now - self._line.at_ns >= _SHOWN_EVERY_NS:
             self._line = replace(self._line, at_ns=now)
             self._journal.add(self._line)
 
-    def end(self) -> None:
+    def finish(self) -> None:
         """Show that it is done."""
         now = self._now_ns()
         self._journal.add(replace(self._line, at_ns=now, completed_ns=now))

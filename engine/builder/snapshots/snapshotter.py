@@ -18,9 +18,8 @@ from api.errors import InvalidArgument
 from engine.adapters.images.overlayfs import OverlaySnapshotter, staging_in
 from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.mounts import detach
-from engine.builder.snapshots.mount_points import Place
-from engine.builder.snapshots.mount_points import make_places
 from engine.builder.fileops.file_tree import NewLayer
+from engine.builder.snapshots.mount_points import Place, make_places
 from engine.core.images.manifest import MAX_LAYERS
 from process.linux import mount
 from process.tasks import run_to_completion

@@ -14,11 +14,17 @@ from engine.builder.cache.core.keys import (
     reads_of,
     tree_word,
 )
-from engine.builder.cache.record import StepRecord
-from engine.builder.cache.record import Tree
+from engine.builder.cache.record import StepRecord, Tree
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import CONTEXT, ContextKind
-from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles, LocalFiles, Step, StepFiles
+from engine.builder.plan.steps import (
+    BuildStep,
+    CopyFiles,
+    CopyPart,
+    InlineFiles,
+    LocalFiles,
+    StepFiles,
+)
 from engine.builder.snapshots.views import viewing
 from engine.builder.solver.job import Course
 
@@ -34,13 +40,13 @@ class Wanted:
     these hold; `sources` are these trees.
     """
 
-    step: Step
+    step: BuildStep
     below: Tree
     keys: list[str]
     sources: list[Tree]
 
 
-async def wanted(course: Course, step: Step, below: Tree, trees: Mapping[str, Tree]) -> Wanted:
+async def wanted(course: Course, step: BuildStep, below: Tree, trees: Mapping[str, Tree]) -> Wanted:
     """Return a step with its keys: a digest is made of what it reads of the client's files.
 
     Errors:  PathMissing, and what sources raise.
@@ -89,7 +95,7 @@ async def _imported(course: Course, asked: Wanted) -> StepRecord | None:
     return await course.imported_cache.take(asked.keys[0], asked.step.name, below)
 
 
-async def _word(course: Course, step: Step, part: CopyPart, trees: Mapping[str, Tree]) -> str:
+async def _word(course: Course, step: BuildStep, part: CopyPart, trees: Mapping[str, Tree]) -> str:
     match part.source:
         case StepFiles(step=other):
             return tree_word(trees[other])
@@ -102,13 +108,13 @@ async def _word(course: Course, step: Step, part: CopyPart, trees: Mapping[str, 
             return await _content(course, step, part, files, with_owners=has_owners)
 
 
-async def _digest(course: Course, step: Step, part: CopyPart, tree: Tree) -> str:
+async def _digest(course: Course, step: BuildStep, part: CopyPart, tree: Tree) -> str:
     async with viewing(course.env, tree) as files:
         return await _content(course, step, part, files, with_owners=True)
 
 
 async def _content(
-    course: Course, step: Step, part: CopyPart, files: FileTree, *, with_owners: bool
+    course: Course, step: BuildStep, part: CopyPart, files: FileTree, *, with_owners: bool
 ) -> str:
     copy = step.action if isinstance(step.action, CopyFiles) else None
     return await course.env.files.digest(
@@ -127,7 +133,7 @@ def _are_here(course: Course, record: StepRecord) -> bool:
     return all(map(has, course.env.cache.places(layers)))
 
 
-def _key(course: Course, step: Step, below: Tree, words: Sequence[str]) -> str:
+def _key(course: Course, step: BuildStep, below: Tree, words: Sequence[str]) -> str:
     options = course.options
     around = Surroundings(
         add_hosts=options.add_hosts, network=options.network, hostname=options.hostname

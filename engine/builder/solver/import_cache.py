@@ -18,12 +18,16 @@ from engine.builder.cache.core.manifest import (
 from engine.builder.cache.record import StepRecord
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.progress.events import StepNews
-from engine.builder.progress.journal import Journal
-from engine.builder.progress.report import step_id, telling
+from engine.builder.progress.events import Vertex
+from engine.builder.progress.journal import ProgressJournal
+from engine.builder.progress.report import report_step, vertex_id
 from engine.builder.requests import CacheEntry
-from engine.builder.sources.base_images import LayerTransfers
-from engine.builder.sources.blob_stores import BlobPlace, client_folder, repository
+from engine.builder.sources.base_images import PullProgress
+from engine.builder.sources.blob_stores import (
+    RemoteBlobStore,
+    open_client_store,
+    open_registry_store,
+)
 from engine.core.images.chain import chain_id
 from engine.core.images.manifest import Descriptor
 from engine.core.images.pull_plan import LayerPlan
@@ -36,14 +40,14 @@ class _Offer:
     """A step's layer that can be had, and where."""
 
     step: SharedStep
-    place: BlobPlace
+    place: RemoteBlobStore
     blob: Descriptor
 
 
 class ImportedCache:
     """What the caches of one build offer; one that cannot be read offers nothing."""
 
-    def __init__(self, env: BuildEnv, client: BuildClient, journal: Journal) -> None:
+    def __init__(self, env: BuildEnv, client: BuildClient, journal: ProgressJournal) -> None:
         self._env = env
         self._images = env.images
         self._client = client
@@ -64,9 +68,9 @@ class ImportedCache:
         if offer is None or list(below) != offer.step.below or chains is None:
             return None
         shown = f"importing layer of {name}"
-        news = StepNews(id=step_id(f"{shown} {key}"), name=shown)
+        news = Vertex(id=vertex_id(f"{shown} {key}"), name=shown)
         try:
-            with telling(self._journal, self._images.clock.now_ns, news):
+            with report_step(self._journal, self._images.clock.now_ns, news):
                 return await self._fetch(offer, below, chains, news.id)
         except SkepError:
             return None  # the client was told; the step can be made here
@@ -74,9 +78,9 @@ class ImportedCache:
     async def _load(self, entry: CacheEntry) -> None:
         where = entry.attributes.get("ref") or entry.attributes.get("src") or entry.kind
         name = f"importing cache manifest from {where}"
-        news = StepNews(id=step_id(name), name=name)
+        news = Vertex(id=vertex_id(name), name=name)
         try:
-            with telling(self._journal, self._images.clock.now_ns, news):
+            with report_step(self._journal, self._images.clock.now_ns, news):
                 await self._read(entry)
         except SkepError:
             return
@@ -89,18 +93,20 @@ class ImportedCache:
                     image = self._images.store.resolve(str(reference))
                 except NoSuchImage:
                     await self._read_manifest(
-                        await repository(self._images, self._client, reference)
+                        await open_registry_store(self._images, self._client, reference)
                     )
                 else:
-                    await self._read_image(BlobPlace(self._images, reference), image)
+                    await self._read_image(RemoteBlobStore(self._images, reference), image)
             case "local":
                 store = f"local:{entry.attributes.get('src', '')}"
                 digest = entry.attributes.get("digest", "")
-                await self._read_manifest(client_folder(self._images, self._client, store, digest))
+                await self._read_manifest(
+                    open_client_store(self._images, self._client, store, digest)
+                )
             case _:
                 raise Unsupported(f"cache of type {entry.kind[:64]!r} cannot be imported")
 
-    async def _read_image(self, place: BlobPlace, image: ImageRecord) -> None:
+    async def _read_image(self, place: RemoteBlobStore, image: ImageRecord) -> None:
         """Read the cache that an image brought here."""
         config = await asyncio.to_thread(self._images.blobs.read, image.id)
         blobs = [
@@ -109,14 +115,16 @@ class ImportedCache:
         ]
         self._take(place, inline_of(config), blobs)
 
-    async def _read_manifest(self, place: BlobPlace) -> None:
+    async def _read_manifest(self, place: RemoteBlobStore) -> None:
         """Read a cache, or that of an image, where it is."""
-        manifest = await place.manifest(self._images.platform)
-        config = await place.document(manifest.config, MAX_CACHE_BYTES)
+        manifest = await place.fetch_manifest(self._images.platform)
+        config = await place.fetch_blob(manifest.config, MAX_CACHE_BYTES)
         is_alone = manifest.config.mediaType == CACHE_CONFIG
         self._take(place, config if is_alone else inline_of(config), manifest.layers)
 
-    def _take(self, place: BlobPlace, cache: bytes | None, blobs: Sequence[Descriptor]) -> None:
+    def _take(
+        self, place: RemoteBlobStore, cache: bytes | None, blobs: Sequence[Descriptor]
+    ) -> None:
         if cache is None:
             raise InvalidArgument(f"{place.reference.familiar} has no build cache")
         for key, (step, layer) in read_cache(cache).items():
@@ -142,9 +150,9 @@ class ImportedCache:
             blob=offer.blob, diff_id=shared.diff_id, chain_id=chain, parent=parent,
             unpacked=False, fetched=False,
         )  # fmt: skip
-        shown = LayerTransfers(self._journal, images.clock.now_ns, step)
+        shown = PullProgress(self._journal, images.clock.now_ns, step)
         with images.store.holding([offer.blob.digest, chain, *chains]):
-            layer = await offer.place.layer(plan, shown)
+            layer = await offer.place.fetch_layer(plan, shown)
             now = images.clock.now_ns()
             record = StepRecord(
                 id=shared.id, name=shared.name, keys=shared.keys, below=list(below),

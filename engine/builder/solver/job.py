@@ -8,13 +8,12 @@ from dataclasses import dataclass, field
 
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.executor.executor import Executor
-from engine.builder.executor.executor import start_executor
+from engine.builder.executor.executor import Executor, start_executor
 from engine.builder.executor.limits import in_time
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import Source
-from engine.builder.progress.journal import Journal
+from engine.builder.progress.journal import ProgressJournal
 from engine.builder.solver.import_cache import ImportedCache
 
 
@@ -29,7 +28,7 @@ class Course:
 
     env: BuildEnv
     options: BuildOptions
-    journal: Journal
+    journal: ProgressJournal
     executor: Executor
     open_source: Callable[[Source], Awaitable[FileTree]]
     imported_cache: ImportedCache | None = None
@@ -41,7 +40,7 @@ async def under_way(
     env: BuildEnv,
     options: BuildOptions,
     client: BuildClient,
-    journal: Journal,
+    journal: ProgressJournal,
     open_source: Callable[[Source], Awaitable[FileTree]],
     imported_cache: ImportedCache | None = None,
 ) -> AsyncIterator[Course]:

@@ -13,9 +13,9 @@ from engine.builder.cache.core.keys import reads_of
 from engine.builder.cache.record import Tree
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.executor.runc import Output
-from engine.builder.plan.steps import Step, StepFiles, UseImage
-from engine.builder.progress.events import LogNews, StepNews
-from engine.builder.progress.report import telling
+from engine.builder.plan.steps import BuildStep, StepFiles, UseImage
+from engine.builder.progress.events import Vertex, VertexLog
+from engine.builder.progress.report import report_step
 from engine.builder.solver.cache_lookup import find, wanted
 from engine.builder.solver.commit import write_records
 from engine.builder.solver.execute import make_step
@@ -35,7 +35,7 @@ class _Solving:
     done: dict[str, asyncio.Event] = field(default_factory=dict)
 
 
-async def solve(course: Course, steps: Sequence[Step]) -> dict[str, Tree]:
+async def solve(course: Course, steps: Sequence[BuildStep]) -> dict[str, Tree]:
     """Return each step's tree; steps that need nothing of one another are made side by side.
 
     Errors:  DockerfileError and StepFailed, with the lines of the step; the other steps have ended
@@ -56,7 +56,7 @@ async def solve(course: Course, steps: Sequence[Step]) -> dict[str, Tree]:
     return solving.trees
 
 
-async def _paced(steps: Sequence[Step]) -> AsyncIterator[Step]:
+async def _paced(steps: Sequence[BuildStep]) -> AsyncIterator[BuildStep]:
     """Yield the steps, and let the event loop serve other work between batches of them."""
     for number, step in enumerate(steps, 1):
         yield step
@@ -64,7 +64,7 @@ async def _paced(steps: Sequence[Step]) -> AsyncIterator[Step]:
             await asyncio.sleep(0)
 
 
-async def _solve(solving: _Solving, step: Step) -> None:
+async def _solve(solving: _Solving, step: BuildStep) -> None:
     read = [part.source for part in reads_of(step.action)]
     for need in [step.base, *(each.step for each in read if isinstance(each, StepFiles))]:
         if need is not None:
@@ -80,11 +80,11 @@ async def _solve(solving: _Solving, step: Step) -> None:
     await write_records(solving.course.env)
 
 
-async def _tree(solving: _Solving, step: Step) -> Tree:
+async def _tree(solving: _Solving, step: BuildStep) -> Tree:
     course, below = solving.course, solving.trees[step.base] if step.base else ()
     news = _news(step)
     if isinstance(step.action, UseImage):
-        with telling(course.journal, course.env.clock.now_ns, news):
+        with report_step(course.journal, course.env.clock.now_ns, news):
             return step.action.chain_ids
     asked = await wanted(course, step, below, solving.trees)
     made = None if step.ignores_cache else await find(course, asked)
@@ -92,7 +92,7 @@ async def _tree(solving: _Solving, step: Step) -> Tree:
         now = course.env.clock.now_ns()
         course.journal.add(replace(news, is_cached=True, started_ns=now, completed_ns=now))
     else:
-        with telling(course.journal, course.env.clock.now_ns, news):
+        with report_step(course.journal, course.env.clock.now_ns, news):
             made = await course.env.running_steps.share(
                 asked.keys[0],
                 lambda output: make_step(course, asked, solving.trees, output),
@@ -103,11 +103,11 @@ async def _tree(solving: _Solving, step: Step) -> Tree:
     return *below, made.id
 
 
-def _news(step: Step) -> StepNews:
+def _news(step: BuildStep) -> Vertex:
     """Return a step as clients are told of it, not begun yet."""
     read = [part.source for part in reads_of(step.action)]
     inputs = [step.base, *(each.step for each in read if isinstance(each, StepFiles))]
-    return StepNews(
+    return Vertex(
         id=step.id,
         name=step.name,
         inputs=tuple(each for each in dict.fromkeys(inputs) if each),
@@ -115,9 +115,9 @@ def _news(step: Step) -> StepNews:
     )
 
 
-def _logging(course: Course, step: Step) -> Output:
+def _logging(course: Course, step: BuildStep) -> Output:
     def log(stream: int, content: bytes) -> None:
         now = course.env.clock.now_ns()
-        course.journal.add(LogNews(step=step.id, stream=stream, data=content, at_ns=now))
+        course.journal.add(VertexLog(step=step.id, stream=stream, data=content, at_ns=now))
 
     return log

@@ -11,12 +11,12 @@ from engine.builder.cache.core.keys import tree_word
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
-from engine.builder.plan.steps import BaseImage, ImageWanted
-from engine.builder.progress.events import StatusNews, StepNews
-from engine.builder.progress.journal import Journal
-from engine.builder.progress.report import step_id, telling
+from engine.builder.plan.steps import BaseImage, ImageRequest
+from engine.builder.progress.events import Vertex, VertexStatus
+from engine.builder.progress.journal import ProgressJournal
+from engine.builder.progress.report import report_step, vertex_id
 from engine.builder.requests import BuildRequest, BuiltImage
-from engine.builder.sources.credentials import registry_login
+from engine.builder.sources.credentials import get_registry_auth
 from engine.builder.sources.oci_layout import LAYOUT, find_in_layout
 from engine.core.images.image_config import read_config
 from engine.core.images.platform import parse_platform
@@ -31,10 +31,10 @@ _PULL_STEPS = {"Pull complete", "Already exists"}
 
 
 class BaseImages:
-    """Images of one build by what was wanted; all that they stand on is held until `let_go`."""
+    """Images of one build by what was wanted; all that they stand on is held until `release`."""
 
     def __init__(
-        self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: Journal
+        self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
     ) -> None:
         self._build = env
         self._env = env.images
@@ -43,39 +43,39 @@ class BaseImages:
         self._journal = journal
         self._used: list[str] = []
         self.records: list[ImageRecord] = []
-        self.found: dict[ImageWanted, BaseImage] = {}
+        self.resolved: dict[ImageRequest, BaseImage] = {}
         self.platform = self._env.platform
 
-    async def find(self, wanted: Sequence[ImageWanted]) -> None:
+    async def resolve(self, wanted: Sequence[ImageRequest]) -> None:
         """Find images, all at once. Errors: DockerfileError with the lines that name the image."""
         try:
             async with asyncio.TaskGroup() as group:
                 tasks = {each: group.create_task(self._located(each)) for each in wanted}
         except BaseExceptionGroup as failures:
             raise single(failures) from failures
-        self.found.update({each: task.result() for each, task in tasks.items()})
+        self.resolved.update({each: task.result() for each, task in tasks.items()})
 
-    def let_go(self) -> None:
+    def release(self) -> None:
         """Let the images be removed."""
         for image in self.records:
-            end_use_of_base(self._build, image)
+            release_base_image(self._build, image)
         self._build.cache.end_use(self._used)
         self.records, self._used = [], []
 
-    async def _located(self, wanted: ImageWanted) -> BaseImage:
+    async def _located(self, wanted: ImageRequest) -> BaseImage:
         try:
             return await self._find(wanted)
         except SkepError as error:
             raise DockerfileError(error.message, lines=[wanted.lines]) from error
 
-    async def _find(self, wanted: ImageWanted) -> BaseImage:
+    async def _find(self, wanted: ImageRequest) -> BaseImage:
         if wanted.reference.startswith(_INPUT):
             return _of_build(self._request.inputs, wanted.reference.removeprefix(_INPUT))
         name = f"[internal] load metadata for {wanted.reference}"
-        step = step_id(name)
-        with telling(self._journal, self._env.clock.now_ns, StepNews(id=step, name=name)):
+        step = vertex_id(name)
+        with report_step(self._journal, self._env.clock.now_ns, Vertex(id=step, name=name)):
             if wanted.reference.startswith(LAYOUT):
-                shown = LayerTransfers(self._journal, self._env.clock.now_ns, step)
+                shown = PullProgress(self._journal, self._env.clock.now_ns, step)
                 found = await find_in_layout(self._build, self._client, wanted, shown)
                 self._used += found.chain_ids
                 return found
@@ -91,23 +91,23 @@ class BaseImages:
             config=read_config(document),
         )
 
-    def _here(self, wanted: ImageWanted) -> ImageRecord | None:
+    def _here(self, wanted: ImageRequest) -> ImageRecord | None:
         platform = parse_platform(wanted.platform, self._env.platform)
         try:
             return choose_image(self._env, wanted.reference, platform)
         except NotFound:
             return None
 
-    async def _pulled(self, wanted: ImageWanted, step: str) -> ImageRecord:
-        auth = await registry_login(self._client, parse_normalized(wanted.reference))
-        progress = LayerTransfers(self._journal, self._env.clock.now_ns, step)
+    async def _pulled(self, wanted: ImageRequest, step: str) -> ImageRecord:
+        auth = await get_registry_auth(self._client, parse_normalized(wanted.reference))
+        progress = PullProgress(self._journal, self._env.clock.now_ns, step)
         (image,) = await pull(
             self._env, wanted.reference, "", wanted.platform, auth, progress, keeps_others=True
         )
         return image
 
 
-def end_use_of_base(env: BuildEnv, image: ImageRecord) -> None:
+def release_base_image(env: BuildEnv, image: ImageRecord) -> None:
     """Let an image be removed; delete what is left of it if it was removed meanwhile."""
     env.cache.end_use_of_base(image)
     if image not in env.cache.bases and env.images.store.find(image.id) is None:
@@ -118,10 +118,10 @@ async def _delete_rest(env: BuildEnv, image: ImageRecord) -> None:
     await release(env.images, image.blobs, image.chain_ids[::-1])
 
 
-class LayerTransfers:
+class PullProgress:
     """Fulfils `Progress`: shows each layer of a pull as a line below a step."""
 
-    def __init__(self, journal: Journal, now_ns: Callable[[], int], step: str) -> None:
+    def __init__(self, journal: ProgressJournal, now_ns: Callable[[], int], step: str) -> None:
         self._journal = journal
         self._now_ns = now_ns
         self._step = step
@@ -144,7 +144,7 @@ class LayerTransfers:
     def _show(self, status: str, item: str, current: int, total: int, *, is_done: bool) -> None:
         now = self._now_ns()
         self._journal.add(
-            StatusNews(
+            VertexStatus(
                 id=item,
                 step=self._step,
                 name=status,

@@ -9,7 +9,7 @@ from api.ids import new_id
 from api.references import Reference
 from api.types.registry import AuthConfig
 from engine.builder.client import BuildClient
-from engine.builder.sources.credentials import registry_login
+from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.digest import algorithm_of, digest_of
 from engine.core.images.manifest import Descriptor, Index, Manifest, Platform, read_manifest
 from engine.core.images.pull_plan import LayerPlan, choose_manifest
@@ -20,7 +20,7 @@ from engine.ports.storage import Layer
 
 
 @dataclass(frozen=True, slots=True)
-class BlobPlace:
+class RemoteBlobStore:
     """A place with a manifest, which `reference` names, and its blobs.
 
     `images.registry` leads there, so that the verbs of pull and push serve folders as well.
@@ -30,7 +30,7 @@ class BlobPlace:
     reference: Reference
     auth: AuthConfig | None = None
 
-    async def manifest(self, platform: Platform) -> Manifest:
+    async def fetch_manifest(self, platform: Platform) -> Manifest:
         """Return the manifest, of an index that for a platform. Errors: those of `Registry`."""
         registry, reference = self.images.registry, self.reference
         found = read_manifest((await registry.manifest(reference, self.auth)).document)
@@ -42,7 +42,7 @@ class BlobPlace:
             raise InvalidArgument(f"{reference.familiar} is an index of indexes")
         return found
 
-    async def document(self, blob: Descriptor, limit_bytes: int) -> bytes:
+    async def fetch_blob(self, blob: Descriptor, limit_bytes: int) -> bytes:
         """Return a small blob. Errors: InvalidArgument (too large, another digest)."""
         if blob.size > limit_bytes:
             raise InvalidArgument(f"{blob.digest} is larger than {limit_bytes} bytes")
@@ -51,19 +51,21 @@ class BlobPlace:
             raise InvalidArgument(f"verification failed for digest {blob.digest}")
         return document
 
-    async def layer(self, plan: LayerPlan, progress: Progress) -> Layer:
+    async def fetch_layer(self, plan: LayerPlan, progress: Progress) -> Layer:
         """Fetch a layer and unpack it. Errors: as `fetch_layer`."""
         return await fetch_layer(self.images, self.reference, plan, self.auth, progress)
 
 
-async def repository(images: ImagesEnv, client: BuildClient, reference: Reference) -> BlobPlace:
+async def open_registry_store(
+    images: ImagesEnv, client: BuildClient, reference: Reference
+) -> RemoteBlobStore:
     """Return a repository, to be entered with the client's login."""
-    return BlobPlace(images, reference, await registry_login(client, reference))
+    return RemoteBlobStore(images, reference, await get_registry_auth(client, reference))
 
 
-def client_folder(
+def open_client_store(
     images: ImagesEnv, client: BuildClient, store: str, digest: str = ""
-) -> BlobPlace:
+) -> RemoteBlobStore:
     """Return a client's folder, and the manifest there with this digest.
 
     Errors:  Unsupported (the client has none), InvalidReference.
@@ -72,4 +74,4 @@ def client_folder(
     reference = Reference("client", new_id())
     if digest:
         reference = reference.with_digest(digest)
-    return BlobPlace(replace(images, registry=client.store(store)), reference)
+    return RemoteBlobStore(replace(images, registry=client.content_store(store)), reference)

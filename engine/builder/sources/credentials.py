@@ -10,9 +10,9 @@ from engine.builder.client import BuildClient
 _DOCKER_HUB = "registry-1.docker.io"
 
 
-async def registry_login(client: BuildClient, reference: Reference) -> AuthConfig | None:
+async def get_registry_auth(client: BuildClient, reference: Reference) -> AuthConfig | None:
     """Return the client's login for a reference's registry."""
-    login = await client.login(
+    login = await client.credentials(
         _DOCKER_HUB if reference.domain == DEFAULT_DOMAIN else reference.domain
     )
     return None if login is None else login.auth

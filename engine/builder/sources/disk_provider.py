@@ -11,58 +11,65 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from api.errors import InvalidArgument
+from api.url_credentials import redact_credentials
 from engine.builder.client import SMALL_FILE_BYTES
 from engine.builder.fileops.archives import open_archive
 from engine.builder.fileops.errors import translated, words
-from engine.builder.fileops.file_tree import BuildFiles, FileTree, NewLayer
+from engine.builder.fileops.file_tree import FileTree, NewLayer
+from engine.builder.fileops.files import FileOps
 from engine.builder.fileops.select_sources import read_small
 from engine.builder.fileops.xattrs import drop_attributes
-from engine.builder.plan.git_url import GitAddress, without_password
+from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles, RemoteFile
 from engine.builder.sources.git import Repositories
-from engine.builder.sources.provider import GitAccess, KeptSource, LentFiles, Progress
-from engine.builder.sources.source_cache import About, KeptSources
+from engine.builder.sources.provider import (
+    CachedSource,
+    DownloadProgress,
+    GitCredentials,
+    SourceLease,
+)
+from engine.builder.sources.source_cache import SourceCache, SourceMetadata
 from process.clock import Clock
 from process.tasks import finish_in_thread
 
 if TYPE_CHECKING:
-    from engine.builder.sources.http_download import Downloads
+    from engine.builder.sources.http_download import HttpDownloader
 
 _CONTEXT = "source.http"
 
 
-class BuildSourcesOnDisk:
+class DiskSourceProvider:
     """Fulfils `BuildSources`."""
 
-    def __init__(self, root: Path, files: BuildFiles, clock: Clock) -> None:
+    def __init__(self, root: Path, files: FileOps, clock: Clock) -> None:
         self._files = files
-        self._kept = KeptSources(root, clock)
-        self._made: Downloads | None = None
+        self._kept = SourceCache(root, clock)
+        self._made: HttpDownloader | None = None
         self._repositories = Repositories(self._kept)
 
-    async def inline(self, source: InlineFiles) -> LentFiles:
+    async def inline(self, source: InlineFiles) -> SourceLease:
         """Lend here-documents as files."""
         made = await finish_in_thread(self._write, source)
         root = made / "files"
-        return LentFiles(FileTree(root, (root,)), lambda: self._kept.drop(made))
+        return SourceLease(FileTree(root, (root,)), lambda: self._kept.drop(made))
 
     async def download(
-        self, source: RemoteFile, progress: Progress, authorization: str = ""
-    ) -> LentFiles:
+        self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
+    ) -> SourceLease:
         """Lend a directory with one file."""
         return await (await self._downloads()).lend(source, progress, authorization)
 
-    async def _downloads(self) -> Downloads:
+    async def _downloads(self) -> HttpDownloader:
         """Return the client for http, loaded at its first use: few builds need it."""
         if self._made is None:
             module = await asyncio.to_thread(
                 importlib.import_module, "engine.builder.sources.http_download"
             )
             if self._made is None:
-                self._made = module.Downloads(self._kept)
+                self._made = module.HttpDownloader(self._kept)
         return self._made
 
-    async def clone(self, address: GitAddress, access: GitAccess) -> LentFiles:
+    async def clone(self, address: GitUrl, access: GitCredentials) -> SourceLease:
         """Lend the tree of a commit."""
         return await self._repositories.lend(address, access)
 
@@ -70,11 +77,11 @@ class BuildSourcesOnDisk:
         self,
         url: str,
         dockerfile: str,
-        progress: Progress,
+        progress: DownloadProgress,
         authorization: str = "",
         *,
         owner: str = "",
-    ) -> LentFiles:
+    ) -> SourceLease:
         """Lend a build context behind an http address; it is kept as long as the file is."""
         part = CopyPart(source=RemoteFile(url))
         lent = await self.download(RemoteFile(url), progress, authorization)
@@ -85,22 +92,22 @@ class BuildSourcesOnDisk:
             if self._kept.find(key) is None:
                 place = "/" if is_archive else f"/{dockerfile}"
                 copy = CopyFiles(parts=(part,), destination=place, unpack=is_archive, owner=owner)
-                about = About(
-                    key=key, kind=_CONTEXT, description=f"{without_password(url)} unpacked"
+                about = SourceMetadata(
+                    key=key, kind=_CONTEXT, description=f"{redact_credentials(url)} unpacked"
                 )
                 await self._fill(lent.tree, copy, about)
             return replace(self._kept.lend(key), digest=lent.digest)
         finally:
-            lent.give_back()
+            lent.release()
 
     async def read(self, tree: FileTree, paths: Sequence[str]) -> dict[str, bytes]:
         """Return small files of a tree by path."""
         found = await asyncio.to_thread(lambda: {path: _read(tree.root, path) for path in paths})
         return {path: content for path, content in found.items() if content is not None}
 
-    def kept(self) -> list[KeptSource]:
+    def list_cached(self) -> list[CachedSource]:
         """Return what is kept for later builds."""
-        return self._kept.kept()
+        return self._kept.list_cached()
 
     def remove(self, ids: Sequence[str]) -> None:
         """Delete what is kept, but for what is lent."""
@@ -111,7 +118,7 @@ class BuildSourcesOnDisk:
         self._repositories.close()
         self._kept.close()
 
-    async def _fill(self, tree: FileTree, copy: CopyFiles, about: About) -> None:
+    async def _fill(self, tree: FileTree, copy: CopyFiles, about: SourceMetadata) -> None:
         """Keep a directory with what a copy puts there."""
         made = await asyncio.to_thread(self._kept.begin)
         try:

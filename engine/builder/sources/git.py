@@ -19,20 +19,19 @@ from urllib.parse import urlsplit
 from weakref import WeakValueDictionary
 
 from api.errors import InvalidArgument, NotFound, Unsupported
+from api.url_credentials import redact_credentials, strip_credentials
 from engine.adapters.openat2 import open_beneath
 from engine.adapters.tree_delete import delete_tree
 from engine.builder.fileops.process import Processes, in_thread
 from engine.builder.plan.git_url import (
-    GitAddress,
-    address_key,
+    GitUrl,
     choose_commit,
     choose_ref,
     is_part_of_commit,
-    strip_credentials,
-    without_password,
+    url_cache_key,
 )
-from engine.builder.sources.provider import GitAccess, LentFiles
-from engine.builder.sources.source_cache import About, KeptSources
+from engine.builder.sources.provider import GitCredentials, SourceLease
+from engine.builder.sources.source_cache import SourceCache, SourceMetadata
 
 _KIND = "source.git.checkout"
 _LANES = 4
@@ -58,7 +57,7 @@ class GitFailed(InvalidArgument):
     def __init__(self, remote: str, complaints: str) -> None:
         lines = [each for each in complaints.splitlines() if each.strip()][-3:]
         message = f"git: {remote}: {' '.join(lines) or 'it failed'}"
-        super().__init__(without_password(message)[:1000])
+        super().__init__(redact_credentials(message)[:1000])
 
 
 class NoGit(Unsupported):
@@ -80,12 +79,12 @@ class _Revision:
 class Repositories:
     """One checkout at a time for each commit of a repository."""
 
-    def __init__(self, kept: KeptSources) -> None:
+    def __init__(self, kept: SourceCache) -> None:
         self._kept = kept
         self._lane = ThreadPoolExecutor(_LANES, "git")
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
-    async def lend(self, address: GitAddress, access: GitAccess) -> LentFiles:
+    async def lend(self, address: GitUrl, access: GitCredentials) -> SourceLease:
         """Lend a commit's tree. Errors: as `BuildSources.clone`."""
         if shutil.which("git") is None:
             raise NoGit
@@ -108,14 +107,14 @@ class Repositories:
             folder = await asyncio.to_thread(_folder, lent.tree.root, address.folder)
             return replace(self._kept.lend(key, folder), digest=f"sha1:{commit}")
         finally:
-            lent.give_back()
+            lent.release()
 
     def close(self) -> None:
         """Stop the threads."""
         self._lane.shutdown(wait=False, cancel_futures=True)
 
     async def _check_out(
-        self, key: str, revision: _Revision, address: GitAddress, access: GitAccess
+        self, key: str, revision: _Revision, address: GitUrl, access: GitCredentials
     ) -> None:
         made = await asyncio.to_thread(self._kept.begin)
         try:
@@ -126,8 +125,10 @@ class Repositories:
                 return _usage(files)
 
             size = await in_thread(self._lane, work)
-            name = f"git snapshot for {without_password(address.remote)}#{revision.commit}"
-            await self._kept.keep(made, About(key=key, kind=_KIND, description=name, size=size))
+            name = f"git snapshot for {redact_credentials(address.remote)}#{revision.commit}"
+            await self._kept.keep(
+                made, SourceMetadata(key=key, kind=_KIND, description=name, size=size)
+            )
         except BaseException:
             self._kept.drop(made)
             raise
@@ -136,7 +137,7 @@ class Repositories:
 class _Git:
     """The program, asked about one repository. Its methods block; Errors: GitFailed, NotFound."""
 
-    def __init__(self, processes: Processes, address: GitAddress, access: GitAccess) -> None:
+    def __init__(self, processes: Processes, address: GitUrl, access: GitCredentials) -> None:
         self._processes = processes
         self._address = address
         self._remote = strip_credentials(address.remote)
@@ -157,7 +158,7 @@ class _Git:
             commit = self._find_part()
         if not commit:
             raise NotFound(
-                f"repository {without_password(address.remote)} does not contain ref"
+                f"repository {redact_credentials(address.remote)} does not contain ref"
                 f" {address.ref or 'HEAD'}"
             )
         return _Revision(commit, head if name == "HEAD" else name, listed.get(name, ""))
@@ -211,14 +212,14 @@ class _Git:
         return output.decode(errors="replace")
 
 
-def _key(address: GitAddress, commit: str) -> str:
+def _key(address: GitUrl, commit: str) -> str:
     """Return the cache key of a checkout."""
     flags = f"{address.keeps_git_dir:d}{address.has_submodules:d}"
     ref = f" ref={address.ref}" if address.keeps_git_dir or address.checksum else ""
-    return f"git {address_key(address.remote)} {commit} {flags}{ref}"
+    return f"git {url_cache_key(address.remote)} {commit} {flags}{ref}"
 
 
-def _environment(remote: str, access: GitAccess) -> dict[str, str]:
+def _environment(remote: str, access: GitCredentials) -> dict[str, str]:
     """Return all that git finds around it."""
     settings = dict(_SETTINGS)
     if remote.startswith(("http://", "https://")):

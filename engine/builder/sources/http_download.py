@@ -21,12 +21,13 @@ from api.errors import InvalidArgument, NotFound, SkepError, Unavailable
 from api.exact_url import exact_url
 from api.references import is_digest
 from api.trust import trust_as_named
+from api.url_credentials import redact_credentials
 from engine.adapters.registry.registry_download import BlobFile
 from engine.adapters.registry.registry_session import translated
-from engine.builder.plan.git_url import address_key, without_password
+from engine.builder.plan.git_url import url_cache_key
 from engine.builder.plan.steps import RemoteFile
-from engine.builder.sources.provider import LentFiles, Progress
-from engine.builder.sources.source_cache import About, KeptSources
+from engine.builder.sources.provider import DownloadProgress, SourceLease
+from engine.builder.sources.source_cache import SourceCache, SourceMetadata
 from engine.core.images.proxies import proxy_for, read_proxies
 from process.tasks import finish_in_thread
 
@@ -40,32 +41,32 @@ _MAX_REDIRECTS = 10
 _SECOND_NS = 1_000_000_000
 
 
-class WrongChecksum(InvalidArgument):
+class ChecksumMismatch(InvalidArgument):
     """What was downloaded is something else than the Dockerfile says."""
 
     def __init__(self, found: str, wanted: str) -> None:
         super().__init__(f"digest mismatch {found}: {wanted}")
 
 
-class Downloads:
+class HttpDownloader:
     """One request at a time for each address."""
 
-    def __init__(self, kept: KeptSources, max_bytes: int = _MAX_BYTES) -> None:
+    def __init__(self, kept: SourceCache, max_bytes: int = _MAX_BYTES) -> None:
         self._kept = kept
         self._max_bytes = max_bytes
         self._tls: ssl.SSLContext | None = None
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def lend(
-        self, source: RemoteFile, progress: Progress, authorization: str = ""
-    ) -> LentFiles:
+        self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
+    ) -> SourceLease:
         """Lend a directory with the file. Errors: as `BuildSources.download`."""
         wanted = source.checksum
         if wanted and not (is_digest(wanted) and wanted.startswith("sha256:")):
             raise InvalidArgument(
                 f"unsupported checksum {wanted[:100]!r}: it is sha256:<64 digits>"
             )
-        key = f"http {address_key(source.url)}"
+        key = f"http {url_cache_key(source.url)}"
         async with self._locks.setdefault(key, asyncio.Lock()):
             known = self._kept.find(key)
             if known is None or not wanted or known.digest != wanted:
@@ -77,17 +78,17 @@ class Downloads:
         self,
         key: str,
         source: RemoteFile,
-        known: About | None,
-        progress: Progress,
+        known: SourceMetadata | None,
+        progress: DownloadProgress,
         authorization: str,
-    ) -> About:
+    ) -> SourceMetadata:
         """Ask the server for the file, unless it is the kept one still."""
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT_S, sock_read=_SILENCE_S)
         session = aiohttp.ClientSession(
             timeout=timeout, auto_decompress=False, trust_env=False,
             headers={"User-Agent": "skep", "Accept-Encoding": "identity"},
         )  # fmt: skip
-        with translated(without_password(source.url)):
+        with translated(redact_credentials(source.url)):
             async with (
                 session,
                 await self._get(session, source.url, _conditions(known), authorization) as answer,
@@ -122,7 +123,8 @@ class Downloads:
             answer.close()
             target = urljoin(target, answer.headers["Location"])
         raise InvalidArgument(
-            f"failed to download {without_password(url)}: stopped after {_MAX_REDIRECTS} redirects"
+            f"failed to download {redact_credentials(url)}: "
+            f"stopped after {_MAX_REDIRECTS} redirects"
         )
 
     async def _tls_context(self) -> ssl.SSLContext:
@@ -132,8 +134,12 @@ class Downloads:
         return self._tls
 
     async def _receive(
-        self, key: str, source: RemoteFile, answer: aiohttp.ClientResponse, progress: Progress
-    ) -> About:
+        self,
+        key: str,
+        source: RemoteFile,
+        answer: aiohttp.ClientResponse,
+        progress: DownloadProgress,
+    ) -> SourceMetadata:
         expected = answer.content_length
         if (expected or 0) > self._max_bytes:
             raise _too_large(source.url, self._max_bytes)
@@ -149,8 +155,8 @@ class Downloads:
             _verify(digest, source)
             modified = answer.headers.get("Last-Modified", "")
             await finish_in_thread(_dress, path, modified)
-            about = About(
-                key=key, kind=_KIND, description=without_password(source.url), size=file.size,
+            about = SourceMetadata(
+                key=key, kind=_KIND, description=redact_credentials(source.url), size=file.size,
                 etag=answer.headers.get("ETag", ""), modified=modified, digest=digest,
             )  # fmt: skip
             await self._kept.keep(made, about)
@@ -181,7 +187,7 @@ def _may_authorize(first: URL, target: URL) -> bool:
     return target.host == first.host and (is_same or is_upgrade)
 
 
-def _conditions(known: About | None) -> Mapping[str, str]:
+def _conditions(known: SourceMetadata | None) -> Mapping[str, str]:
     """Return headers by which a server need not send again what is kept."""
     if known is None:
         return {}
@@ -195,7 +201,7 @@ def _check(url: str, status: int) -> None:
         return
     reason = HTTPStatus(status).phrase if status in set(HTTPStatus) else ""
     words = f"invalid response status {status} {reason}".rstrip()
-    text = f"failed to download {without_password(url)}: {words}"
+    text = f"failed to download {redact_credentials(url)}: {words}"
     if status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}:
         raise NotFound(text)
     kind: type[SkepError] = (
@@ -206,7 +212,7 @@ def _check(url: str, status: int) -> None:
 
 def _verify(digest: str, source: RemoteFile) -> None:
     if source.checksum and digest != source.checksum:
-        raise WrongChecksum(digest, source.checksum)
+        raise ChecksumMismatch(digest, source.checksum)
 
 
 def _name(url: str) -> str:
@@ -223,4 +229,4 @@ def _dress(path: Path, modified: str) -> None:
 
 
 def _too_large(url: str, limit: int) -> InvalidArgument:
-    return InvalidArgument(f"{without_password(url)} is larger than {limit >> 20} MiB")
+    return InvalidArgument(f"{redact_credentials(url)} is larger than {limit >> 20} MiB")

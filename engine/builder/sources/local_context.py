@@ -8,21 +8,23 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 
-from engine.builder.client import BuildClient, FilesWanted
-from engine.builder.dockerfile.dockerignore import IGNORE_FILE, read_ignore
+from engine.builder.client import BuildClient, LocalFilesRequest
+from engine.builder.dockerfile.dockerignore import IGNORE_FILE, parse_dockerignore
 from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import CONTEXT
-from engine.builder.progress.events import StepNews
-from engine.builder.progress.journal import Journal
-from engine.builder.progress.report import Transfer, step_id, telling
+from engine.builder.progress.events import Vertex
+from engine.builder.progress.journal import ProgressJournal
+from engine.builder.progress.report import TransferProgress, report_step, vertex_id
 from process.tasks import cancel
 
 
-class ClientFolders:
+class LocalContexts:
     """Each folder is requested once, by `fetch`, and lent until `close`."""
 
-    def __init__(self, client: BuildClient, journal: Journal, now_ns: Callable[[], int]) -> None:
+    def __init__(
+        self, client: BuildClient, journal: ProgressJournal, now_ns: Callable[[], int]
+    ) -> None:
         self._client = client
         self._journal = journal
         self._now_ns = now_ns
@@ -36,14 +38,14 @@ class ClientFolders:
         of files to leave out of the main context. A named context has an ignore file of its own.
         """
         for name, read in paths.items():
-            wanted = FilesWanted(name, read, ignored if name == CONTEXT else ())
+            wanted = LocalFilesRequest(name, read, ignored if name == CONTEXT else ())
             lent = self._lent[name] = asyncio.get_running_loop().create_future()
             lender = asyncio.create_task(self._lend(wanted), name=f"folder:{name}")
             lender.add_done_callback(partial(_pass_on, lent=lent))
             self._lenders.append(lender)
 
     async def tree(self, name: str) -> FileTree:
-        """Return a folder's files once they have arrived. Errors: those of `BuildClient.folder`."""
+        """Wait for a local context and return its files. Errors: as `open_directory`."""
         return await asyncio.shield(self._lent[name])
 
     async def close(self) -> None:
@@ -51,28 +53,28 @@ class ClientFolders:
         for lender in self._lenders:
             await cancel(lender)
 
-    async def _lend(self, wanted: FilesWanted) -> None:
+    async def _lend(self, wanted: LocalFilesRequest) -> None:
         """Hold a folder until cancelled: the task that borrows it must be the one to return it."""
         name = wanted.name
         is_main = name == CONTEXT
         title = "[internal] load build context" if is_main else f"[context {name}] load from client"
-        step = StepNews(id=step_id(title), name=title)
+        step = Vertex(id=vertex_id(title), name=title)
         line = "transferring context:" if is_main else f"transferring {name}:"
         async with AsyncExitStack() as borrowed:
-            with telling(self._journal, self._now_ns, step):
-                transfer = Transfer(self._journal, self._now_ns, step.id, line)
+            with report_step(self._journal, self._now_ns, step):
+                transfer = TransferProgress(self._journal, self._now_ns, step.id, line)
                 if not is_main:
                     wanted = replace(wanted, exclude=await self._read_ignore(name))
-                folder = self._client.folder(wanted, transfer.moved)
+                folder = self._client.open_directory(wanted, transfer.update)
                 root = await borrowed.enter_async_context(folder)
-                transfer.end()
+                transfer.finish()
             self._lent[name].set_result(FileTree(root, (root,)))
             await asyncio.Event().wait()
 
     async def _read_ignore(self, name: str) -> tuple[str, ...]:
         """Return the patterns of a named context's ignore file. Errors: InvalidArgument."""
         content = (await self._client.read(name, [IGNORE_FILE])).get(IGNORE_FILE, b"")
-        patterns = await asyncio.to_thread(read_ignore, content)
+        patterns = await asyncio.to_thread(parse_dockerignore, content)
         await asyncio.to_thread(PathPatterns, patterns)  # validates them, and their limits
         return patterns
 

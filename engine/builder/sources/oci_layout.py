@@ -9,8 +9,8 @@ from api.errors import InvalidArgument
 from engine.builder.cache.record import StepRecord
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.plan.steps import BaseImage, ImageWanted
-from engine.builder.sources.blob_stores import BlobPlace, client_folder
+from engine.builder.plan.steps import BaseImage, ImageRequest
+from engine.builder.sources.blob_stores import RemoteBlobStore, open_client_store
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
 from engine.core.images.platform import parse_platform
 from engine.core.images.pull_plan import LayerPlan, check_image, plan_layers
@@ -22,21 +22,21 @@ LAYOUT = "oci-layout://"
 
 
 async def find_in_layout(
-    env: BuildEnv, client: BuildClient, wanted: ImageWanted, progress: Progress
+    env: BuildEnv, client: BuildClient, wanted: ImageRequest, progress: Progress
 ) -> BaseImage:
     """Fetch an image that a client's folder has; its layers are used until `end_use`.
 
     They belong to the build cache, so that the image has no name here and goes with the cache.
-    Errors:  InvalidArgument, NoMatchingManifest, and those of `BlobPlace`.
+    Errors:  InvalidArgument, NoMatchingManifest, and those of `RemoteBlobStore`.
     """
     images = env.images
     store, at, digest = wanted.reference.removeprefix(LAYOUT).partition("@")
     if not at:
         raise InvalidArgument(f"{wanted.reference[:200]} names no digest")
-    place = client_folder(images, client, f"oci:{store.partition(':')[0]}", digest)
-    manifest = await place.manifest(parse_platform(wanted.platform, images.platform))
+    place = open_client_store(images, client, f"oci:{store.partition(':')[0]}", digest)
+    manifest = await place.fetch_manifest(parse_platform(wanted.platform, images.platform))
     check_image(manifest)
-    config = read_config(await place.document(manifest.config, MAX_CONFIG_BYTES))
+    config = read_config(await place.fetch_blob(manifest.config, MAX_CONFIG_BYTES))
     plans = plan_layers(manifest, config.rootfs.diff_ids, lambda _: False, images.blobs.has)
     chains = [plan.chain_id for plan in plans]
     env.cache.use(chains)
@@ -52,7 +52,7 @@ async def find_in_layout(
 
 
 async def _fetch(
-    env: BuildEnv, place: BlobPlace, plans: Sequence[LayerPlan], name: str, progress: Progress
+    env: BuildEnv, place: RemoteBlobStore, plans: Sequence[LayerPlan], name: str, progress: Progress
 ) -> None:
     """Fetch the layers that the cache does not have."""
     images, cache = env.images, env.cache
@@ -61,7 +61,7 @@ async def _fetch(
     with images.store.holding([plan.blob.digest for plan in missing]):
         try:
             async with asyncio.TaskGroup() as group:
-                tasks = [group.create_task(place.layer(plan, progress)) for plan in missing]
+                tasks = [group.create_task(place.fetch_layer(plan, progress)) for plan in missing]
         except BaseExceptionGroup as failures:
             raise single(failures) from failures
         now_ns = images.clock.now_ns()

@@ -8,27 +8,27 @@ from pathlib import Path
 from typing import Protocol
 
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.plan.git_url import GitAddress
+from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import InlineFiles, RemoteFile
 
-Progress = Callable[[int, int], None]
+DownloadProgress = Callable[[int, int], None]
 """Gets the number of bytes received so far, and the total, 0 if unknown."""
 
 
 @dataclass(frozen=True, slots=True)
-class LentFiles:
-    """Files that stay unchanged until `give_back`, which may be called once.
+class SourceLease:
+    """Files that stay unchanged until `release`, which may be called once.
 
     `digest` identifies the content: `sha1:` and a commit, or the `sha256:` of a download.
     """
 
     tree: FileTree
-    give_back: Callable[[], None]
+    release: Callable[[], None]
     digest: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class GitAccess:
+class GitCredentials:
     """The client's credentials for a repository: an ssh agent's socket, and a header for HTTP.
 
     The daemon's own keys and passwords are never used.
@@ -39,7 +39,7 @@ class GitAccess:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KeptSource:
+class CachedSource:
     """A download that is cached for later builds. Times are seconds since the epoch."""
 
     id: str
@@ -52,15 +52,15 @@ class KeptSource:
     is_in_use: bool
 
 
-class BuildSources(Protocol):
+class SourceProvider(Protocol):
     """Provides directories of files; their owners are 0:0."""
 
-    async def inline(self, source: InlineFiles) -> LentFiles:
+    async def inline(self, source: InlineFiles) -> SourceLease:
         """Provide here-documents as files."""
 
     async def download(
-        self, source: RemoteFile, progress: Progress, authorization: str = ""
-    ) -> LentFiles:
+        self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
+    ) -> SourceLease:
         """Provide a directory with one file, mode 0600, with the server's name and time for it.
 
         A cached file is downloaded again only if the server has a newer one. `authorization` is
@@ -68,7 +68,7 @@ class BuildSources(Protocol):
         Errors:  InvalidArgument (another checksum, too large), NotFound, Unavailable, NoSpaceLeft.
         """
 
-    async def clone(self, address: GitAddress, access: GitAccess) -> LentFiles:
+    async def clone(self, address: GitUrl, access: GitCredentials) -> SourceLease:
         """Provide the tree of a commit.
 
         Errors:  NotFound (no such ref or folder), InvalidArgument (another checksum, git's
@@ -79,11 +79,11 @@ class BuildSources(Protocol):
         self,
         url: str,
         dockerfile: str,
-        progress: Progress,
+        progress: DownloadProgress,
         authorization: str = "",
         *,
         owner: str = "",
-    ) -> LentFiles:
+    ) -> SourceLease:
         """Provide a build context from an HTTP address: an unpacked archive, or one Dockerfile.
 
         The Dockerfile gets the name `dockerfile`. `owner` (`uid:gid`) replaces an archive's owners.
@@ -96,7 +96,7 @@ class BuildSources(Protocol):
         Errors:  InvalidArgument (too large).
         """
 
-    def kept(self) -> list[KeptSource]:
+    def list_cached(self) -> list[CachedSource]:
         """Return the cached sources, in no particular order."""
 
     def remove(self, ids: Sequence[str]) -> None:

@@ -13,23 +13,23 @@ from engine.builder.dockerfile.dockerignore import (
     IGNORE_FILE,
     ignore_files,
     ignored_build_files,
-    read_ignore,
+    parse_dockerignore,
 )
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.builtin_args import SYNTAX
 from engine.builder.plan.options import CONTEXT, ContextKind
-from engine.builder.progress.events import StepNews
-from engine.builder.progress.journal import Journal
-from engine.builder.progress.report import Transfer, step_id, telling
+from engine.builder.progress.events import Vertex
+from engine.builder.progress.journal import ProgressJournal
+from engine.builder.progress.report import TransferProgress, report_step, vertex_id
 from engine.builder.requests import BuildRequest
 
 _DEFAULT_NAME = "Dockerfile"
 
 
 @dataclass(frozen=True, slots=True)
-class Definition:
+class BuildDefinition:
     """A Dockerfile, the patterns of files that the context leaves out, and the step that read it.
 
     Findings of the build checks are shown below that step.
@@ -41,24 +41,24 @@ class Definition:
 
 
 async def read_definition(
-    request: BuildRequest, client: BuildClient, journal: Journal, now_ns: Callable[[], int]
-) -> Definition:
+    request: BuildRequest, client: BuildClient, journal: ProgressJournal, now_ns: Callable[[], int]
+) -> BuildDefinition:
     """Return what a client wants built. Errors: DockerfileError, and what the client raises."""
     name, kind = request.dockerfile, request.options.context_kind
     own_ignore, _ = ignore_files(name)
     names = dockerfile_names(name)
 
     async def read(title: str, line: str, folder: str, paths: Sequence[str]) -> dict[str, bytes]:
-        step = step_id(title)
-        with telling(journal, now_ns, StepNews(id=step, name=title)):
-            transfer = Transfer(journal, now_ns, step, line)
+        step = vertex_id(title)
+        with report_step(journal, now_ns, Vertex(id=step, name=title)):
+            transfer = TransferProgress(journal, now_ns, step, line)
             found = await client.read(folder, paths)
-            transfer.moved(sum(map(len, found.values())))
-            transfer.end()
+            transfer.update(sum(map(len, found.values())))
+            transfer.finish()
         return found
 
     async def read_context_ignore() -> dict[str, bytes]:
-        if kind not in {ContextKind.FOLDER, ContextKind.CLASSIC}:
+        if kind not in {ContextKind.LOCAL, ContextKind.CLASSIC}:
             return {}
         try:
             title = f"[internal] load {IGNORE_FILE}"
@@ -75,13 +75,13 @@ async def read_definition(
     if content is None:
         raise DockerfileError(f"failed to read dockerfile: open {name}: no such file or directory")
     ignore_file = ignoring.get(IGNORE_FILE, b"")
-    if kind is ContextKind.FOLDER:
+    if kind is ContextKind.LOCAL:
         ignore_file = found.get(own_ignore, ignore_file)
     parsed = request.parsed
-    return Definition(
-        parsed if parsed and parsed.source == content else await parse_for(request, content),
+    return BuildDefinition(
+        parsed if parsed and parsed.source == content else await parse_in_thread(request, content),
         await asyncio.to_thread(_ignored, request, ignore_file),
-        step_id(title),
+        vertex_id(title),
     )
 
 
@@ -91,14 +91,14 @@ def dockerfile_names(name: str) -> list[str]:
     return [name, posixpath.join(folder, base.lower())] if base == _DEFAULT_NAME else [name]
 
 
-async def parse_for(request: BuildRequest, content: bytes) -> Dockerfile:
+async def parse_in_thread(request: BuildRequest, content: bytes) -> Dockerfile:
     """Parse a build's Dockerfile in a thread. Errors: DockerfileError."""
-    syntax = request.options.arguments.get(SYNTAX) or ""
+    syntax = request.options.build_args.get(SYNTAX) or ""
     return await asyncio.to_thread(parse_dockerfile, content, request.dockerfile, syntax)
 
 
 def _ignored(request: BuildRequest, ignore_file: bytes) -> tuple[str, ...]:
-    patterns = read_ignore(ignore_file)
+    patterns = parse_dockerignore(ignore_file)
     if request.options.context_kind is ContextKind.CLASSIC:
         return () if request.context else ignored_build_files(patterns, request.dockerfile)
     return patterns

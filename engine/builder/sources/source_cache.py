@@ -18,17 +18,16 @@ from msgspec.structs import replace
 
 from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.trash import Trash
-from process.atomic_files import replace_file
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.sources.provider import KeptSource
-from engine.builder.sources.provider import LentFiles
+from engine.builder.sources.provider import CachedSource, SourceLease
+from process.atomic_files import replace_file
 from process.clock import Clock
 from process.tasks import finish_in_thread
 
 _TRASH = "trash"
 
 
-class About(Struct, frozen=True, kw_only=True):
+class SourceMetadata(Struct, frozen=True, kw_only=True):
     """What a kept source is. `key` finds it; `etag`, `modified` and `digest` are of a download."""
 
     key: str
@@ -43,7 +42,7 @@ class About(Struct, frozen=True, kw_only=True):
     digest: str = ""
 
 
-class KeptSources:
+class SourceCache:
     """All of them in memory; a new one takes the place of the old one with its key."""
 
     def __init__(self, root: Path, clock: Clock) -> None:
@@ -55,7 +54,7 @@ class KeptSources:
         self._about = self._read()
         self._by_key = {about.key: name for name, about in self._about.items()}
 
-    def find(self, key: str) -> About | None:
+    def find(self, key: str) -> SourceMetadata | None:
         """Return what is kept by a key."""
         return self._about.get(self._by_key.get(key, ""))
 
@@ -70,7 +69,7 @@ class KeptSources:
         """Delete what was begun."""
         self._trash.take(made)
 
-    async def keep(self, made: Path, about: About) -> None:
+    async def keep(self, made: Path, about: SourceMetadata) -> None:
         """Let builds find what was begun. Errors: OSError."""
         now = self._clock.now_ns()
         about = replace(about, created_ns=now, used_ns=now)
@@ -79,7 +78,7 @@ class KeptSources:
         self._about[made.name], self._by_key[about.key] = about, made.name
         self._retire(before)
 
-    def lend(self, key: str, folder: str = "") -> LentFiles:
+    def lend(self, key: str, folder: str = "") -> SourceLease:
         """Lend what is kept by a key, or a folder in it; it is there."""
         name = self._by_key[key]
         about = self._about[name]
@@ -87,17 +86,17 @@ class KeptSources:
         self._about[name] = replace(about, used_ns=self._clock.now_ns(), uses=about.uses + 1)
         root = self._root / name / "files" / folder
 
-        def give_back() -> None:
+        def release() -> None:
             self._users[name] -= 1
             if self._by_key.get(key) != name:
                 self._retire(name)
 
-        return LentFiles(FileTree(root, (root,)), give_back, about.digest)
+        return SourceLease(FileTree(root, (root,)), release, about.digest)
 
-    def kept(self) -> list[KeptSource]:
+    def list_cached(self) -> list[CachedSource]:
         """Return everything, in no order."""
         return [
-            KeptSource(
+            CachedSource(
                 id=name, kind=each.kind, description=each.description, size=each.size,
                 created_ns=each.created_ns, used_ns=each.used_ns, uses=each.uses,
                 is_in_use=self._users[name] > 0,
@@ -122,21 +121,21 @@ class KeptSources:
             del self._about[name], self._users[name]
             self._trash.take(self._root / name)
 
-    def _read(self) -> dict[str, About]:
+    def _read(self) -> dict[str, SourceMetadata]:
         """Return what earlier daemons kept; delete what they did not finish."""
-        found: dict[str, About] = {}
+        found: dict[str, SourceMetadata] = {}
         for directory in self._root.iterdir():
             if directory.name == _TRASH:
                 continue
             try:
                 content = (directory / "about.json").read_bytes()
-                found[directory.name] = msgspec.json.decode(content, type=About)
+                found[directory.name] = msgspec.json.decode(content, type=SourceMetadata)
             except (OSError, msgspec.MsgspecError):
                 self._trash.take(directory)
         return found
 
 
-def _write(made: Path, about: About) -> None:
+def _write(made: Path, about: SourceMetadata) -> None:
     sync_filesystems(made)  # about.json marks the files as complete, also after a power cut
     replace_file(
         made / "about.json", msgspec.json.encode(about), 0o644, temporary=made / "about.new"

@@ -15,7 +15,12 @@ from engine.adapters.openat2 import open_in_root
 from engine.adapters.trash import Trash
 from engine.adapters.unpacking.source import compression
 from engine.adapters.unpacking.tar import BLOCK
-from engine.builder.client import SMALL_FILE_BYTES, BuildClient, FilesWanted, Login
+from engine.builder.client import (
+    SMALL_FILE_BYTES,
+    BuildClient,
+    LocalFilesRequest,
+    RegistryCredentials,
+)
 from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.fileops.xattrs import drop_attributes
 from engine.builder.plan.options import CONTEXT
@@ -51,7 +56,7 @@ class UploadedContexts:
     async def receive(
         self,
         chunks: AsyncIterator[bytes] | None,
-        logins: Mapping[str, Login],
+        logins: Mapping[str, RegistryCredentials],
         *,
         is_classic: bool = False,
     ) -> AsyncIterator[BuildClient]:
@@ -88,7 +93,9 @@ class UploadedClient:
     Files that a build ignores are moved into the directory `ignored`, where only `read` finds them.
     """
 
-    def __init__(self, files: Path, ignored: Path, logins: Mapping[str, Login]) -> None:
+    def __init__(
+        self, files: Path, ignored: Path, logins: Mapping[str, RegistryCredentials]
+    ) -> None:
         self._files = files
         self._ignored = ignored
         self._logins = logins
@@ -102,10 +109,10 @@ class UploadedClient:
         return {path: content for path, content in found.items() if content is not None}
 
     @asynccontextmanager
-    async def folder(
-        self, wanted: FilesWanted, progress: Callable[[int], None]
+    async def open_directory(
+        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
-        """Fulfil `BuildClient.folder`: all of it is here, whatever is wanted."""
+        """Fulfil `BuildClient.open_directory`: all of it is here, whatever is wanted."""
         _check(wanted.name)
         exclude = tuple(wanted.exclude)
         async with self._hiding:
@@ -115,32 +122,34 @@ class UploadedClient:
         assert exclude == self._hidden, "a build has one ignore file"
         yield self._files
 
-    async def login(self, host: str) -> Login | None:
-        """Fulfil `BuildClient.login`."""
+    async def credentials(self, host: str) -> RegistryCredentials | None:
+        """Fulfil `BuildClient.credentials`."""
         return self._logins.get(registry_domain(host))
 
     async def secret(self, secret_id: str) -> bytes | None:
         """Fulfil `BuildClient.secret`: none came along."""
         return None
 
-    async def has_agent(self, agent_id: str) -> bool:
-        """Fulfil `BuildClient.has_agent`: none came along."""
+    async def has_ssh_agent(self, agent_id: str) -> bool:
+        """Fulfil `BuildClient.has_ssh_agent`: none came along."""
         return False
 
-    async def agent(self, agent_id: str, reader: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-        """Fulfil `BuildClient.agent`."""
+    async def forward_ssh_agent(
+        self, agent_id: str, reader: AsyncIterator[bytes]
+    ) -> AsyncIterator[bytes]:
+        """Fulfil `BuildClient.forward_ssh_agent`."""
         raise NotFound(f"no ssh agent {agent_id}")
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
         """Fulfil `BuildClient.send_tar`."""
         raise Unsupported("this way to build gives images only, no files")
 
-    async def send_folder(self, exporter: int, root: Path, folder: str = "") -> None:
-        """Fulfil `BuildClient.send_folder`."""
+    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
+        """Fulfil `BuildClient.send_directory`."""
         raise Unsupported("this way to build gives images only, no files")
 
-    def store(self, name: str) -> Registry:
-        """Fulfil `BuildClient.store`."""
+    def content_store(self, name: str) -> Registry:
+        """Fulfil `BuildClient.content_store`."""
         raise Unsupported("this way to build reaches no folders of the client")
 
     def _read(self, path: str) -> bytes | None:

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
-from engine.builder.client import BuildClient, Login
+from engine.builder.client import BuildClient, RegistryCredentials
 
 
 class BuildUploads(Protocol):
@@ -15,7 +15,7 @@ class BuildUploads(Protocol):
     def receive(
         self,
         chunks: AsyncIterator[bytes] | None,
-        logins: Mapping[str, Login],
+        logins: Mapping[str, RegistryCredentials],
         *,
         is_classic: bool = False,
     ) -> AbstractAsyncContextManager[BuildClient]:

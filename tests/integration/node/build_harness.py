@@ -14,23 +14,23 @@ from pathlib import Path
 from typing import Any
 
 from engine.builder.build import build, release
-from engine.builder.dockerfile.instructions import Lines
+from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import export
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import (
     Action,
+    BuildStep,
     CopyFiles,
     CopyPart,
     LocalFiles,
     RunCommand,
     Source,
-    Step,
     UseImage,
 )
-from engine.builder.progress.events import LogNews, StepNews
-from engine.builder.progress.journal import Journal
+from engine.builder.progress.events import Vertex, VertexLog
+from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, Built, Export
 from engine.builder.solver.job import Course, under_way
 from engine.builder.solver.solve import solve
@@ -53,15 +53,15 @@ class Chain:
 
     def __init__(self, chain_ids: tuple[str, ...], stage: str = "") -> None:
         self.stage = stage
-        self.steps: list[Step] = []
+        self.steps: list[BuildStep] = []
         self.steps.append(self._step(UseImage(reference="busybox", chain_ids=chain_ids), None))
 
-    def _step(self, action: Action, base: str | None, **fields: Any) -> Step:
+    def _step(self, action: Action, base: str | None, **fields: Any) -> BuildStep:
         digest = hashlib.sha256(repr((self.stage, action, base)).encode()).hexdigest()
         name = f"[{self.stage}] {type(action).__name__}"
         line = len(self.steps) + 1
-        fields["lines"] = Lines(line, line)
-        return Step(id=f"sha256:{digest}", name=name, action=action, base=base, **fields)
+        fields["lines"] = LineRange(line, line)
+        return BuildStep(id=f"sha256:{digest}", name=name, action=action, base=base, **fields)
 
     @property
     def last(self) -> str:
@@ -94,7 +94,7 @@ class Bed:
     engine: Engine
     env: BuildEnv
     client: FakeBuildClient = field(default_factory=FakeBuildClient)
-    journal: Journal = field(default_factory=Journal)
+    journal: ProgressJournal = field(default_factory=ProgressJournal)
 
     async def load_busybox(self) -> None:
         """Load the busybox image."""
@@ -127,7 +127,7 @@ class Bed:
     @asynccontextmanager
     async def course(self, **options: Any) -> AsyncIterator[Course]:
         """Begin a build, with a journal of its own."""
-        self.journal = Journal()
+        self.journal = ProgressJournal()
 
         async def directory(source: Source) -> FileTree:
             assert isinstance(source, LocalFiles)
@@ -147,7 +147,7 @@ class Bed:
         (self.root / "dockerfile").mkdir(exist_ok=True)
         (self.root / "dockerfile" / "Dockerfile").write_text(dockerfile)
         self.client.folders["dockerfile"] = self.root / "dockerfile"
-        self.journal = Journal()
+        self.journal = ProgressJournal()
         return BuildRequest(ref="r", options=BuildOptions(**options))
 
     @asynccontextmanager
@@ -169,15 +169,15 @@ class Bed:
 
     def output(self) -> str:
         """Return what the commands of the last build printed."""
-        logs = [each for each in self.journal.news if isinstance(each, LogNews)]
+        logs = [each for each in self.journal.events if isinstance(each, VertexLog)]
         return b"".join(each.data for each in logs).decode()
 
     def cached(self) -> list[bool]:
         """Return for each step of the last build that makes a layer whether it was cached."""
         ended = {
             each.id: each.is_cached
-            for each in self.journal.news
-            if isinstance(each, StepNews) and each.completed_ns and _MAKES_LAYER.search(each.name)
+            for each in self.journal.events
+            if isinstance(each, Vertex) and each.completed_ns and _MAKES_LAYER.search(each.name)
         }
         return list(ended.values())
 

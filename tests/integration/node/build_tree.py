@@ -9,9 +9,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from engine.adapters.mounts import detach
-from engine.builder.fileops.file_tree import FileTree
-from engine.builder.fileops.file_tree import NewLayer
-from engine.builder.fileops.files import BuildFilesOnDisk
+from engine.builder.fileops.file_tree import FileTree, NewLayer
+from engine.builder.fileops.files import FileOps
 from engine.builder.plan.steps import CopyFiles, CopyPart, LocalFiles, Source
 from engine.core.runtime.id_maps import IdMaps
 from process.linux import mount
@@ -43,7 +42,7 @@ class BuildTree:
         self.below = fill(root / "below", {"etc/passwd": PASSWD, "etc/group": "staff:x:50:\n"})
         self.upper = root / "step" / "upper"
         self.upper.mkdir(parents=True)
-        self.files = BuildFilesOnDisk(root / "memory")
+        self.files = FileOps(root / "memory")
         self.ids: IdMaps | None = None
 
     async def copy(

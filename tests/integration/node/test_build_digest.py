@@ -11,9 +11,9 @@ import pytest
 
 from engine.builder.dockerfile.errors import NoSuchSource
 from engine.builder.fileops import jobs
-from engine.builder.fileops.content_hash import TooMuch
+from engine.builder.fileops.content_hash import HashBudgetExceeded
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.fileops.files import BuildFilesOnDisk
+from engine.builder.fileops.files import FileOps
 from engine.builder.plan.steps import CopyPart, StepFiles
 from tests.integration.node.build_tree import BuildTree, fill
 
@@ -97,7 +97,7 @@ async def test_known_files_give_the_digest_that_reading_gives(tree: BuildTree) -
         change(tree.context)
         known = await tree.digest()
 
-        anew = BuildFilesOnDisk(tree.root / f"memory-{known[-8:]}")
+        anew = FileOps(tree.root / f"memory-{known[-8:]}")
         part = CopyPart(source=StepFiles("s"), paths=("/",))
         assert known == await anew.digest(FileTree(tree.context), part)
 
@@ -113,7 +113,7 @@ async def test_unchanged_directories_are_not_read_again(tree: BuildTree) -> None
     root = os.open(tree.context, os.O_RDONLY)
 
     rules = ["/"], [], False, False
-    with pytest.raises(TooMuch):
+    with pytest.raises(HashBudgetExceeded):
         jobs.digest(root, "", *rules, budget=10)
     found = jobs.digest(root, str(known), *rules, budget=10)
 
@@ -133,7 +133,7 @@ async def test_memory_of_a_deleted_folder_is_deleted_at_the_start(tree: BuildTre
     await tree.digest()
     tree.context.rename(tree.root / "elsewhere")
 
-    BuildFilesOnDisk(tree.root / "memory")
+    FileOps(tree.root / "memory")
 
     assert [] == list((tree.root / "memory").iterdir())
 

@@ -15,9 +15,9 @@ from engine.builder.cache.core.usage import PruneRule, reclaimed_bytes
 from engine.builder.cache.prune import prune
 from engine.builder.cache.usage import usage
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.instructions import Lines
+from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.exporters.export import export
-from engine.builder.progress.events import WarningNews
+from engine.builder.progress.events import VertexWarning
 from engine.builder.requests import Export
 from engine.builder.snapshots.views import viewing
 from engine.builder.subrequests import answer
@@ -165,7 +165,9 @@ async def test_a_linked_copy_is_a_layer_of_images_with_other_bases(
 
 
 async def test_times_are_those_of_the_sources(bed: Bed) -> None:
-    image = await bed.build("FROM busybox\nRUN true", arguments={"SOURCE_DATE_EPOCH": "1700000000"})
+    image = await bed.build(
+        "FROM busybox\nRUN true", build_args={"SOURCE_DATE_EPOCH": "1700000000"}
+    )
 
     assert image.created.startswith("2023-11-14T22:13:20")
 
@@ -186,7 +188,7 @@ async def test_an_error_shows_its_place_in_the_dockerfile(bed: Bed) -> None:
 
     error = caught.value
     assert ("Dockerfile", b"FROM busybox\nCOPY nope /") == (error.filename, error.source)
-    assert (Lines(2, 2),) == error.lines
+    assert (LineRange(2, 2),) == error.lines
 
 
 async def test_a_base_image_that_cannot_be_had_shows_the_line_that_names_it(bed: Bed) -> None:
@@ -195,7 +197,7 @@ async def test_a_base_image_that_cannot_be_had_shows_the_line_that_names_it(bed:
     with pytest.raises(DockerfileError, match="unknown store oci:folder") as caught:
         await bed.build("FROM busybox\nCOPY --from=base / /", named_contexts=contexts)
 
-    assert (Lines(2, 2),) == caught.value.lines
+    assert (LineRange(2, 2),) == caught.value.lines
 
 
 async def test_layers_of_a_clients_folder_stay_for_later_builds(bed: Bed, tmp_path: Path) -> None:
@@ -234,7 +236,7 @@ async def test_prune_empties_the_cache_and_leaves_images_whole(bed: Bed) -> None
 
 async def test_findings_of_the_checks_are_shown_and_may_fail_the_build(bed: Bed) -> None:
     await bed.build("FROM busybox\nCMD echo hi")
-    found = [each.short for each in bed.journal.news if isinstance(each, WarningNews)]
+    found = [each.short for each in bed.journal.events if isinstance(each, VertexWarning)]
 
     with pytest.raises(DockerfileError, match="lint violation found for rules: JSONArgs"):
         await bed.build("# check=error=true\nFROM busybox\nCMD echo hi")

@@ -12,7 +12,7 @@ import pytest
 import pytest_asyncio
 
 from engine.builder.attestations.core.options import ProvenanceOptions
-from engine.builder.attestations.core.provenance import provenance
+from engine.builder.attestations.core.provenance import build_provenance
 from engine.builder.build import build, release
 from engine.builder.dockerfile.errors import DockerfileError
 from tests.integration.node.build_harness import Bed, build_bed
@@ -110,8 +110,8 @@ async def test_provenance_has_the_digests_of_what_came(
     release(bed.env, built)
 
     [image] = built.images
-    assert image.recipe is not None
-    told = provenance(image.recipe, image.target, ProvenanceOptions(), 0)
+    assert image.capture is not None
+    told = build_provenance(image.capture, image.target, ProvenanceOptions(), 0)
 
     content = {"sha256": hashlib.sha256(CONTENT).hexdigest()}
     repository = {"uri": address, "digest": {"sha1": commit}}

@@ -14,7 +14,7 @@ from engine.builder.build import build, release
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.cache.prune import prune
 from engine.builder.exporters.export import export
-from engine.builder.progress.events import StepNews
+from engine.builder.progress.events import Vertex
 from engine.builder.requests import CacheEntry, Export
 from engine.images.push import push
 from engine.images.remove import remove
@@ -76,13 +76,13 @@ async def forget(bed: Bed, name: str) -> None:
 
 def steps(bed: Bed) -> dict[str, bool]:
     """Return the steps of the last build, and whether each was cached."""
-    ended = [each for each in bed.journal.news if isinstance(each, StepNews) and each.completed_ns]
+    ended = [each for each in bed.journal.events if isinstance(each, Vertex) and each.completed_ns]
     return {each.name: each.is_cached for each in ended if each.name.startswith("[")}
 
 
 def errors(bed: Bed) -> list[str]:
     """Return what clients saw fail."""
-    return [each.error for each in bed.journal.news if isinstance(each, StepNews) and each.error]
+    return [each.error for each in bed.journal.events if isinstance(each, Vertex) and each.error]
 
 
 async def test_cache_of_all_stages_comes_back_from_the_registry(

@@ -14,7 +14,7 @@ import pytest_asyncio
 
 from api.errors import SkepError
 from engine.builder.dockerfile.errors import DockerfileError, StepFailed
-from engine.builder.dockerfile.instructions import Lines
+from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.plan.options import StepLimits
 from engine.builder.plan.steps import (
     CopyFiles,
@@ -24,7 +24,7 @@ from engine.builder.plan.steps import (
     RunCommand,
     StepFiles,
 )
-from engine.builder.progress.events import CANCELED, StepNews
+from engine.builder.progress.events import CANCELED, Vertex
 from engine.builder.solver.solve import solve
 from engine.settings import RuntimeBinary
 from process.tasks import cancel
@@ -104,7 +104,7 @@ async def test_a_failing_command_says_where_and_why(bed: Bed) -> None:
         'process "/bin/sh -c echo here >&2; exit 3" did not complete successfully: exit code: 3'
         == caught.value.message
     )
-    assert (3, (Lines(2, 2),)) == (caught.value.exit_code, caught.value.lines)
+    assert (3, (LineRange(2, 2),)) == (caught.value.exit_code, caught.value.lines)
     assert "here\n" == bed.output()
 
 
@@ -124,7 +124,7 @@ async def test_a_cancelled_build_kills_its_command_at_once(bed: Bed) -> None:
     with pytest.raises(asyncio.CancelledError):
         await building
 
-    last = [each for each in bed.journal.news if isinstance(each, StepNews)][-1]
+    last = [each for each in bed.journal.events if isinstance(each, Vertex)][-1]
     assert CANCELED == last.error
 
 

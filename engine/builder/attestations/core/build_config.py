@@ -9,12 +9,14 @@ import base64
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from engine.builder.attestations.core.capture import Recipe, steps_for
+from api.url_credentials import redact_credentials
+from engine.builder.attestations.core.capture import ProvenanceCapture, steps_for
 from engine.builder.cache.core.keys import reads_of
-from engine.builder.plan.git_url import without_password
 from engine.builder.plan.steps import (
     Action,
     BaseImage,
+    BuildStep,
+    BuildTarget,
     CopyFiles,
     GitFiles,
     InlineFiles,
@@ -24,9 +26,7 @@ from engine.builder.plan.steps import (
     RemoteFile,
     RunCommand,
     Source,
-    Step,
     StepFiles,
-    Target,
     UseImage,
 )
 
@@ -39,14 +39,14 @@ Json = dict[str, Any]
 class StepList:
     """Steps by number; other sources are steps of the list, too, before those that read them."""
 
-    def __init__(self, recipe: Recipe, target: Target) -> None:
-        self._images = {image.chain_ids: image for image in recipe.images.values()}
+    def __init__(self, capture: ProvenanceCapture, target: BuildTarget) -> None:
+        self._images = {image.chain_ids: image for image in capture.images.values()}
         self._numbers: dict[Source, int] = {}
         self._steps: list[Json] = []
-        self._source = recipe.dockerfile
+        self._source = capture.dockerfile
         self.names: dict[str, str] = {}
         self._locations: Json = {}
-        for step in steps_for(recipe.steps, [target.tree]):
+        for step in steps_for(capture.steps, [target.rootfs_step]):
             self._add(step)
 
     def definition(self) -> Json:
@@ -62,7 +62,7 @@ class StepList:
         }
         return {"locations": self._locations, "infos": [info]}
 
-    def _add(self, step: Step) -> None:
+    def _add(self, step: BuildStep) -> None:
         read = [self._number(part.source) for part in reads_of(step.action)]
         below = [self._numbers[StepFiles(step.base)]] if step.base else []
         # Each input once, the step's own tree first.
@@ -97,9 +97,11 @@ def _reading(source: Source) -> Json:
             return {"source": {"identifier": f"local://{name}"}}
         case RemoteFile(url=url, checksum=checksum):
             attributes = {"attrs": {"http.checksum": checksum}} if checksum else {}
-            return {"source": {"identifier": without_password(url), **attributes}}
+            return {"source": {"identifier": redact_credentials(url), **attributes}}
         case GitFiles(url=url):
-            return {"source": {"identifier": f"git://{without_password(url).partition('://')[2]}"}}
+            return {
+                "source": {"identifier": f"git://{redact_credentials(url).partition('://')[2]}"}
+            }
         case InlineFiles(files=files, mode=mode):
             made = [
                 {"path": f"/{name}", "mode": mode, "data": base64.b64encode(content).decode()}

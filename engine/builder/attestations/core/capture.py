@@ -7,12 +7,12 @@ from dataclasses import dataclass, field
 
 from engine.builder.cache.core.keys import reads_of
 from engine.builder.dockerfile.instructions import Dockerfile
-from engine.builder.plan.steps import BaseImage, ImageWanted, Step, StepFiles, Target
+from engine.builder.plan.steps import BaseImage, BuildStep, BuildTarget, ImageRequest, StepFiles
 from engine.core.images.manifest import Platform
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Recipe:
+class ProvenanceCapture:
     """A build as it was asked for and planned. Nothing is copied or computed for it.
 
     `attributes` are the frontend's, as the client sent them. `context` is the address of a remote
@@ -28,16 +28,16 @@ class Recipe:
     context: str = ""
     is_local_file: bool = True
     dockerfile: Dockerfile
-    steps: Sequence[Step]
-    images: Mapping[ImageWanted, BaseImage]
+    steps: Sequence[BuildStep]
+    images: Mapping[ImageRequest, BaseImage]
     digests: Mapping[str, str] = field(default_factory=dict)
-    inputs: Mapping[str, tuple[Recipe, Target]] = field(default_factory=dict)
+    inputs: Mapping[str, tuple[ProvenanceCapture, BuildTarget]] = field(default_factory=dict)
     machine: Platform
     network: str = ""
     begun_ns: int = 0
 
 
-def steps_for(steps: Sequence[Step], ends: Iterable[str | None]) -> list[Step]:
+def steps_for(steps: Sequence[BuildStep], ends: Iterable[str | None]) -> list[BuildStep]:
     """Return the steps that some results need, in the plan's order."""
     needed = {each for each in ends if each}
     found = []

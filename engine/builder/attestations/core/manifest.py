@@ -24,7 +24,7 @@ from engine.core.images.manifest import (
 )
 from engine.core.images.push_plan import encode_manifest
 
-STATEMENT = "application/vnd.in-toto+json"
+IN_TOTO_MEDIA_TYPE = "application/vnd.in-toto+json"
 PREDICATE_TYPE = "in-toto.io/predicate-type"
 _UNKNOWN = "unknown"
 
@@ -35,7 +35,7 @@ def attestation_manifest(
     """Return the manifest, and the blobs that it lists: a configuration first, then statements."""
     documents = [statement(each, subjects) for each in attestations]
     layers = [
-        _describe(STATEMENT, document, {PREDICATE_TYPE: each.predicate_type})
+        _describe(IN_TOTO_MEDIA_TYPE, document, {PREDICATE_TYPE: each.predicate_type})
         for each, document in zip(attestations, documents, strict=True)
     ]
     config: dict[str, Any] = {
@@ -66,7 +66,7 @@ def in_oci_form(manifest: Manifest) -> Manifest:
     )
 
 
-def annotated_manifest(document: bytes, annotations: Mapping[str, str]) -> bytes:
+def annotate_manifest(document: bytes, annotations: Mapping[str, str]) -> bytes:
     """Return an image's manifest with annotations, in OCI's form: Docker's form has none."""
     manifest = read_manifest(document)
     assert isinstance(manifest, Manifest)

@@ -6,21 +6,21 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from engine.builder.attestations.core.capture import Recipe, steps_for
+from api.url_credentials import redact_credentials
+from engine.builder.attestations.core.capture import ProvenanceCapture, steps_for
 from engine.builder.attestations.core.purl import image_purl
 from engine.builder.cache.core.keys import reads_of
-from engine.builder.plan.git_url import without_password
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import (
     BaseImage,
+    BuildStep,
+    BuildTarget,
     GitFiles,
-    ImageWanted,
+    ImageRequest,
     LocalFiles,
     RemoteFile,
     RunCommand,
     Source,
-    Step,
-    Target,
     UseImage,
 )
 from engine.core.images.platform import parse_platform
@@ -61,58 +61,58 @@ def digest_set(digest: str) -> dict[str, str]:
     return {algorithm: value} if value else {}
 
 
-def made_from(recipe: Recipe, target: Target) -> MadeFrom:
+def made_from(capture: ProvenanceCapture, target: BuildTarget) -> MadeFrom:
     """Return what an image and the lists of its packages were made from."""
     found = MadeFrom()
-    _gather(found, recipe, target)
+    _gather(found, capture, target)
     return found
 
 
-def _gather(found: MadeFrom, recipe: Recipe, target: Target) -> None:
-    if recipe.is_local_file:
+def _gather(found: MadeFrom, capture: ProvenanceCapture, target: BuildTarget) -> None:
+    if capture.is_local_file:
         found.locals[_DOCKERFILE] = None
-    if recipe.context:
-        address = without_password(recipe.context)
-        found.materials[address] = recipe.digests.get(recipe.context, "")
-    steps = steps_for(recipe.steps, [target.tree, target.scan])
-    for wanted, image in _images(recipe, target, steps):
+    if capture.context:
+        address = redact_credentials(capture.context)
+        found.materials[address] = capture.digests.get(capture.context, "")
+    steps = steps_for(capture.steps, [target.rootfs_step, target.sbom_step])
+    for wanted, image in _images(capture, target, steps):
         if wanted.reference.startswith(_INPUT):
-            _gather(found, *recipe.inputs[wanted.reference.removeprefix(_INPUT)])
+            _gather(found, *capture.inputs[wanted.reference.removeprefix(_INPUT)])
         else:
-            found.materials[_address(recipe, wanted)] = image.digest
+            found.materials[_address(capture, wanted)] = image.digest
     for step in steps:
         for part in reads_of(step.action):
-            _add_source(found, recipe, part.source)
+            _add_source(found, capture, part.source)
         if isinstance(step.action, RunCommand):
-            _add_command(found, recipe, step.action)
+            _add_command(found, capture, step.action)
 
 
 def _images(
-    recipe: Recipe, target: Target, steps: list[Step]
-) -> Iterator[tuple[ImageWanted, BaseImage]]:
+    capture: ProvenanceCapture, target: BuildTarget, steps: list[BuildStep]
+) -> Iterator[tuple[ImageRequest, BaseImage]]:
     """Yield the images that steps stand on; one without files is known by its digest alone."""
     used = {step.action.chain_ids for step in steps if isinstance(step.action, UseImage)}
-    for wanted, image in recipe.images.items():
+    for wanted, image in capture.images.items():
         if image.chain_ids in used or image.digest == target.base_digest:
             yield wanted, image
 
 
-def _address(recipe: Recipe, wanted: ImageWanted) -> str:
+def _address(capture: ProvenanceCapture, wanted: ImageRequest) -> str:
     if wanted.reference.startswith(_LAYOUT):
         return f"pkg:oci/{wanted.reference.removeprefix(_LAYOUT)}"
-    return image_purl(wanted.reference, parse_platform(wanted.platform, recipe.machine))
+    return image_purl(wanted.reference, parse_platform(wanted.platform, capture.machine))
 
 
-def _add_source(found: MadeFrom, recipe: Recipe, source: Source) -> None:
+def _add_source(found: MadeFrom, capture: ProvenanceCapture, source: Source) -> None:
     match source:
         case RemoteFile(url=url) | GitFiles(url=url):
-            found.materials[without_password(url)] = recipe.digests.get(url, "")
-        case LocalFiles(name=name) if name != CONTEXT or not recipe.context:
+            found.materials[redact_credentials(url)] = capture.digests.get(url, "")
+        case LocalFiles(name=name) if name != CONTEXT or not capture.context:
             found.locals[name] = None
 
 
-def _add_command(found: MadeFrom, recipe: Recipe, command: RunCommand) -> None:
-    found.uses_network |= (command.network or recipe.network) != "none"
+def _add_command(found: MadeFrom, capture: ProvenanceCapture, command: RunCommand) -> None:
+    found.uses_network |= (command.network or capture.network) != "none"
     for mount in command.mounts:
         if mount.kind == "secret":
             found.secrets[mount.id] = found.secrets.get(mount.id, True) and not mount.is_required

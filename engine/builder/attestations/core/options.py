@@ -36,18 +36,18 @@ class ProvenanceOptions:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Attestations:
-    """What a client wants attested; `generator` is the image that lists packages, "" for no list.
+class AttestationOptions:
+    """The attestations that a client requests.
 
-    `unknown` are names of options that mean nothing here.
+    `sbom_generator` is the scanner image, "" for no SBOM. `unknown` lists unrecognized options.
     """
 
     provenance: ProvenanceOptions | None = None
-    generator: str = ""
+    sbom_generator: str = ""
     unknown: tuple[str, ...] = ()
 
 
-def read_attestations(attributes: Mapping[str, str]) -> Attestations:
+def parse_attestations(attributes: Mapping[str, str]) -> AttestationOptions:
     """Return what a frontend's attributes ask for. Errors: InvalidArgument (a value)."""
     provenance, generator, unknown = None, "", []
     for name, text in _asked(attributes).items():
@@ -63,7 +63,9 @@ def read_attestations(attributes: Mapping[str, str]) -> Attestations:
                 unknown.append(name)
                 continue
         unknown += [f"{name}:{each}" for each in options if each not in known | _COMMON]
-    return Attestations(provenance=provenance, generator=generator, unknown=tuple(unknown))
+    return AttestationOptions(
+        provenance=provenance, sbom_generator=generator, unknown=tuple(unknown)
+    )
 
 
 def _asked(attributes: Mapping[str, str]) -> dict[str, str]:

@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from api.url_credentials import redact_credentials
 from engine.builder.attestations.core.build_config import StepList
-from engine.builder.attestations.core.capture import Recipe
+from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.attestations.core.materials import MadeFrom, digest_set, made_from
 from engine.builder.attestations.core.options import ProvenanceOptions
-from engine.builder.plan.git_url import without_password
-from engine.builder.plan.steps import Target
+from engine.builder.plan.steps import BuildTarget
 from engine.core.images.manifest import Descriptor
 from engine.core.images.platform import normalized, write_platform
 from engine.core.timestamps import format_utc
@@ -42,9 +42,9 @@ def predicate_type(options: ProvenanceOptions) -> str:
     return f"https://slsa.dev/provenance/{options.version}"
 
 
-def provenance(
-    recipe: Recipe,
-    target: Target,
+def build_provenance(
+    capture: ProvenanceCapture,
+    target: BuildTarget,
     options: ProvenanceOptions,
     finished_ns: int,
     layers: Sequence[Descriptor] = (),
@@ -53,7 +53,7 @@ def provenance(
 
     Without `is_full` no build argument, label or name of a secret is in it.
     """
-    facts = _facts(recipe, target, options, finished_ns, layers)
+    facts = _facts(capture, target, options, finished_ns, layers)
     return _as_v1(facts) if options.version == "v1" else _as_v02(facts)
 
 
@@ -81,41 +81,41 @@ class _Facts:
 
 
 def _facts(
-    recipe: Recipe,
-    target: Target,
+    capture: ProvenanceCapture,
+    target: BuildTarget,
     options: ProvenanceOptions,
     finished_ns: int,
     layers: Sequence[Descriptor],
 ) -> _Facts:
-    found = made_from(recipe, target)
-    arguments = _arguments(recipe)
+    found = made_from(capture, target)
+    arguments = _arguments(capture)
     public = {
         name: value for name, value in arguments.items() if not name.startswith(_PRIVATE_PREFIXES)
     }
     shown = arguments if options.is_full else public
     vcs = {
-        name.removeprefix(_VCS): without_password(value)
-        for name, value in recipe.attributes.items()
+        name.removeprefix(_VCS): redact_credentials(value)
+        for name, value in capture.attributes.items()
         if name.startswith(_VCS) and value
     }
     metadata: Json = {"vcs": vcs} if vcs else {}
     steps: Json = {}
     if options.is_full:
-        listed = StepList(recipe, target)
+        listed = StepList(capture, target)
         steps = listed.definition()
         metadata["source"] = listed.source()
         if by_step := _layers(listed, target, layers):
             metadata["layers"] = by_step
     return _Facts(
         builder_id=options.builder_id,
-        config=_config(recipe),
-        request=_request(recipe, shown, found, is_full=options.is_full),
+        config=_config(capture),
+        request=_request(capture, shown, found, is_full=options.is_full),
         steps=steps,
-        platform=write_platform(normalized(recipe.machine)),
+        platform=write_platform(normalized(capture.machine)),
         made_from=found,
         metadata=metadata,
-        ref=recipe.ref,
-        started=f"{format_utc(recipe.begun_ns)}Z",
+        ref=capture.ref,
+        started=f"{format_utc(capture.begun_ns)}Z",
         finished=f"{format_utc(finished_ns)}Z",
         has_all_parameters=shown == arguments,
         is_reproducible=options.is_reproducible,
@@ -178,26 +178,28 @@ def _as_v1(facts: _Facts) -> Json:
     }
 
 
-def _config(recipe: Recipe) -> Json:
-    found: Json = {"path": recipe.dockerfile.filename}
-    if recipe.context:
-        found["uri"] = without_password(recipe.context)
-        if digest := recipe.digests.get(recipe.context):
+def _config(capture: ProvenanceCapture) -> Json:
+    found: Json = {"path": capture.dockerfile.filename}
+    if capture.context:
+        found["uri"] = redact_credentials(capture.context)
+        if digest := capture.digests.get(capture.context):
             found["digest"] = digest_set(digest)
     return found
 
 
-def _arguments(recipe: Recipe) -> dict[str, str]:
+def _arguments(capture: ProvenanceCapture) -> dict[str, str]:
     """Return what the client chose."""
     return {
-        name: without_password(value)
-        for name, value in sorted(recipe.attributes.items())
+        name: redact_credentials(value)
+        for name, value in sorted(capture.attributes.items())
         if name not in _LEFT_OUT and not name.startswith(_LEFT_OUT_PREFIXES)
     }
 
 
-def _request(recipe: Recipe, arguments: dict[str, str], found: MadeFrom, *, is_full: bool) -> Json:
-    request: Json = {"frontend": recipe.frontend, "args": arguments}
+def _request(
+    capture: ProvenanceCapture, arguments: dict[str, str], found: MadeFrom, *, is_full: bool
+) -> Json:
+    request: Json = {"frontend": capture.frontend, "args": arguments}
     if is_full:
         for name, asked in (("secrets", found.secrets), ("ssh", found.agents)):
             if asked:
@@ -205,7 +207,7 @@ def _request(recipe: Recipe, arguments: dict[str, str], found: MadeFrom, *, is_f
     return {**request, "locals": [{"name": name} for name in found.locals]}
 
 
-def _layers(listed: StepList, target: Target, layers: Sequence[Descriptor]) -> Json:
+def _layers(listed: StepList, target: BuildTarget, layers: Sequence[Descriptor]) -> Json:
     """Return for each step that made a layer all layers of its tree; the base's come first."""
     first = len(layers) - len(target.layers)
     if not layers or first < 0:

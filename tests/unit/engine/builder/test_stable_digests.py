@@ -82,7 +82,9 @@ def test_content_hash_is_stable(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to("a.txt")
     root = os.open(tmp_path, os.O_RDONLY)
     try:
-        digest = jobs.digest(root, "", ["/", "*.txt"], ["**/*.log"], False, False)
+        digest = jobs.digest(
+            root, "", ["/", "*.txt"], ["**/*.log"], keeps_parents=False, with_owners=False
+        )
     finally:
         os.close(root)
 

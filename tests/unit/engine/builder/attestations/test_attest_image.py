@@ -13,8 +13,8 @@ from api.errors import Internal
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
 from engine.builder.attestations.attest_image import Attester
-from engine.builder.attestations.core.capture import Recipe
-from engine.builder.attestations.core.options import Attestations, ProvenanceOptions
+from engine.builder.attestations.core.capture import ProvenanceCapture
+from engine.builder.attestations.core.options import AttestationOptions, ProvenanceOptions
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.requests import Built, BuiltImage
 from engine.core.images.manifest import DOCKER_MANIFEST, OCI_INDEX
@@ -28,7 +28,7 @@ NAME = parse_normalized("host:5000/a:1")
 BLOB = "sha256:" + "1" * 64, 1
 IMAGE = encode_manifest(make_manifest(BLOB, [BLOB], ["gzip"], is_oci=False))
 BY_ITSELF, ASKED = (
-    Attestations(provenance=ProvenanceOptions(is_inline_only=each)) for each in (True, False)
+    AttestationOptions(provenance=ProvenanceOptions(is_inline_only=each)) for each in (True, False)
 )
 
 
@@ -51,15 +51,15 @@ class Shelf:
         self.manifests[str(reference)] = document
 
 
-async def pushed(shelf: Shelf, attestations: Attestations) -> tuple[bytes, str]:
+async def pushed(shelf: Shelf, attestations: AttestationOptions) -> tuple[bytes, str]:
     """Push the attestations of an image; return what its tag is to name."""
     file = parse_dockerfile(b"FROM alpine\n")
     plan, images = planned_on("FROM alpine\n")
-    recipe = Recipe(
+    capture = ProvenanceCapture(
         ref="r", frontend="dockerfile.v0", attributes={}, dockerfile=file, steps=plan.steps,
         images=images, machine=MACHINE,
     )  # fmt: skip
-    image = BuiltImage(target=plan.targets[0], tree=(), recipe=recipe)
+    image = BuiltImage(target=plan.targets[0], tree=(), capture=capture)
     built = Built(dockerfile=file, images=(image,), attestations=attestations)
     env = SimpleNamespace(
         containers=SimpleNamespace(images=SimpleNamespace(registry=shelf), clock=FakeClock())

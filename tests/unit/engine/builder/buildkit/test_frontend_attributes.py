@@ -30,8 +30,8 @@ def test_plain_build() -> None:
 def test_attestations_are_for_builds_not_for_questions() -> None:
     asked = {"attest:sbom": "generator=mine", "attest:provenance": "mode=max"}
 
-    assert "mine" == read(asked).request.options.generator
-    assert "" == read({**asked, "requestid": "frontend.lint"}).request.options.generator
+    assert "mine" == read(asked).request.options.sbom_generator
+    assert "" == read({**asked, "requestid": "frontend.lint"}).request.options.sbom_generator
 
 
 def test_all_options_arrive() -> None:
@@ -58,7 +58,7 @@ def test_all_options_arrive() -> None:
 
     assert asked.request.options == BuildOptions(
         target="app",
-        arguments={"V": "a=b", "BUILDKIT_SANDBOX_HOSTNAME": "box"},
+        build_args={"V": "a=b", "BUILDKIT_SANDBOX_HOSTNAME": "box"},
         labels={"com.x": "y"},
         platforms=(MACHINE, ARM),
         no_cache=(),

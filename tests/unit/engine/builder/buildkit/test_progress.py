@@ -6,8 +6,8 @@ from api.errors import NotFound
 from engine.builder.buildkit.errors import to_status
 from engine.builder.buildkit.progress import to_responses
 from engine.builder.dockerfile.errors import StepFailed
-from engine.builder.dockerfile.instructions import Lines
-from engine.builder.progress.events import LogNews, StatusNews, StepNews, WarningNews
+from engine.builder.dockerfile.instructions import LineRange
+from engine.builder.progress.events import Vertex, VertexLog, VertexStatus, VertexWarning
 from protos.buildkit.errors_pb2 import Source
 
 
@@ -15,10 +15,12 @@ def test_each_kind_of_news_has_its_place() -> None:
     second = 10**9
     (response,) = to_responses(
         [
-            StepNews(id="s", name="RUN x", inputs=("b",), started_ns=second + 5, error="bad"),
-            StatusNews(id="transferring", step="s", current=3, total=9, at_ns=second),
-            LogNews(step="s", stream=2, data=b"out", at_ns=second),
-            WarningNews(step="s", short="Rule", detail=("why",), source=b"FROM x", lines=((1, 2),)),
+            Vertex(id="s", name="RUN x", inputs=("b",), started_ns=second + 5, error="bad"),
+            VertexStatus(id="transferring", step="s", current=3, total=9, at_ns=second),
+            VertexLog(step="s", stream=2, data=b"out", at_ns=second),
+            VertexWarning(
+                step="s", short="Rule", detail=("why",), source=b"FROM x", lines=((1, 2),)
+            ),
         ]
     )
 
@@ -34,7 +36,7 @@ def test_each_kind_of_news_has_its_place() -> None:
 
 def test_long_logs_are_spread_over_messages() -> None:
     """Old clients refuse messages above 4 MB."""
-    piece = LogNews(step="s", stream=1, data=bytes(600 << 10), at_ns=1)
+    piece = VertexLog(step="s", stream=1, data=bytes(600 << 10), at_ns=1)
 
     sizes = [response.ByteSize() for response in to_responses([piece] * 5)]
 
@@ -43,7 +45,9 @@ def test_long_logs_are_spread_over_messages() -> None:
 
 
 def test_error_of_a_step_brings_its_lines() -> None:
-    status = to_status(StepFailed("exit code: 1", 1, "Dockerfile", b"FROM x\nRUN y", [Lines(2, 2)]))
+    status = to_status(
+        StepFailed("exit code: 1", 1, "Dockerfile", b"FROM x\nRUN y", [LineRange(2, 2)])
+    )
 
     (detail,) = status.details
     found = Source.FromString(detail.value)

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from engine.builder.classic.output import ClassicOutput
 from engine.builder.dockerfile.parse import parse_dockerfile
-from engine.builder.progress.events import LogNews, News, StepNews
+from engine.builder.progress.events import ProgressEvent, Vertex, VertexLog
 
 FILE = b"""FROM a AS one
 RUN x
@@ -20,24 +20,24 @@ CMD ["z"]
 """
 
 
-def step(name: str, line: int) -> StepNews:
+def step(name: str, line: int) -> Vertex:
     """Return a step that has not begun."""
-    return StepNews(id=name, name=name, lines=(line, line))
+    return Vertex(id=name, name=name, lines=(line, line))
 
 
-def begun(found: StepNews) -> StepNews:
+def begun(found: Vertex) -> Vertex:
     return replace(found, started_ns=1)
 
 
-def ended(found: StepNews, *, is_cached: bool = False) -> StepNews:
+def ended(found: Vertex, *, is_cached: bool = False) -> Vertex:
     return replace(found, started_ns=1, completed_ns=2, is_cached=is_cached)
 
 
-def log(found: StepNews, data: bytes) -> LogNews:
-    return LogNews(step=found.id, stream=1, data=data, at_ns=1)
+def log(found: Vertex, data: bytes) -> VertexLog:
+    return VertexLog(step=found.id, stream=1, data=data, at_ns=1)
 
 
-def shown(output: ClassicOutput, *news: News) -> str:
+def shown(output: ClassicOutput, *news: ProgressEvent) -> str:
     return "".join(output.take(news))
 
 
@@ -94,7 +94,7 @@ def test_without_the_file_steps_tell_their_texts() -> None:
 
 def test_news_of_what_is_in_no_file_are_passed_over() -> None:
     output = ClassicOutput(parse_dockerfile(FILE))
-    internal = StepNews(id="i", name="[internal] load build context", started_ns=1)
+    internal = Vertex(id="i", name="[internal] load build context", started_ns=1)
 
     assert "" == shown(output, internal, log(internal, b"x"))
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from engine.builder.dockerfile.dockerignore import read_ignore
+from engine.builder.dockerfile.dockerignore import parse_dockerignore
 
 
 def test_lines_are_cleaned_and_comments_dropped() -> None:
     content = b"\xef\xbb\xbf# all\n\n  /a/./b/ \r\n #c\n! /x//y\n!\nd/../e\n/\n..\n"
 
-    assert ("a/b", "#c", "!x/y", "!", "e", "/", "..") == read_ignore(content)
+    assert ("a/b", "#c", "!x/y", "!", "e", "/", "..") == parse_dockerignore(content)

@@ -11,13 +11,13 @@ from hypothesis import strategies as st
 
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import (
-    Command,
+    CommandSpec,
     Copy,
     Heredoc,
     Instruction,
-    Lines,
+    KeyValueInstruction,
+    LineRange,
     OnBuild,
-    Pairs,
     Run,
     Stage,
 )
@@ -93,8 +93,8 @@ def test_every_instruction_is_read() -> None:
 def test_lines_of_an_instruction_include_continuations_and_here_documents() -> None:
     first, second = parse_dockerfile(EVERYTHING.encode()).stages
 
-    assert Lines(12, 16) == first.instructions[4].lines
-    assert Lines(21, 25) == second.instructions[0].lines
+    assert LineRange(12, 16) == first.instructions[4].lines
+    assert LineRange(21, 25) == second.instructions[0].lines
 
 
 @pytest.mark.parametrize(
@@ -109,10 +109,10 @@ def test_lines_of_an_instruction_include_continuations_and_here_documents() -> N
         ('VOLUME ["/a b", "/c"]', "words", ("/a b", "/c")),
         ("VOLUME /d /e", "words", ("/d", "/e")),
         ('SHELL ["/bin/bash", "-c"]', "words", ("/bin/bash", "-c")),
-        ("CMD x --y", "command", Command(shell_text="x --y")),
-        ('CMD ["x", "\\u0041"] # said twice', "command", Command(("x", "A"))),
-        ('CMD ["x"', "command", Command(shell_text='["x"')),
-        ("CMD []", "command", Command(())),
+        ("CMD x --y", "command", CommandSpec(shell_text="x --y")),
+        ('CMD ["x", "\\u0041"] # said twice', "command", CommandSpec(("x", "A"))),
+        ('CMD ["x"', "command", CommandSpec(shell_text='["x"')),
+        ("CMD []", "command", CommandSpec(())),
         ("entrypoint x", "text", "entrypoint x"),
         ("entrypoint x", "name", "ENTRYPOINT"),
         ("HEALTHCHECK --retries=3 CMD x", "arguments", "--retries=3 CMD x"),
@@ -120,8 +120,8 @@ def test_lines_of_an_instruction_include_continuations_and_here_documents() -> N
         ("RUN --network=default x", "network", ""),
         ("RUN --security=insecure --device=a --device=b x", "devices", ("a", "b")),
         ("RUN --mount='type=bind,source=a b' -- --x", "mounts", ("type=bind,source=a b",)),
-        ("RUN --mount=a -- --x", "command", Command(shell_text="--x")),
-        ("RUN echo \\\\", "command", Command(shell_text="echo \\\\")),
+        ("RUN --mount=a -- --x", "command", CommandSpec(shell_text="--x")),
+        ("RUN echo \\\\", "command", CommandSpec(shell_text="echo \\\\")),
         ("COPY a\tb   /c", "sources", ("a", "b")),
         ("COPY --link=false a /c", "link", False),
         ('COPY ["a b", "/c d"]', "destination", "/c d"),
@@ -144,7 +144,7 @@ def test_backtick_continues_and_escapes_where_the_file_says_so() -> None:
 
     env, workdir, _ = parse_dockerfile(file.encode()).stages[0].instructions
 
-    assert isinstance(env, Pairs)
+    assert isinstance(env, KeyValueInstruction)
     assert (("A", "b` c"), ("B", '"`""')) == env.pairs
     assert "WORKDIR c:\\" == workdir.text
 
@@ -208,18 +208,18 @@ def test_trigger_carries_its_here_documents() -> None:
     found = only("ONBUILD RUN <<A <<B cat\na\nA\nb\nB")
 
     assert isinstance(found, OnBuild)
-    trigger = parse_trigger(found.trigger, Lines(7, 7))
+    trigger = parse_trigger(found.trigger, LineRange(7, 7))
     assert isinstance(trigger, Run)
     assert (Heredoc("A", "a\n"), Heredoc("B", "b\n")) == trigger.heredocs
-    assert Lines(7, 7) == trigger.lines
+    assert LineRange(7, 7) == trigger.lines
 
 
 @pytest.mark.parametrize("trigger", ["FROM a", "ONBUILD RUN x", "", "RUN a\nRUN b", "RUNN x"])
 def test_trigger_that_no_dockerfile_can_leave_is_refused(trigger: str) -> None:
     with pytest.raises(DockerfileError) as caught:
-        parse_trigger(trigger, Lines(3, 3))
+        parse_trigger(trigger, LineRange(3, 3))
 
-    assert (Lines(3, 3),) == caught.value.lines
+    assert (LineRange(3, 3),) == caught.value.lines
 
 
 RESET = 'invalid FROM --reset value: "{}" (did you mean {}?)'
@@ -297,7 +297,7 @@ def test_errors_say_what_is_wrong_and_where(
 
     error = caught.value
     assert f"dockerfile parse error on line {lines[0]}: {message}" == error.message
-    assert (Lines(*lines),) == error.lines
+    assert (LineRange(*lines),) == error.lines
     assert ("Dockerfile.dev", text.encode()) == (error.filename, error.source)
 
 

@@ -11,24 +11,24 @@ import msgspec
 import pytest
 
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.instructions import Lines
+from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.dockerfile.parse import parse_dockerfile
-from engine.builder.linter.lint import check_dockerfile, open_findings
+from engine.builder.linter.lint import check_dockerfile, create_linter
 from engine.builder.linter.plan_checks import (
     check_base,
     check_source,
     check_variables,
     check_workdir,
 )
-from engine.builder.linter.warnings import Findings, to_news, to_report
+from engine.builder.linter.warnings import Linter, to_report, to_vertex_warning
 
 
 def check(text: str, setting: str | None = None, built: list[int] | None = None) -> list[str]:
-    """Return the short texts of all findings."""
+    """Return the short texts of all linter."""
     dockerfile = parse_dockerfile(text.encode())
-    findings = open_findings(dockerfile, setting)
-    check_dockerfile(dockerfile, findings, built)
-    return [finding.short for finding in findings.found]
+    linter = create_linter(dockerfile, setting)
+    check_dockerfile(dockerfile, linter, built)
+    return [finding.short for finding in linter.warnings]
 
 
 SIGNALS = "to prevent unintended behavior related to OS signals"
@@ -186,12 +186,12 @@ def test_instructions_of_stages_that_are_not_built_are_not_checked() -> None:
 
 def test_findings_fail_the_build_where_the_file_asks_for_it() -> None:
     dockerfile = parse_dockerfile(b"# check=error=true\nFROM a\nCMD x\nENV a b")
-    findings = open_findings(dockerfile)
-    findings.refuse(dockerfile)
-    check_dockerfile(dockerfile, findings)
+    linter = create_linter(dockerfile)
+    linter.raise_if_error(dockerfile)
+    check_dockerfile(dockerfile, linter)
 
     with pytest.raises(DockerfileError) as caught:
-        findings.refuse(dockerfile)
+        linter.raise_if_error(dockerfile)
 
     rules = "JSONArgsRecommended, LegacyKeyValueFormat"
     assert f"lint violation found for rules: {rules}" == caught.value.message
@@ -206,15 +206,15 @@ def test_malformed_setting_is_refused(setting: str) -> None:
 
 
 def test_plan_adds_what_it_knows() -> None:
-    findings = Findings()
-    at = Lines(2, 3)
+    linter = Linter()
+    at = LineRange(2, 3)
 
-    check_variables(findings, at, {"PAHT", "x"}, ["PATH"])
-    check_workdir(findings, at, "app/")
-    check_workdir(findings, at, "/app")
-    check_source(findings, at, "COPY", "a.log")
-    check_base(findings, at, "a", "linux/amd64", "linux/arm64")
-    check_base(findings, at, "a", "linux/amd64", "linux/amd64")
+    check_variables(linter, at, {"PAHT", "x"}, ["PATH"])
+    check_workdir(linter, at, "app/")
+    check_workdir(linter, at, "/app")
+    check_source(linter, at, "COPY", "a.log")
+    check_base(linter, at, "a", "linux/amd64", "linux/arm64")
+    check_base(linter, at, "a", "linux/amd64", "linux/amd64")
 
     assert [
         "UndefinedVar: Usage of undefined variable '$PAHT' (did you mean $PATH?) (line 2)",
@@ -225,17 +225,17 @@ def test_plan_adds_what_it_knows() -> None:
         "(line 2)",
         'InvalidBaseImagePlatform: Base image a was pulled with platform "linux/arm64", expected '
         '"linux/amd64" for current build (line 2)',
-    ] == [each.short for each in findings.found]
+    ] == [each.short for each in linter.warnings]
 
 
 def test_findings_are_news_and_a_report() -> None:
     """Source: BuildKit's `VertexWarning` and `result.json`."""
     dockerfile = parse_dockerfile(b"FROM a\nENV a b")
-    findings = open_findings(dockerfile)
-    check_dockerfile(dockerfile, findings)
-    (finding,) = findings.found
+    linter = create_linter(dockerfile)
+    check_dockerfile(dockerfile, linter)
+    (finding,) = linter.warnings
 
-    news = to_news(finding, dockerfile, "sha256:1")
+    news = to_vertex_warning(finding, dockerfile, "sha256:1")
     report = msgspec.json.decode(to_report([finding], "Dockerfile", dockerfile.source))
 
     page = "https://docs.docker.com/go/dockerfile/rule/legacy-key-value-format/"

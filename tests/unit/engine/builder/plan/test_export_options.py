@@ -12,14 +12,14 @@ from engine.builder.plan.export_options import (
     check_cache,
     check_exporter,
     manifest_annotations,
-    read_flag,
+    parse_bool_attribute,
 )
 from tests.unit.engine.builder.plan.plans import MACHINE, history, names, planned, target
 
 
 @pytest.mark.parametrize("text", ["", "1", "t", "true", "True", "TRUE"])
 def test_flags_take_go_booleans_and_an_empty_value(text: str) -> None:
-    assert read_flag({"push": text}, "push") is True
+    assert parse_bool_attribute({"push": text}, "push") is True
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_syntax_argument_overrides_the_directive() -> None:
 def test_cache_mount_namespace_separates_caches() -> None:
     text = "FROM a\nRUN --mount=type=cache,target=/c x"
 
-    plan = planned(text, arguments={"BUILDKIT_CACHE_MOUNT_NS": "team"})
+    plan = planned(text, build_args={"BUILDKIT_CACHE_MOUNT_NS": "team"})
 
     assert [mount.id for mount in plan.steps[-1].action.mounts] == ["team//c"]
 

@@ -4,13 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.builder.plan.git_url import (
-    BadGitAddress,
-    GitAddress,
-    choose_commit,
-    parse_git_address,
-    without_password,
-)
+from engine.builder.plan.git_url import GitUrl, InvalidGitUrl, choose_commit, parse_git_url
 
 REPO = "https://host.test/repo.git"
 COMMIT = "a" * 40
@@ -19,22 +13,22 @@ COMMIT = "a" * 40
 @pytest.mark.parametrize(
     ("address", "expected"),
     [
-        (REPO, GitAddress(remote=REPO)),
-        (f"{REPO}#v1", GitAddress(remote=REPO, ref="v1")),
-        (f"{REPO}#a/b:docs/", GitAddress(remote=REPO, ref="a/b", folder="docs")),
-        (f"{REPO}#:../docs", GitAddress(remote=REPO, folder="docs")),
-        (f"{REPO}?branch=b&subdir=d", GitAddress(remote=REPO, ref="refs/heads/b", folder="d")),
-        (f"{REPO}?tag=refs/tags/t", GitAddress(remote=REPO, ref="refs/tags/t")),
-        (f"{REPO}?commit={COMMIT}", GitAddress(remote=REPO, ref=COMMIT, checksum=COMMIT)),
-        (f"{REPO}?ref=v1&submodules=0", GitAddress(remote=REPO, ref="v1", has_submodules=False)),
-        (f"{REPO}?keep-git-dir", GitAddress(remote=REPO, keeps_git_dir=True)),
-        ("git@h.test:b.git#v1:d", GitAddress(remote="git@h.test:b.git", ref="v1", folder="d")),
-        ("ssh://git@host.test:22/b", GitAddress(remote="ssh://git@host.test:22/b")),
-        ("github.com/a/b", GitAddress(remote="https://github.com/a/b")),
+        (REPO, GitUrl(remote=REPO)),
+        (f"{REPO}#v1", GitUrl(remote=REPO, ref="v1")),
+        (f"{REPO}#a/b:docs/", GitUrl(remote=REPO, ref="a/b", folder="docs")),
+        (f"{REPO}#:../docs", GitUrl(remote=REPO, folder="docs")),
+        (f"{REPO}?branch=b&subdir=d", GitUrl(remote=REPO, ref="refs/heads/b", folder="d")),
+        (f"{REPO}?tag=refs/tags/t", GitUrl(remote=REPO, ref="refs/tags/t")),
+        (f"{REPO}?commit={COMMIT}", GitUrl(remote=REPO, ref=COMMIT, checksum=COMMIT)),
+        (f"{REPO}?ref=v1&submodules=0", GitUrl(remote=REPO, ref="v1", has_submodules=False)),
+        (f"{REPO}?keep-git-dir", GitUrl(remote=REPO, keeps_git_dir=True)),
+        ("git@h.test:b.git#v1:d", GitUrl(remote="git@h.test:b.git", ref="v1", folder="d")),
+        ("ssh://git@host.test:22/b", GitUrl(remote="ssh://git@host.test:22/b")),
+        ("github.com/a/b", GitUrl(remote="https://github.com/a/b")),
     ],
 )  # fmt: skip
-def test_address_says_where_and_what(address: str, expected: GitAddress) -> None:
-    assert expected == parse_git_address(address)
+def test_address_says_where_and_what(address: str, expected: GitUrl) -> None:
+    assert expected == parse_git_url(address)
 
 
 @pytest.mark.parametrize(
@@ -55,14 +49,14 @@ def test_address_says_where_and_what(address: str, expected: GitAddress) -> None
     ],
 )
 def test_nonsense_is_refused(address: str, why: str) -> None:
-    with pytest.raises(BadGitAddress, match=why):
-        parse_git_address(address)
+    with pytest.raises(InvalidGitUrl, match=why):
+        parse_git_url(address)
 
 
 def test_instruction_and_address_must_agree() -> None:
-    assert COMMIT == parse_git_address(REPO, checksum=COMMIT).commit
-    with pytest.raises(BadGitAddress, match="checksum conflicts"):
-        parse_git_address(f"{REPO}?checksum={'b' * 40}", checksum=COMMIT)
+    assert COMMIT == parse_git_url(REPO, checksum=COMMIT).commit
+    with pytest.raises(InvalidGitUrl, match="checksum conflicts"):
+        parse_git_url(f"{REPO}?checksum={'b' * 40}", checksum=COMMIT)
 
 
 @pytest.mark.parametrize(
@@ -78,8 +72,3 @@ def test_branch_goes_before_a_tag(ref: str, commit: str) -> None:
         "refs/tags/tag^{}": "4", "refs/pull/1/head": "5", "refs/heads/x/nope": "6",
     }  # fmt: skip
     assert commit == choose_commit(ref, listed)
-
-
-def test_passwords_are_not_shown() -> None:
-    assert "https://xxxxx@h/r.git" == without_password("https://me:secret@h/r.git")
-    assert "git@h:r" == without_password("git@h:r")

@@ -7,7 +7,7 @@ import pytest
 
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.options import BuildOptions
-from engine.builder.plan.outline import list_targets, outline
+from engine.builder.plan.outline import build_outline, list_targets
 from engine.builder.plan.steps import MissingImages
 from tests.unit.engine.builder.plan.plans import MACHINE
 
@@ -45,9 +45,9 @@ def test_targets_are_listed_with_their_comments():
 
 
 def test_outline_lists_what_a_target_takes():
-    options = BuildOptions(arguments={"U": "arm64"})
+    options = BuildOptions(build_args={"U": "arm64"})
 
-    answer = outline(parse_dockerfile(FILE), options, {}, MACHINE)
+    answer = build_outline(parse_dockerfile(FILE), options, {}, MACHINE)
 
     assert not isinstance(answer, MissingImages)
     assert answer.text.splitlines() == [
@@ -73,15 +73,15 @@ def test_outline_lists_what_a_target_takes():
 
 
 def test_outline_needs_the_images_of_the_target():
-    answer = outline(parse_dockerfile(b"FROM base\n"), BuildOptions(), {}, MACHINE)
+    answer = build_outline(parse_dockerfile(b"FROM base\n"), BuildOptions(), {}, MACHINE)
 
     assert isinstance(answer, MissingImages)
-    assert [each.reference for each in answer.wanted] == ["docker.io/library/base:latest"]
+    assert [each.reference for each in answer.requests] == ["docker.io/library/base:latest"]
 
 
 @pytest.mark.parametrize("text", [b"FROM scratch\n", b"ARG X=$Y\nFROM scratch\n"])
 def test_a_file_without_parameters_has_an_empty_outline(text: bytes):
-    answer = outline(parse_dockerfile(text), BuildOptions(), {}, MACHINE)
+    answer = build_outline(parse_dockerfile(text), BuildOptions(), {}, MACHINE)
 
     assert not isinstance(answer, MissingImages)
     assert answer.text == ""

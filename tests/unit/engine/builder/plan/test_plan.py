@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.instructions import Lines
+from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.plan.steps import CopyFiles, MakeDirectory, RunCommand, UseImage
 from engine.core.images.manifest import Platform
 from tests.unit.engine.builder.plan.plans import history, image, names, planned, target
@@ -133,7 +133,7 @@ def test_scratch_has_no_tree_until_something_is_put_there():
     empty = target('FROM scratch\nCMD ["/x"]\n')
     plan = planned("FROM scratch\nCOPY x /\n")
 
-    assert (empty.tree, empty.layers) == (None, ())
+    assert (empty.rootfs_step, empty.layers) == (None, ())
     assert empty.config.config.WorkingDir == "/"
     assert [step.base for step in plan.steps] == [None]
 
@@ -142,7 +142,7 @@ def test_errors_tell_the_lines():
     with pytest.raises(DockerfileError, match="invalid signal: NONE") as caught:
         planned("FROM base\nRUN a\nSTOPSIGNAL \\\n  NONE\n")
 
-    assert caught.value.lines == (Lines(3, 4),)
+    assert caught.value.lines == (LineRange(3, 4),)
 
 
 def test_several_platforms_give_a_target_each():

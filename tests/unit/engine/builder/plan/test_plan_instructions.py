@@ -9,7 +9,7 @@ import pytest
 from api.types.containers import HealthConfig
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.parse import parse_dockerfile
-from engine.builder.linter.warnings import Findings
+from engine.builder.linter.warnings import Linter
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
 from engine.builder.plan.steps import (
@@ -33,7 +33,7 @@ def action(text: str, **options: Any) -> Any:
 
 def variables(text: str, **arguments: str | None) -> dict[str, str]:
     """Return what a command finds in its environment behind some instructions."""
-    run = action(f"{text}\nRUN env", arguments=arguments)
+    run = action(f"{text}\nRUN env", build_args=arguments)
     assert isinstance(run, RunCommand)
     return dict(each.split("=", 1) for each in run.environment)
 
@@ -62,7 +62,7 @@ def test_arguments_and_variables(text: str, given: dict[str, str | None], found:
 def test_global_arguments_are_seen_once_named():
     text = "ARG V=1\nARG W=$V.2\nFROM base:$W\nRUN a\nARG W\nRUN b\n"
 
-    plan = planned(text, arguments={"V": "7"})
+    plan = planned(text, build_args={"V": "7"})
 
     first, second = (step.action for step in plan.steps[1:])
     assert plan.steps[0].name == "[1/3] FROM docker.io/library/base:7.2"
@@ -75,7 +75,7 @@ def test_global_arguments_are_seen_once_named():
 def test_proxies_of_the_client_reach_commands_but_no_image():
     text = "FROM base\nRUN a\n"
 
-    plan = planned(text, arguments={"HTTP_PROXY": "http://p", "no_proxy": "x"})
+    plan = planned(text, build_args={"HTTP_PROXY": "http://p", "no_proxy": "x"})
 
     run = plan.steps[1].action
     assert isinstance(run, RunCommand)
@@ -235,20 +235,20 @@ def test_what_cannot_be_is_refused(text: str, message: str):
 
 @pytest.mark.parametrize(("given", "epoch_s"), [("0", 0), ("1700000000", 1700000000), ("", None)])
 def test_source_date_epoch_is_the_time_of_the_image(given: str, epoch_s: int | None):
-    assert target("FROM base", arguments={"SOURCE_DATE_EPOCH": given}).epoch_s == epoch_s
+    assert target("FROM base", build_args={"SOURCE_DATE_EPOCH": given}).epoch_s == epoch_s
     assert target(f"ARG SOURCE_DATE_EPOCH={given}\nFROM base").epoch_s == epoch_s
 
 
 def test_checks_hear_of_what_is_doubtful():
-    findings = Findings()
+    linter = Linter()
     file = parse_dockerfile(
         b"FROM scratch AS a\nARG KNOWN\nWORKDIR rel\nLABEL a=$KNOWN b=$UNKNOWN c=${X:-1}\n"
         b"WORKDIR again\nFROM a\nWORKDIR later\nCOPY gone kept /\n"
     )
 
-    plan_build(file, BuildOptions(), {}, MACHINE, findings, ignored={"gone"})
+    plan_build(file, BuildOptions(), {}, MACHINE, linter, ignored={"gone"})
 
-    assert [(found.rule.name, found.lines.first) for found in findings.found] == [
+    assert [(found.rule.name, found.lines.first) for found in linter.warnings] == [
         ("WorkdirRelativePath", 3),
         ("UndefinedVar", 4),
         ("UndefinedVar", 4),

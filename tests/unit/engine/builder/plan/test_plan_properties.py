@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from engine.builder.cache.core.keys import reads_of
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.plan.steps import Plan, StepFiles
+from engine.builder.plan.steps import BuildPlan, StepFiles
 from tests.examples import scaled
 from tests.unit.engine.builder.plan.plans import image, planned
 
@@ -60,7 +60,7 @@ FILE = st.builds("ARG A=base\n{}\n".format, st.lists(STAGE, min_size=1, max_size
 IMAGES = {"trigger": image(OnBuild=["COPY --from=one / /", "RUN $A"], WorkingDir="/w")}
 
 
-def attempt(text: str) -> Plan | None:
+def attempt(text: str) -> BuildPlan | None:
     """Return the plan of a file, None for one that is refused."""
     try:
         return planned(text, IMAGES, named_contexts={"folder": "local:folder"})
@@ -91,7 +91,7 @@ def test_each_layer_has_an_entry_in_the_history(text: str):
     for target in plan.targets if plan else ():
         layered = [entry for entry in target.config.history if not entry.empty_layer]
         assert len(target.layers) == len([entry for entry in layered if entry.comment])
-        assert target.tree == (target.layers[-1] if target.layers else target.tree)
+        assert target.rootfs_step == (target.layers[-1] if target.layers else target.rootfs_step)
 
 
 @settings(max_examples=scaled(100))

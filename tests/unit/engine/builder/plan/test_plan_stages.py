@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.instructions import Lines
+from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
@@ -58,7 +58,7 @@ def test_a_bad_trigger_is_told_at_the_from():
     with pytest.raises(DockerfileError, match="unknown instruction: NO") as caught:
         planned("# one\nFROM base\n", {"base": image(OnBuild=["NO way"])})
 
-    assert caught.value.lines == (Lines(2, 2),)
+    assert caught.value.lines == (LineRange(2, 2),)
 
 
 @pytest.mark.parametrize(
@@ -159,10 +159,10 @@ def test_a_missing_image_is_wanted_with_the_lines_that_name_it():
     plan = plan_build(file, BuildOptions(), {}, MACHINE)
 
     assert isinstance(plan, MissingImages)
-    assert [(each.reference[18:], each.lines) for each in plan.wanted] == [
-        ("b:latest", Lines(2, 2)),
-        ("c:latest", Lines(3, 4)),
-        ("a:latest", Lines(1, 1)),
+    assert [(each.reference[18:], each.lines) for each in plan.requests] == [
+        ("b:latest", LineRange(2, 2)),
+        ("c:latest", LineRange(3, 4)),
+        ("a:latest", LineRange(1, 1)),
     ]
 
 

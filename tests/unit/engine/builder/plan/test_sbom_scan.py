@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.plan.steps import LocalFiles, Plan, RunCommand, StepFiles
+from engine.builder.plan.steps import BuildPlan, LocalFiles, RunCommand, StepFiles
 from tests.unit.engine.builder.plan.plans import image, planned
 
 STAGES = "FROM a AS one\nRUN 1\nFROM b AS two\nRUN 2\nFROM scratch\nCOPY --from=one / /1\n"
 
 
-def scanned(text: str, **options: object) -> tuple[Plan, RunCommand]:
+def scanned(text: str, **options: object) -> tuple[BuildPlan, RunCommand]:
     """Return a plan, and the command that scans its result."""
     scanner = image(Entrypoint=["scan"], Cmd=["all"])
-    plan = planned(text, {"scanner": scanner}, generator="scanner", **options)
-    [last] = [step for step in plan.steps if step.id == plan.targets[0].scan]
+    plan = planned(text, {"scanner": scanner}, sbom_generator="scanner", **options)
+    [last] = [step for step in plan.steps if step.id == plan.targets[0].sbom_step]
     assert isinstance(last.action, RunCommand)
     return plan, last.action
 
@@ -29,7 +29,7 @@ def test_generator_reads_the_result_and_cannot_change_it() -> None:
     """Source: BuildKit's SBOM scanning protocol."""
     plan, command = scanned("FROM busybox\nRUN make\n")
 
-    tree = plan.targets[0].tree
+    tree = plan.targets[0].rootfs_step
     assert tree is not None
     assert ("scan", "all") == command.arguments
     assert {"/run/src/core/sbom": StepFiles(tree)} == shown(command)
@@ -55,7 +55,7 @@ def test_dockerfile_says_what_else_is_scanned(
     argument: str, given: dict[str, str], expected: set[str]
 ) -> None:
     """Source: docker's documentation of SBOM attestations, "Arguments"."""
-    _, command = scanned(f"ARG {argument}\n{STAGES}", arguments=given)
+    _, command = scanned(f"ARG {argument}\n{STAGES}", build_args=given)
 
     extras = {place: source for place, source in shown(command).items() if "/extras/" in place}
     assert {f"/run/src/extras/{name}" for name in expected} == set(extras)
@@ -73,8 +73,8 @@ def test_argument_of_one_stage_is_for_that_stage() -> None:
 
 def test_image_without_a_command_is_no_generator() -> None:
     with pytest.raises(DockerfileError, match="scanner:latest has no command"):
-        planned("FROM busybox\n", {"scanner": image()}, generator="scanner")
+        planned("FROM busybox\n", {"scanner": image()}, sbom_generator="scanner")
 
 
 def test_without_a_wish_nothing_is_scanned() -> None:
-    assert planned("FROM busybox\nRUN make\n").targets[0].scan is None
+    assert planned("FROM busybox\nRUN make\n").targets[0].sbom_step is None

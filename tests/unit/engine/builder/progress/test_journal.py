@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from engine.builder.progress.events import LogNews
-from engine.builder.progress.journal import Journal
+from engine.builder.progress.events import VertexLog
+from engine.builder.progress.journal import ProgressJournal
 
 MEGABYTE = bytes(1 << 20)
 
 
-def log(journal: Journal, step: str, *pieces: bytes) -> list[bytes]:
+def log(journal: ProgressJournal, step: str, *pieces: bytes) -> list[bytes]:
     """Add a step's output, and return what is kept of it."""
     for data in pieces:
-        journal.add(LogNews(step=step, stream=1, data=data, at_ns=0))
-    return [each.data for each in journal.news if isinstance(each, LogNews) and each.step == step]
+        journal.add(VertexLog(step=step, stream=1, data=data, at_ns=0))
+    return [
+        each.data for each in journal.events if isinstance(each, VertexLog) and each.step == step
+    ]
 
 
 def test_a_step_is_clipped_once_and_others_go_on() -> None:
-    journal = Journal()
+    journal = ProgressJournal()
 
     loud = log(journal, "loud", MEGABYTE, MEGABYTE, b"more")
 
@@ -25,7 +27,7 @@ def test_a_step_is_clipped_once_and_others_go_on() -> None:
 
 
 def test_many_steps_reach_the_limit_of_the_build() -> None:
-    journal = Journal()
+    journal = ProgressJournal()
     assert all([MEGABYTE] == log(journal, str(number), MEGABYTE) for number in range(128))
 
     last = log(journal, "last", b"one", b"two")

@@ -12,16 +12,16 @@ from typing import Any
 
 import pytest
 
-from engine.builder.mounts import Access
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.plan.git_url import GitAddress
+from engine.builder.mounts import Access
+from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
-from engine.builder.progress.events import StatusNews, StepNews
-from engine.builder.progress.journal import Journal
-from engine.builder.sources.fetch import Sources
+from engine.builder.progress.events import Vertex, VertexStatus
+from engine.builder.progress.journal import ProgressJournal
+from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.sources.remote_context import RemoteContext
 from tests.fakes.build_client import FakeBuildClient
-from tests.fakes.build_sources import FakeBuildSources
+from tests.fakes.build_sources import FakeSourceProvider
 from tests.fakes.clock import FakeClock
 from tests.fakes.pinned_paths import FakePinnedPaths
 
@@ -32,13 +32,13 @@ class Bed:
     """Sources on fakes."""
 
     def __init__(self) -> None:
-        self.port = FakeBuildSources()
+        self.port = FakeSourceProvider()
         self.client = FakeBuildClient()
-        self.journal = Journal()
+        self.journal = ProgressJournal()
         self.pins = FakePinnedPaths()
         containers = SimpleNamespace(clock=FakeClock(), volumes=SimpleNamespace(pins=self.pins))
         env: Any = SimpleNamespace(sources=self.port, mounts=self, containers=containers)
-        self.sources = Sources(env, self.client, self.journal)
+        self.sources = SourceFetcher(env, self.client, self.journal)
 
     @asynccontextmanager
     async def listen(self, place: Path, access: Access, exchange: object) -> AsyncIterator[Path]:
@@ -47,7 +47,7 @@ class Bed:
 
     def names(self) -> list[str]:
         """Return the steps that clients see."""
-        return [each.name for each in self.journal.news if isinstance(each, StepNews)]
+        return [each.name for each in self.journal.events if isinstance(each, Vertex)]
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ async def test_source_is_fetched_once_and_given_back(bed: Bed) -> None:
 
     assert (one, 1) == (other, bed.port.lent)
     assert {"https://xxxxx@host.test/file"} == set(bed.names())
-    last = [each for each in bed.journal.news if isinstance(each, StatusNews)][-1]
+    last = [each for each in bed.journal.events if isinstance(each, VertexStatus)][-1]
     assert (10, 10) == (last.current, last.total)
     assert last.completed_ns
     bed.sources.close()
@@ -81,7 +81,7 @@ async def test_repository_is_read_with_the_clients_token(bed: Bed) -> None:
 
     await bed.sources.tree(GitFiles(f"{REPO}#v1", keep_git_dir=True))
 
-    assert [GitAddress(remote=REPO, ref="v1", keeps_git_dir=True)] == bed.port.asked
+    assert [GitUrl(remote=REPO, ref="v1", keeps_git_dir=True)] == bed.port.asked
     [access] = bed.port.accesses
     kind, _, pair = access.header.removeprefix("Authorization: ").partition(" ")
     assert ("Basic", b"x-access-token:own") == (kind, base64.b64decode(pair))
@@ -104,7 +104,7 @@ async def test_remote_context_is_a_repository_or_a_file(bed: Bed) -> None:
     await bed.sources.context("https://host.test/context.tar", "Dockerfile")
 
     repository, file = bed.port.asked
-    assert GitAddress(remote=REPO, ref="main", folder="docs") == repository
+    assert GitUrl(remote=REPO, ref="main", folder="docs") == repository
     assert ("https://host.test/context.tar", "Dockerfile") == file
     assert "[internal] load remote build context" in bed.names()
 
@@ -113,7 +113,7 @@ async def test_only_the_context_is_the_remote_one(tmp_path: Path) -> None:
     client = FakeBuildClient(folders={"dockerfile": tmp_path}, secrets={"s": b"secret"})
     (tmp_path / "Dockerfile").write_bytes(b"own")
     remote = RemoteContext(
-        client, FakeBuildSources({"Dockerfile": b"remote"}), FileTree(Path("/nowhere"))
+        client, FakeSourceProvider({"Dockerfile": b"remote"}), FileTree(Path("/nowhere"))
     )
 
     names = ["Dockerfile", "other"]

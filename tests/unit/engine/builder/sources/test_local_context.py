@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from api.errors import NotFound
-from engine.builder.client import FilesWanted
+from engine.builder.client import LocalFilesRequest
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.progress.events import StatusNews, StepNews
-from engine.builder.progress.journal import Journal
-from engine.builder.sources.local_context import ClientFolders
+from engine.builder.progress.events import Vertex, VertexStatus
+from engine.builder.progress.journal import ProgressJournal
+from engine.builder.sources.local_context import LocalContexts
 from tests.fakes.build_client import FakeBuildClient
 
 
@@ -24,12 +24,12 @@ class Client(FakeBuildClient):
     def __init__(self, failure: Exception | None = None) -> None:
         super().__init__()
         self.failure = failure
-        self.wanted: list[FilesWanted] = []
+        self.wanted: list[LocalFilesRequest] = []
         self.returned = 0
 
     @asynccontextmanager
-    async def folder(
-        self, wanted: FilesWanted, progress: Callable[[int], None]
+    async def open_directory(
+        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
         self.wanted.append(wanted)
         await asyncio.sleep(0)
@@ -42,9 +42,9 @@ class Client(FakeBuildClient):
             self.returned += 1
 
 
-def folders_of(client: Client) -> tuple[ClientFolders, Journal]:
-    journal = Journal()
-    folders = ClientFolders(client, journal, lambda: 1)
+def folders_of(client: Client) -> tuple[LocalContexts, ProgressJournal]:
+    journal = ProgressJournal()
+    folders = LocalContexts(client, journal, lambda: 1)
     folders.fetch({"context": ("a",)}, ("*.tmp",))
     return folders, journal
 
@@ -58,9 +58,9 @@ async def test_a_folder_is_asked_for_once_and_given_back() -> None:
 
     root = Path("/folder")
     assert [FileTree(root, (root,))] * 2 == trees
-    assert [FilesWanted("context", ("a",), ("*.tmp",))] == client.wanted
+    assert [LocalFilesRequest("context", ("a",), ("*.tmp",))] == client.wanted
     assert 1 == client.returned
-    lines = [each for each in journal.news if isinstance(each, StatusNews)]
+    lines = [each for each in journal.events if isinstance(each, VertexStatus)]
     assert ("transferring context:", 7) == (lines[-1].id, lines[-1].current)
 
 
@@ -72,4 +72,4 @@ async def test_who_waits_for_a_folder_hears_why_it_does_not_come(failure: Except
         await folders.tree("context")
     await folders.close()
 
-    assert [each.error for each in journal.news if isinstance(each, StepNews)][-1]
+    assert [each.error for each in journal.events if isinstance(each, Vertex)][-1]

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from api.errors import InvalidArgument, NotFound
-from engine.builder.client import FilesWanted, Login
+from engine.builder.client import LocalFilesRequest, RegistryCredentials
 from engine.builder.sources.uploaded_contexts import UploadedClient, UploadedContexts
 
 
@@ -22,7 +22,7 @@ def client(tmp_path: Path) -> UploadedClient:
     for name in ("Dockerfile", "a.log", "docs/a.log", "docs/README.md", "docs/more/b"):
         (tmp_path / "files" / name).write_text(name)
     return UploadedClient(
-        tmp_path / "files", tmp_path / "ignored", {"docker.io": Login("ann", "a")}
+        tmp_path / "files", tmp_path / "ignored", {"docker.io": RegistryCredentials("ann", "a")}
     )
 
 
@@ -52,19 +52,19 @@ async def test_what_is_no_file_is_refused(client: UploadedClient) -> None:
 
 async def test_ignored_files_are_read_but_not_lent(client: UploadedClient) -> None:
     """A Dockerfile may be ignored and builds all the same."""
-    wanted = FilesWanted("context", exclude=["Dockerfile", "**/*.log"])
+    wanted = LocalFilesRequest("context", exclude=["Dockerfile", "**/*.log"])
 
-    async with client.folder(wanted, lambda _: None) as root:
+    async with client.open_directory(wanted, lambda _: None) as root:
         assert {"docs", "docs/README.md", "docs/more", "docs/more/b"} == names(root)
     assert {"Dockerfile": b"Dockerfile"} == await client.read("dockerfile", ["Dockerfile"])
 
 
 async def test_ignored_folder_stays_for_what_is_brought_back(client: UploadedClient) -> None:
-    wanted = FilesWanted("context", exclude=["*", "!docs/README.md"])
+    wanted = LocalFilesRequest("context", exclude=["*", "!docs/README.md"])
 
-    async with client.folder(wanted, lambda _: None) as root:
+    async with client.open_directory(wanted, lambda _: None) as root:
         assert {"docs", "docs/README.md"} == names(root)
-    async with client.folder(wanted, lambda _: None) as root:
+    async with client.open_directory(wanted, lambda _: None) as root:
         assert {"docs", "docs/README.md"} == names(root)
 
 
@@ -72,13 +72,13 @@ async def test_other_folders_secrets_and_agents_are_not_offered(client: Uploaded
     with pytest.raises(NotFound):
         await client.read("other", ["a"])
     assert await client.secret("a") is None
-    assert not await client.has_agent("default")
+    assert not await client.has_ssh_agent("default")
 
 
 async def test_login_is_found_by_the_domain_of_the_image(client: UploadedClient) -> None:
-    assert Login("ann", "a") == await client.login("docker.io")
-    assert Login("ann", "a") == await client.login("registry-1.docker.io")
-    assert await client.login("r.io") is None
+    assert RegistryCredentials("ann", "a") == await client.credentials("docker.io")
+    assert RegistryCredentials("ann", "a") == await client.credentials("registry-1.docker.io")
+    assert await client.credentials("r.io") is None
 
 
 def test_contexts_of_an_earlier_daemon_are_deleted(tmp_path: Path) -> None:

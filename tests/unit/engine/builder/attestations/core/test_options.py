@@ -7,42 +7,42 @@ import pytest
 from api.errors import InvalidArgument
 from engine.builder.attestations.core.options import (
     DEFAULT_GENERATOR,
-    Attestations,
+    AttestationOptions,
     ProvenanceOptions,
-    read_attestations,
+    parse_attestations,
 )
 
 
 def test_buildx_asks_for_a_small_provenance_of_every_build() -> None:
-    found = read_attestations({"attest:provenance": "mode=min,inline-only=true", "target": "x"})
+    found = parse_attestations({"attest:provenance": "mode=min,inline-only=true", "target": "x"})
 
-    assert Attestations(provenance=ProvenanceOptions(is_inline_only=True)) == found
+    assert AttestationOptions(provenance=ProvenanceOptions(is_inline_only=True)) == found
 
 
 def test_options_are_read() -> None:
     asked = "mode=max,version=v1,builder-id=https://ci/7,reproducible=true"
 
-    found = read_attestations({"attest:provenance": asked, "attest:sbom": "generator=mine:1"})
+    found = parse_attestations({"attest:provenance": asked, "attest:sbom": "generator=mine:1"})
 
     wanted = ProvenanceOptions(
         is_full=True, version="v1", builder_id="https://ci/7", is_reproducible=True
     )
-    assert Attestations(provenance=wanted, generator="mine:1") == found
+    assert AttestationOptions(provenance=wanted, sbom_generator="mine:1") == found
 
 
 @pytest.mark.parametrize("text", ["", "disabled=false"])
 def test_list_of_packages_has_a_generator_without_a_word(text: str) -> None:
-    assert DEFAULT_GENERATOR == read_attestations({"attest:sbom": text}).generator
+    assert DEFAULT_GENERATOR == parse_attestations({"attest:sbom": text}).generator
 
 
 def test_disabled_ones_are_none() -> None:
-    found = read_attestations({"attest:sbom": "disabled=true", "attest:provenance": "disabled=1"})
+    found = parse_attestations({"attest:sbom": "disabled=true", "attest:provenance": "disabled=1"})
 
-    assert Attestations() == found
+    assert AttestationOptions() == found
 
 
 def test_what_means_nothing_is_named() -> None:
-    found = read_attestations({"attest:signature": "", "attest:provenance": "mode=min,colour=red"})
+    found = parse_attestations({"attest:signature": "", "attest:provenance": "mode=min,colour=red"})
 
     assert ("signature", "provenance:colour") == found.unknown
 
@@ -58,4 +58,4 @@ def test_what_means_nothing_is_named() -> None:
 )
 def test_wrong_values_are_refused(text: str, message: str) -> None:
     with pytest.raises(InvalidArgument, match=message):
-        read_attestations({"attest:provenance": text})
+        parse_attestations({"attest:provenance": text})

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from engine.builder.attestations.core.capture import Recipe
+from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.attestations.core.options import ProvenanceOptions
-from engine.builder.attestations.core.provenance import provenance
+from engine.builder.attestations.core.provenance import build_provenance
 from engine.builder.dockerfile.parse import parse_dockerfile
-from engine.builder.plan.steps import Target
+from engine.builder.plan.steps import BuildTarget
 from engine.core.images.manifest import Descriptor
 from tests.unit.engine.builder.plan.plans import MACHINE, planned_on
 
@@ -43,26 +43,30 @@ ATTRIBUTES = {
 }
 
 
-def made(text: str, attributes: Mapping[str, str] | None = None, **fields: Any) -> Recipe:
+def made(
+    text: str, attributes: Mapping[str, str] | None = None, **fields: Any
+) -> ProvenanceCapture:
     """Return the recipe of a Dockerfile that began a second after 1970."""
-    plan, images = planned_on(text, arguments={"VERSION": "7"})
+    plan, images = planned_on(text, build_args={"VERSION": "7"})
     fields.setdefault("attributes", attributes or {})
-    return Recipe(
+    return ProvenanceCapture(
         ref="build7", frontend="dockerfile.v0", dockerfile=parse_dockerfile(text.encode()),
         steps=plan.steps, images=images, machine=MACHINE, begun_ns=SECOND_NS, **fields,
     )  # fmt: skip
 
 
-def target(text: str) -> Target:
+def target(text: str) -> BuildTarget:
     """Return the only image of a Dockerfile."""
-    [found] = planned_on(text, arguments={"VERSION": "7"})[0].targets
+    [found] = planned_on(text, build_args={"VERSION": "7"})[0].targets
     return found
 
 
-def told(text: str, recipe: Recipe, **options: Any) -> Any:
+def told(text: str, capture: ProvenanceCapture, **options: Any) -> Any:
     """Return a provenance as programs read it."""
     layers = [Descriptor(digest=f"sha256:{n}", size=n) for n in range(3)]
-    found = provenance(recipe, target(text), ProvenanceOptions(**options), 2 * SECOND_NS, layers)
+    found = build_provenance(
+        capture, target(text), ProvenanceOptions(**options), 2 * SECOND_NS, layers
+    )
     found.get("buildConfig", {}).pop("digestMapping", None)  # ids change with each new option
     return json.loads(json.dumps(found, default=lambda each: {"digest": each.digest}))
 
@@ -86,10 +90,10 @@ def test_forms_are_those_of_slsa(name: str, options: Any) -> None:
 
 @pytest.mark.parametrize("version", ["v0.2", "v1"])
 def test_nothing_private_is_told_unless_asked_for(version: str) -> None:
-    recipe = made(DOCKERFILE, ATTRIBUTES)
+    capture = made(DOCKERFILE, ATTRIBUTES)
 
-    small = json.dumps(told(DOCKERFILE, recipe, version=version))
-    full = json.dumps(told(DOCKERFILE, recipe, version=version, is_full=True))
+    small = json.dumps(told(DOCKERFILE, capture, version=version))
+    full = json.dumps(told(DOCKERFILE, capture, version=version, is_full=True))
 
     assert not [word for word in ("VERSION", "owner", "token", "make") if word in small]
     assert not [word for word in ("ann:", "pw@", "secret@") if word in small + full]
@@ -98,9 +102,9 @@ def test_nothing_private_is_told_unless_asked_for(version: str) -> None:
 def test_repository_is_the_source_of_all_and_complete() -> None:
     address = "https://git.example/repo.git#main"
     text = "FROM scratch\nCOPY f /\n"
-    recipe = made(text, context=address, is_local_file=False, digests={address: "sha1:4b22"})
+    capture = made(text, context=address, is_local_file=False, digests={address: "sha1:4b22"})
 
-    found = told(text, recipe)
+    found = told(text, capture)
 
     source = {"uri": address, "digest": {"sha1": "4b22"}}
     assert [source] == found["materials"]
@@ -113,16 +117,16 @@ def test_materials_of_another_build_are_those_of_this_one() -> None:
     base = made("FROM alpine\nRUN --network=none true\n")
     text = "FROM base\n"
     plan, images = planned_on(text, named_contexts={"base": "input:0"})
-    recipe = made(text, inputs={"0": (base, target("FROM alpine\nRUN --network=none true\n"))})
-    recipe = Recipe(**{**fields_of(recipe), "steps": plan.steps, "images": images})
+    capture = made(text, inputs={"0": (base, target("FROM alpine\nRUN --network=none true\n"))})
+    capture = ProvenanceCapture(**{**fields_of(capture), "steps": plan.steps, "images": images})
 
-    found = provenance(recipe, plan.targets[0], ProvenanceOptions(), 0)
+    found = build_provenance(capture, plan.targets[0], ProvenanceOptions(), 0)
 
     assert ["pkg:docker/alpine@latest?platform=linux%2Famd64"] == [
         each["uri"] for each in found["materials"]
     ]
 
 
-def fields_of(recipe: Recipe) -> dict[str, Any]:
+def fields_of(capture: ProvenanceCapture) -> dict[str, Any]:
     """Return a recipe's fields by name."""
-    return {name: getattr(recipe, name) for name in recipe.__slots__}
+    return {name: getattr(capture, name) for name in capture.__slots__}
