@@ -36,7 +36,7 @@ from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec, TaskState, TaskStatus
 from bench.store import Cluster, Report
 from engine.ports.overlay import NftTransaction
-from manager.core.dispatcher.node_status import Arrival
+from manager.core.dispatcher.node_status import Registration
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
@@ -113,7 +113,9 @@ class _Run:
         """Return the medians of some rounds."""
         await self._fill()
         sessions = AgentSessions("m1", self._cluster.store, SystemClock())
-        arrival = Arrival(description=NodeDescription(Hostname="n0"), address=self._node.address)
+        arrival = Registration(
+            description=NodeDescription(Hostname="n0"), address=self._node.address
+        )
         session_id = await sessions.register("n0", arrival)
         loop = OverlayLoop(self._cluster.store, SystemClock(), sessions)
         following = asyncio.ensure_future(loop.run())

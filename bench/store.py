@@ -35,7 +35,7 @@ from manager.core.objects.task import Task
 from manager.core.store.entry import Change
 from manager.core.store.tables import NODES, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.startup.gc_tuning import tuned_gc
 from manager.store.replicated_store import ReplicatedStore
 from process.times import to_api_time
@@ -214,8 +214,11 @@ async def _measure_changes(report: Report, cluster: Cluster, ids: Sequence[str])
 
         return change
 
-    narrow = [cluster.store.watch(Match(TASKS, keys={"node": node})) for node in nodes[:1000]]
-    broad = [cluster.store.watch(Match(TASKS), Match(SERVICES), Match(NODES)) for _ in range(300)]
+    narrow = [cluster.store.watch(WatchFilter(TASKS, keys={"node": node})) for node in nodes[:1000]]
+    broad = [
+        cluster.store.watch(WatchFilter(TASKS), WatchFilter(SERVICES), WatchFilter(NODES))
+        for _ in range(300)
+    ]
     start, count = time.process_time(), 20_000
     stall_s = await _stall_during(cluster.store.batch(map(to_node, range(count))))
     rate = count / (time.process_time() - start)

@@ -12,9 +12,9 @@ import msgspec
 
 from api.errors import SkepError
 from manager.adapters.backup_file import BackupFiles, BadBackup
-from manager.core.store.codec import Reader
+from manager.core.store.codec import FieldReader
 from manager.core.store.query import View
-from manager.core.store.snapshot import load
+from manager.core.store.snapshot import decode_snapshot
 
 
 def main() -> int:
@@ -30,7 +30,7 @@ def main() -> int:
 
 
 def _contents(file: Path, key: str) -> dict[str, object]:
-    view = View(load(tuple(BackupFiles().open(file, key)), Reader()))
+    view = View(decode_snapshot(tuple(BackupFiles().open(file, key)), FieldReader()))
     cluster = next(iter(view.clusters), None)
     if cluster is None:
         raise BadBackup("it holds no cluster")

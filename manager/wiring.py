@@ -35,9 +35,9 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.manager_env import ManagerEnv
 from manager.consensus.consensus import Consensus
 from manager.core.network_keys import SECRET_BYTES
-from manager.core.rollout.results import CheckBoard
+from manager.core.rollout.results import CheckResultCache
 from manager.core.store.tables import CLUSTERS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.gateway.acme_session import connect_acme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.gateway.core.monitor import RolloutMonitor
@@ -360,7 +360,7 @@ class Manager:
         )
 
     async def _until_known(self) -> None:
-        with self._store.watch(Match(CLUSTERS)) as changes:
+        with self._store.watch(WatchFilter(CLUSTERS)) as changes:
             while not len(self._store.view().clusters):
                 await anext(changes)
 
@@ -387,7 +387,7 @@ class Manager:
         self._dispatch = dispatch = DispatchLoop(self._store, self._clock, sessions)
         self._broker = broker = LogBroker(self._store, self._clock, sessions)
         self._overlays = overlays = OverlayLoop(self._store, self._clock, sessions)
-        self._monitor = RolloutMonitor(GatewayReports(), sessions.connections, CheckBoard())
+        self._monitor = RolloutMonitor(GatewayReports(), sessions.connections, CheckResultCache())
         certificates = CertificateLoop(
             self._store,
             self._clock,

@@ -12,7 +12,7 @@ from api.errors import Unavailable
 from api.frames import Stream, pack_frame
 from api.swarm_errors import NoLeader
 from api.types.logs import LogOptions, LogPosition
-from manager.core.logs.selection import Selection
+from manager.core.logs.selection import LogSelector
 from manager.loops.log_broker import LogBroker, LogChunk
 from process.backoff import Backoff
 from protos.errors import raised_here
@@ -43,7 +43,7 @@ class LeaderLogs:
         self._leader_address = leader_address
         self._open_channel = open_channel
 
-    async def read(self, selection: Selection, options: LogOptions) -> AsyncIterator[bytes]:
+    async def read(self, selection: LogSelector, options: LogOptions) -> AsyncIterator[bytes]:
         """Yield the output of the leader's broker.
 
         Errors, at the start only: NoLeader, Unavailable.
@@ -75,7 +75,7 @@ class LeaderLogs:
             await asyncio.sleep(_BACKOFF.wait_s(failures, 0.0))
 
     async def _of_leader(
-        self, selection: Selection, options: LogOptions, positions: Mapping[str, LogPosition]
+        self, selection: LogSelector, options: LogOptions, positions: Mapping[str, LogPosition]
     ) -> AsyncGenerator[LogChunk, None]:
         """Yield the output of the present leader's broker. Errors: NoLeader, Unavailable."""
         broker = self._broker()

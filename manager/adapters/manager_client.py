@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import grpc.aio
 
-from manager.core.member import Member
+from manager.core.member import RaftMember
 from manager.core.store.state import FIRST_SCHEMA
 from manager.ports.leadership import ApiRequest, ApiResponse
 from manager.ports.manager_status import LocalStatus
@@ -81,7 +81,7 @@ class ManagerClient:
             schema=found.schema or FIRST_SCHEMA,
         )
 
-    async def members(self, address: str) -> Sequence[Member]:
+    async def members(self, address: str) -> Sequence[RaftMember]:
         """Return the members as a manager sees them. Errors: Unreachable."""
         async with self._link(address) as channel:
             try:

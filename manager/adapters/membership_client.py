@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import grpc.aio
 
 from manager.core.store.migrate import SCHEMA
-from manager.ports.members import Member
+from manager.ports.members import RaftMember
 from manager.rpc.membership import from_wire
 from protos.errors import raised_here
 from protos.skep.v1.membership_pb2 import JoinRequest, LeaveRequest, ListRequest
@@ -25,13 +25,13 @@ class MembershipClient:
     def __init__(self, open_channel: OpenChannel) -> None:
         self._open = open_channel
 
-    async def list(self, address: str, limit_s: float = _CALL_LIMIT_S) -> Sequence[Member]:
+    async def list(self, address: str, limit_s: float = _CALL_LIMIT_S) -> Sequence[RaftMember]:
         """Return the members as a manager sees them. Errors: Unavailable, Expired."""
         async with self._called(address) as stub:
             answer = await stub.List(ListRequest(), timeout=limit_s)
         return [from_wire(member) for member in answer.members]
 
-    async def join(self, leader: str, raft_id: int, address: str) -> Sequence[Member]:
+    async def join(self, leader: str, raft_id: int, address: str) -> Sequence[RaftMember]:
         """Add this node's member, reachable at `address`; return all members.
 
         Errors:  NotLeader, NotDone, OutcomeUnknown (safe to repeat), Conflict.

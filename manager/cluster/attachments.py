@@ -19,7 +19,7 @@ from manager.core.objects.task import Task
 from manager.core.store.query import Rows
 from manager.core.store.tables import NETWORKS, TASKS
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.ports.store import Store
 from process.clock import Clock
 from process.times import to_api_time
@@ -74,7 +74,7 @@ async def attach(
         tx.tasks.create(_task(task_id, tx.now_ns, node_id, container_id, network.id, wish))
         return task_id
 
-    with store.watch(Match(TASKS)) as changes:
+    with store.watch(WatchFilter(TASKS)) as changes:
         found_id = await store.update(change)
         limit_s = clock.now_s() + _LIMIT_S
         while True:

@@ -12,10 +12,10 @@ from api.errors import Unavailable
 from manager.cluster.manager_env import ManagerEnv
 from manager.core.object_events import ObjectEvent, to_object_event
 from manager.core.rollout.events import to_rollout_event
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CONFIGS, NETWORKS, NODES, ROLLOUTS, SECRETS, SERVICES
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 
 # The shortest time between two deliveries; events in between arrive together.
 _PAUSE_S = 0.02
@@ -28,7 +28,7 @@ async def stream_events(env: ManagerEnv) -> AsyncIterator[bytes]:
     on, no event is missed. After a pause, an event is sent at once.
     """
     tables = (NODES, SERVICES, ROLLOUTS, NETWORKS, SECRETS, CONFIGS)
-    wanted: list[Match[Any]] = [Match(table) for table in tables]
+    wanted: list[WatchFilter[Any]] = [WatchFilter(table) for table in tables]
     with suppress(LaggedBehind), env.store.watch(*wanted) as changes:
         started_ns = env.clock.now_ns()
         await _catch_up(env)
@@ -52,12 +52,12 @@ async def _catch_up(env: ManagerEnv) -> None:
         await env.clock.sleep(_PAUSE_S)
 
 
-def _encode(env: ManagerEnv, events: list[Event]) -> bytes:
+def _encode(env: ManagerEnv, events: list[StoreEvent]) -> bytes:
     told = filter(None, (_told(env, each) for each in events))
     return b"".join(msgspec.json.encode(each) + b"\n" for each in told)
 
 
-def _told(env: ManagerEnv, event: Event) -> ObjectEvent | None:
+def _told(env: ManagerEnv, event: StoreEvent) -> ObjectEvent | None:
     if event.kind == ROLLOUTS.kind:
         return to_rollout_event(env.store.view(), event)
     return to_object_event(event)

@@ -12,7 +12,7 @@ from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.reasons import is_halted
 from manager.core.rollout.results import CheckState
 from manager.core.store.query import View
-from manager.gateway.core.monitor import Numbers, RolloutMonitor, numbers_of
+from manager.gateway.core.monitor import RolloutMetrics, RolloutMonitor, metrics_of
 from manager.ports.metrics import Gauge
 
 _Sample = tuple[str, tuple[str, ...], float | None]
@@ -41,7 +41,7 @@ def rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gauge]:
         service = view.services.get(rollout.id)
         if service is None or service.is_removed:
             continue
-        for name, labels, value in _samples(rollout, numbers_of(view, rollout, monitor)):
+        for name, labels, value in _samples(rollout, metrics_of(view, rollout, monitor)):
             if value is not None:
                 values[name].append(((service.spec.Name, *labels), round(float(value), 6)))
     return [
@@ -51,7 +51,7 @@ def rollout_gauges(view: View, monitor: RolloutMonitor | None) -> list[Gauge]:
     ]
 
 
-def _samples(rollout: Rollout, numbers: Numbers) -> Iterator[_Sample]:
+def _samples(rollout: Rollout, numbers: RolloutMetrics) -> Iterator[_Sample]:
     yield from (("state", (state,), state is rollout.state) for state in RolloutState)
     yield "halted", (), is_halted(rollout)
     yield "step", (), rollout.step + 1

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from manager.cluster.manager_env import ManagerEnv
-from manager.core.member import Member
+from manager.core.member import RaftMember
 from manager.ports.manager_status import LocalStatus
 
 
@@ -79,7 +79,7 @@ async def cluster_status(env: ManagerEnv) -> ClusterStatus:
     )
 
 
-async def _ask(env: ManagerEnv, member: Member, own: LocalStatus) -> LocalStatus | SkepError:
+async def _ask(env: ManagerEnv, member: RaftMember, own: LocalStatus) -> LocalStatus | SkepError:
     if member.raft_id == own.raft_id:
         return own
     try:
@@ -89,7 +89,7 @@ async def _ask(env: ManagerEnv, member: Member, own: LocalStatus) -> LocalStatus
 
 
 def _describe(
-    env: ManagerEnv, member: Member, answer: LocalStatus | SkepError, newest: int, leader: str
+    env: ManagerEnv, member: RaftMember, answer: LocalStatus | SkepError, newest: int, leader: str
 ) -> MemberStatus:
     node = env.store.view().nodes.get(member.node_id)
     shown = MemberStatus(

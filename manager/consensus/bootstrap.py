@@ -15,7 +15,7 @@ from manager.consensus.roster import (
     encode_roster,
 )
 from manager.core.raft.bootstrap import first_entries
-from manager.core.raft.members import Members, change, from_conf_state
+from manager.core.raft.members import Configuration, change, from_conf_state
 from manager.core.raft.messages import (
     ChangeKind,
     ConfChange,
@@ -96,12 +96,12 @@ def _takeover(stored: StoredLog, seat: MemberAddress) -> list[ConfChange]:
         changes.append(ConfChange())
         members = change(members, changes[-1])
     changes.append(_change(ChangeKind.ADD_VOTER, me, encode_members({me: seat})))
-    others = (members.everyone() | set(roster.members)) - {me}
+    others = (members.all_members() | set(roster.members)) - {me}
     changes.extend(_change(ChangeKind.REMOVE, other) for other in sorted(others))
     return changes
 
 
-def _membership(stored: StoredLog) -> tuple[Members, Roster]:
+def _membership(stored: StoredLog) -> tuple[Configuration, Roster]:
     """Return the membership once every change in the log is applied."""
     members = from_conf_state(stored.snapshot.meta.conf)
     roster = decode_roster(stored.snapshot.about)

@@ -20,12 +20,12 @@ from manager.consensus.settings import ConsensusSettings
 from manager.consensus.snapshots import Snapshots
 from manager.consensus.status import ConsensusStatus
 from manager.consensus.writer import LogWriter
-from manager.core.raft.config import Config
+from manager.core.raft.config import MemberConfig
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.messages import Message, MessageKind, Snapshot, SnapshotMeta
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
-from manager.core.raft.status import Role
+from manager.core.raft.status import RaftRole
 from manager.ports.log import RaftStorage, StoredLog, StoredSnapshot
 from manager.ports.outcomes import NotDone, NotLeader
 from manager.ports.state_machine import StateMachine
@@ -313,7 +313,7 @@ class Consensus:
             term = self._raft.status().hard_state.term
             if self._leadership.turned(term, soft.leader, soft.role):
                 self._proposals.lead_lost(now_s + self._settings.outcome_timeout_s)
-            if soft.role is Role.LEADER:
+            if soft.role is RaftRole.LEADER:
                 self.membership.lead_began()
             log.info("raft.role", role=soft.role.value, term=term, leader=soft.leader)
         if ready.read_states:
@@ -333,7 +333,7 @@ class Consensus:
 
     def _campaign_alone(self) -> None:
         """Start an election without waiting for a timeout: no other member has a vote."""
-        if self._raft.status().soft_state.role is Role.FOLLOWER:
+        if self._raft.status().soft_state.role is RaftRole.FOLLOWER:
             self._raft.campaign()
             self._driver.wake()
 
@@ -349,8 +349,8 @@ class Consensus:
 
 def _config(
     raft_id: int, random_below: Callable[[int], int], settings: ConsensusSettings
-) -> Config:
-    return Config(
+) -> MemberConfig:
+    return MemberConfig(
         id=raft_id,
         random_below=random_below,
         election_ticks=settings.election_ticks,

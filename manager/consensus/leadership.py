@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 from manager.core.raft.messages import NONE
-from manager.core.raft.status import Role
+from manager.core.raft.status import RaftRole
 from process.notifier import Notifier
 
 
@@ -28,13 +28,13 @@ class LeaderTracker:
 
     def __init__(self) -> None:
         self.lead = LeaderState()
-        self._role = Role.FOLLOWER
+        self._role = RaftRole.FOLLOWER
         self._changed = Notifier()
 
-    def turned(self, term: int, leader: int, role: Role) -> bool:
+    def turned(self, term: int, leader: int, role: RaftRole) -> bool:
         """Update role and leader; return whether this member lost leadership."""
         was_own = self.lead.is_own
-        is_own = was_own and role is Role.LEADER and term == self.lead.term
+        is_own = was_own and role is RaftRole.LEADER and term == self.lead.term
         self._role = role
         self._set(LeaderState(term, leader, is_own))
         return was_own and not is_own
@@ -42,7 +42,7 @@ class LeaderTracker:
     def applied(self, term: int) -> None:
         """Note that an entry of a term was applied."""
         lead = self.lead
-        if self._role is Role.LEADER and not lead.is_own and term == lead.term:
+        if self._role is RaftRole.LEADER and not lead.is_own and term == lead.term:
             self._set(LeaderState(term, lead.leader, is_own=True))
 
     async def changes(self) -> AsyncIterator[LeaderState]:

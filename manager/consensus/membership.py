@@ -18,7 +18,7 @@ from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.messages import ChangeKind, ConfChange, ConfChangeSingle
 from manager.core.raft.raft import Raft
 from manager.core.raft.status import PeerStatus, ProgressKind
-from manager.ports.members import Member
+from manager.ports.members import RaftMember
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 from process.clock import Clock
 
@@ -67,11 +67,11 @@ class MembershipManager:
         """The members that were removed."""
         return self._roster().removed
 
-    def list_local(self) -> Sequence[Member]:
+    def list_local(self) -> Sequence[RaftMember]:
         """Return the members as in this manager's log; the leader knows more of each."""
         status = self._raft.status()
         return [
-            Member(
+            RaftMember(
                 raft_id=raft_id,
                 node_id=seat.node_id,
                 address=self._inbound.address(raft_id) or seat.address,

@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Coroutine, Sequence
 
 from manager.core.raft.messages import Entry, EntryId, SnapshotMeta
-from manager.core.raft.proposals import Outcome
-from manager.core.raft.proposals import Proposals as Places
+from manager.core.raft.proposals import ProposalOutcome
+from manager.core.raft.proposals import ProposalTracker as Places
 from manager.ports.outcomes import NotDone, OutcomeUnknown
 
 _Waiter = asyncio.Future[None]
@@ -68,14 +68,14 @@ class PendingProposals:
         _settle(self._places.abandon_all())
 
 
-def _settle(ended: Sequence[tuple[_Waiter, Outcome]]) -> None:
+def _settle(ended: Sequence[tuple[_Waiter, ProposalOutcome]]) -> None:
     for waiter, outcome in ended:
         if waiter.done():
             continue
         match outcome:
-            case Outcome.COMMITTED:
+            case ProposalOutcome.COMMITTED:
                 waiter.set_result(None)
-            case Outcome.CERTAINLY_NOT:
+            case ProposalOutcome.CERTAINLY_NOT:
                 waiter.set_exception(Superseded())
-            case Outcome.UNKNOWN:
+            case ProposalOutcome.UNKNOWN:
                 waiter.set_exception(OutcomeUnknown())

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from manager.consensus.leadership import LeaderState
-from manager.core.raft.status import Status
-from manager.ports.members import Member
+from manager.core.raft.status import MemberStatus
+from manager.ports.members import RaftMember
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,9 +17,9 @@ class ConsensusStatus:
     """
 
     raft_id: int
-    raft: Status
+    raft: MemberStatus
     lead: LeaderState
-    members: tuple[Member, ...]
+    members: tuple[RaftMember, ...]
     snapshot_index: int
 
     @property

@@ -33,7 +33,7 @@ class Overlap(StrEnum):
     REPLACE = "replace"
 
 
-class Timetable(Struct, frozen=True, kw_only=True):
+class CronSchedule(Struct, frozen=True, kw_only=True):
     """The schedule of a job.
 
     runs_missed: if a run was due while there was no leader, run once late.
@@ -52,7 +52,7 @@ class Timetable(Struct, frozen=True, kw_only=True):
         return next((moment_ns for moment_ns in moments_ns if moment_ns > after_ns), 0)
 
 
-def timetable_of(spec: ServiceSpec) -> Timetable | None:
+def schedule_of(spec: ServiceSpec) -> CronSchedule | None:
     """Return a service's timetable; None without one.
 
     Errors:  InvalidSpec, with the name of an invalid label.
@@ -65,7 +65,7 @@ def timetable_of(spec: ServiceSpec) -> Timetable | None:
     if spec.Mode.ReplicatedJob is None and spec.Mode.GlobalJob is None:
         raise InvalidSpec(f"label {LABEL}: only jobs have one (--mode replicated-job)")
     read = dict(_READERS[label](label, text) for label, text in given.items())
-    return Timetable(**read)  # type: ignore[arg-type] # each reader gives its field's type
+    return CronSchedule(**read)  # type: ignore[arg-type] # each reader gives its field's type
 
 
 def has_seconds(spec: ServiceSpec) -> bool:
@@ -76,7 +76,7 @@ def has_seconds(spec: ServiceSpec) -> bool:
 def has_new_spelling(spec: ServiceSpec) -> bool:
     """Return whether a valid schedule is spelled in a way that release 0.2.0 cannot read."""
     try:
-        timetable = timetable_of(spec)
+        timetable = schedule_of(spec)
     except InvalidSpec:
         return False
     if timetable is None:
@@ -143,7 +143,7 @@ _READERS: Mapping[str, Callable[[str, str], tuple[str, object]]] = {
 }
 
 
-def due_ns(timetable: Timetable, run: JobRun, now_ns: int) -> int:
+def due_ns(timetable: CronSchedule, run: JobRun, now_ns: int) -> int:
     """Return when the next run is due, which may be in the past; 0 for never."""
     since_ns = run.considered_ns or run.started_ns
     if not timetable.runs_missed:
@@ -151,7 +151,7 @@ def due_ns(timetable: Timetable, run: JobRun, now_ns: int) -> int:
     return timetable.next_ns(since_ns)
 
 
-def next_run(timetable: Timetable, run: JobRun, *, is_going: bool, now_ns: int) -> JobRun:
+def next_run(timetable: CronSchedule, run: JobRun, *, is_going: bool, now_ns: int) -> JobRun:
     """Return the state of a job's run when the next one is due."""
     if is_going and timetable.overlap is Overlap.SKIP:
         return replace(run, considered_ns=now_ns)

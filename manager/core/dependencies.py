@@ -99,7 +99,7 @@ def check_cycles(tx: Transaction, service: Service) -> None:
     queue = [service]
     for dependent in queue:
         for dependency in dependencies_of(dependent.spec):
-            found = find_named(tx, dependent.spec, dependency.name)
+            found = find_service(tx, dependent.spec, dependency.name)
             if found is None or found.id in dependents:
                 continue
             dependents[found.id] = dependent
@@ -112,16 +112,16 @@ def check_cycles(tx: Transaction, service: Service) -> None:
                 raise InvalidSpec(f"label {LABEL}: these services depend on one another: {names}")
 
 
-def waits_for(view: View, service: Service) -> str:
+def describe_unmet_dependencies(view: View, service: Service) -> str:
     """Return what a service's tasks wait for, in words; "" for nothing."""
     return ", ".join(
         f"{each.name} to be {each.condition}"
         for each in dependencies_of(service.spec)
-        if not is_met(view, find_named(view, service.spec, each.name), each.condition)
+        if not is_met(view, find_service(view, service.spec, each.name), each.condition)
     )
 
 
-def find_named(view: View | Transaction, spec: ServiceSpec, name: str) -> Service | None:
+def find_service(view: View | Transaction, spec: ServiceSpec, name: str) -> Service | None:
     """Return the service with this name, preferring one of the same stack."""
     stack = spec.Labels.get(_STACK, "")
     for full in (f"{stack}_{name}", name) if stack else (name,):

@@ -26,7 +26,7 @@ from manager.core.rollout import policy
 Spec: TypeAlias = ServiceSpec | SecretSpec | ConfigSpec | SwarmSpec
 
 
-class Write(Struct, frozen=True):
+class WriteRequest(Struct, frozen=True):
     """A writing request: its path, the spec that it sends, and the stored spec that it replaces."""
 
     path: str
@@ -126,14 +126,14 @@ class FeatureUnavailable(Conflict):
         )
 
 
-def missing_feature(
-    write: Write, schema: int, features: Iterable[Feature] = FEATURES
+def find_missing_feature(
+    write: WriteRequest, schema: int, features: Iterable[Feature] = FEATURES
 ) -> Feature | None:
     """Return a feature that the request uses and a cluster with this schema lacks."""
     return next((each for each in features if each.schema > schema and _uses(write, each)), None)
 
 
-def _uses(write: Write, feature: Feature) -> bool:
+def _uses(write: WriteRequest, feature: Feature) -> bool:
     if feature.has_route(write.path):
         return True
     spec, stored = write.spec, write.stored

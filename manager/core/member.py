@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 
-class Member(Struct, frozen=True, kw_only=True):
+class RaftMember(Struct, frozen=True, kw_only=True):
     """One manager.
 
     is_reachable: whether the leader has heard from it recently; None if unknown.
@@ -23,7 +23,7 @@ class Member(Struct, frozen=True, kw_only=True):
     match_index: int = 0
 
 
-def can_spare(members: Sequence[Member], raft_id: int) -> bool:
+def can_remove_member(members: Sequence[RaftMember], raft_id: int) -> bool:
     """Return whether the remaining members have a quorum among themselves, as the leader sees them.
 
     Learners have no vote, so any of them can be spared. Members of unknown state count as

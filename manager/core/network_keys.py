@@ -19,7 +19,7 @@ from api.types.swarm import SwarmSpec
 from manager.core.objects.cluster import Cluster, NetworkKey
 from manager.core.objects.network import Network
 
-KEPT = 3
+KEYRING_SIZE = 3
 SECRET_BYTES = 32
 ENCRYPTED = "encrypted"
 ROTATION_LABEL = "skep.overlay.key-rotation"
@@ -57,13 +57,15 @@ def due_ns(cluster: Cluster, *, is_needed: bool, is_worn: bool = False) -> int:
     keys = keys_of(cluster)
     if not is_needed:
         return 0 if keys else NEVER_NS
-    if len(keys) < KEPT:
+    if len(keys) < KEYRING_SIZE:
         return 0
     lasts_s = rotation_s(cluster.spec)
     return keys[0].created_ns + (min(lasts_s, _WORN_S) if is_worn else lasts_s) * _NS
 
 
-def changed(cluster: Cluster, now_ns: int, secrets: Sequence[bytes], *, is_needed: bool) -> Cluster:
+def rotate_keys(
+    cluster: Cluster, now_ns: int, secrets: Sequence[bytes], *, is_needed: bool
+) -> Cluster:
     """Return the cluster after a due rotation.
 
     Without an encrypted network it has no keys. Otherwise, it gets one new key, or three at first,
@@ -73,11 +75,11 @@ def changed(cluster: Cluster, now_ns: int, secrets: Sequence[bytes], *, is_neede
         return replace(cluster, network_keys=[])
     keys = [*keys_of(cluster)]
     clock = cluster.network_key_clock
-    for secret in secrets[: max(KEPT - len(keys), 1)]:
+    for secret in secrets[: max(KEYRING_SIZE - len(keys), 1)]:
         clock += 1
         fresh = NetworkKey(subsystem=_SUBSYSTEM, key=secret, clock=clock, created_ns=now_ns)
         keys.insert(0, fresh)
-    return replace(cluster, network_keys=keys[:KEPT], network_key_clock=clock)
+    return replace(cluster, network_keys=keys[:KEYRING_SIZE], network_key_clock=clock)
 
 
 def rotation_s(spec: SwarmSpec) -> int:

@@ -15,7 +15,7 @@ from api.types.services import ServiceSpec
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 
 _ACTIONS = {Action.CREATE: "create", Action.UPDATE: "update", Action.REMOVE: "remove"}
@@ -30,7 +30,7 @@ class ObjectEvent(Struct, frozen=True):
     Attributes: dict[str, str]
 
 
-def to_object_event(event: Event) -> ObjectEvent | None:
+def to_object_event(event: StoreEvent) -> ObjectEvent | None:
     """Return the event for a change; None if users do not see it.
 
     A service or network that waits for its last task is reported as removed at once.

@@ -11,7 +11,7 @@ from manager.core.store.query import View
 from manager.core.store.tables import REVISIONS
 from manager.core.store.transaction import Transaction
 
-KEPT: Final = 10
+MAX_REVISIONS: Final = 10
 
 
 def revisions_of(view: View | Transaction, service_id: str) -> list[Revision]:
@@ -19,7 +19,7 @@ def revisions_of(view: View | Transaction, service_id: str) -> list[Revision]:
     return sorted(view.revisions.by(service=service_id), key=lambda each: each.number)
 
 
-def keep_revision(
+def record_revision(
     tx: Transaction, before: Service | None, after: Service, author: str = ""
 ) -> None:
     """Store a changed spec as a revision, if it replaces tasks; scaling does not, for example.
@@ -39,12 +39,12 @@ def keep_revision(
     used = {task.spec_version for task in tx.tasks.by(service=after.id)}
     rollout = tx.rollouts.get(after.id)
     way_back = 0 if rollout is None else rollout.stable
-    for each in known[:-KEPT]:
+    for each in known[:-MAX_REVISIONS]:
         if each.spec_version not in used and each.number != way_back:
             tx.revisions.remove(each.id)
 
 
-def forget_revisions(tx: Transaction, service_id: str) -> None:
+def delete_revisions(tx: Transaction, service_id: str) -> None:
     """Delete the history of a removed service."""
     for each in tx.revisions.by(service=service_id):
         tx.revisions.remove(each.id)

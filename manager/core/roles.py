@@ -9,12 +9,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from api.types.nodes import NodeRole
-from manager.core.member import Member, can_spare
+from manager.core.member import RaftMember, can_remove_member
 from manager.core.objects.node import ManagerMember, Node
 
 
-class Rewrite(Struct, frozen=True):
-    """The node's object is outdated; `settled` returns the right one."""
+class UpdateNode(Struct, frozen=True):
+    """The node's object is outdated; `reconcile_role` returns the right one."""
 
     node_id: str
 
@@ -26,17 +26,17 @@ class RemoveMember(Struct, frozen=True):
     node_id: str
 
 
-class HandOver(Struct, frozen=True):
+class TransferLeadership(Struct, frozen=True):
     """The leader itself is to become a worker: transfer leadership.
 
     The next leader does the rest.
     """
 
 
-Action: TypeAlias = Rewrite | RemoveMember | HandOver
+Action: TypeAlias = UpdateNode | RemoveMember | TransferLeadership
 
 
-def plan(nodes: Iterable[Node], members: Sequence[Member], own_id: str) -> list[Action]:
+def plan(nodes: Iterable[Node], members: Sequence[RaftMember], own_id: str) -> list[Action]:
     """Return the steps that the leader, node `own_id`, must take; [] if all roles are right.
 
     Removes at most one member at a time, and none whose loss would cost the quorum. A member
@@ -45,18 +45,20 @@ def plan(nodes: Iterable[Node], members: Sequence[Member], own_id: str) -> list[
     known = {node.id: node for node in nodes}
     by_node = {member.node_id: member for member in members}
     actions: list[Action] = [
-        Rewrite(node.id) for node in known.values() if settled(node, by_node.get(node.id)) != node
+        UpdateNode(node.id)
+        for node in known.values()
+        if reconcile_role(node, by_node.get(node.id)) != node
     ]
     leaving = [each for each in members if _has_to_go(each, known, own_id)]
     if leaving and all(each.node_id == own_id for each in leaving):
-        return [*actions, HandOver()]
+        return [*actions, TransferLeadership()]
     for member in leaving:
-        if member.node_id != own_id and can_spare(members, member.raft_id):
+        if member.node_id != own_id and can_remove_member(members, member.raft_id):
             return [*actions, RemoveMember(member.raft_id, member.node_id)]
     return actions
 
 
-def settled(node: Node, member: Member | None) -> Node:
+def reconcile_role(node: Node, member: RaftMember | None) -> Node:
     """Return the node with its actual role and its place in raft.
 
     A promoted node gets its role at once, so that it can obtain a manager's certificate and join. A
@@ -72,7 +74,7 @@ def settled(node: Node, member: Member | None) -> Node:
     return replace(node, manager=place, role=NodeRole.MANAGER if is_manager else NodeRole.WORKER)
 
 
-def dismissed(node: Node) -> Node:
+def demote(node: Node) -> Node:
     """Return the node whose member was just removed from raft.
 
     It is a worker now, even if it was promoted again meanwhile.
@@ -80,7 +82,7 @@ def dismissed(node: Node) -> Node:
     return replace(node, manager=None, role=NodeRole.WORKER)
 
 
-def _has_to_go(member: Member, nodes: dict[str, Node], own_id: str) -> bool:
+def _has_to_go(member: RaftMember, nodes: dict[str, Node], own_id: str) -> bool:
     node = nodes.get(member.node_id)
     if node is None:
         return bool(nodes) and member.node_id != own_id

@@ -25,7 +25,7 @@ RESTART_DELAY_NS = 5 * _S
 MONITOR_NS = 5 * _S
 
 
-def normal(spec: ServiceSpec) -> ServiceSpec:
+def normalize_spec(spec: ServiceSpec) -> ServiceSpec:
     """Return the spec in its stored form, in which equal meanings have equal values, as in Docker.
 
     So an update without a real change creates no tasks.

@@ -36,7 +36,7 @@ DEFAULTS = SwarmSpec(
 _T = TypeVar("_T", bound=msgspec.Struct)
 
 
-def merged(wanted: SwarmSpec, current: SwarmSpec) -> SwarmSpec:
+def merge_spec(wanted: SwarmSpec, current: SwarmSpec) -> SwarmSpec:
     """Return the spec after an update; omitted values stay.
 
     Zero and "" count as omitted. Some values are always replaced: labels, ForceRotate, the external

@@ -27,7 +27,7 @@ _AT_WORK = (
     _S.RUNNING,
 )
 
-NEXT: dict[TaskState, frozenset[TaskState]] = {
+TRANSITIONS: dict[TaskState, frozenset[TaskState]] = {
     _S.NEW: frozenset((_S.PENDING, _S.REJECTED)),
     _S.PENDING: frozenset((_S.ASSIGNED, _S.REJECTED)),
     **{state: frozenset(_AT_WORK[place + 1 :]) | _ENDS for place, state in enumerate(_AT_WORK)},
@@ -36,7 +36,7 @@ NEXT: dict[TaskState, frozenset[TaskState]] = {
 """The states that may follow each state. REMOVE is only a desired state."""
 
 
-def observe(task: Task, status: TaskStatus, now_ns: int) -> Task:
+def apply_status(task: Task, status: TaskStatus, now_ns: int) -> Task:
     """Return the task with its reported status; the same object if nothing changes.
 
     Units:   now_ns is the leader's time, which stamps the first report of running, and of the end.
@@ -44,7 +44,7 @@ def observe(task: Task, status: TaskStatus, now_ns: int) -> Task:
     before, after = task.status.State, status.State
     if after is before and before not in _ENDS:
         return task if status == task.status else replace(task, status=status)
-    if after not in NEXT[before]:
+    if after not in TRANSITIONS[before]:
         return task
     running_ns = now_ns if after is _S.RUNNING else task.running_ns
     ended_ns = now_ns if after in _ENDS else 0
@@ -56,6 +56,6 @@ def desire(task: Task, state: TaskState) -> Task:
     return replace(task, desired_state=state) if task.desired_state < state else task
 
 
-def is_over(state: TaskState) -> bool:
+def is_terminal(state: TaskState) -> bool:
     """Return whether a task has ended."""
     return state in _ENDS

@@ -17,7 +17,7 @@ from josepy.jwk import JWKEC
 from requests.adapters import HTTPAdapter
 
 from manager.gateway.core.acme_settings import CA, AcmeSettings
-from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalAdvice
+from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
 
 _TIMEOUT_S = 15
 # After these errors the same request may succeed, so the order is kept.
@@ -73,14 +73,14 @@ class AcmeClient:
         with self._translated():
             return self._post(url).content
 
-    def advise(self, pem: bytes) -> RenewalAdvice:
+    def advise(self, pem: bytes) -> RenewalInfo:
         """Return the authority's advice on the renewal of a certificate."""
         with self._translated():
             renew_at, _ = self._connected().renewal_time(pem)
             if renew_at is None:
-                return RenewalAdvice()
-            pause_s = self._retry_after_s() or RenewalAdvice().retry_after_s
-            return RenewalAdvice(int(renew_at.timestamp()) * 10**9, pause_s)
+                return RenewalInfo()
+            pause_s = self._retry_after_s() or RenewalInfo().retry_after_s
+            return RenewalInfo(int(renew_at.timestamp()) * 10**9, pause_s)
 
     def _read_challenge(self, order: messages.Order) -> OrderProgress:
         [url] = order.authorizations

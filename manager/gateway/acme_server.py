@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Protocol, TypeAlias
 
 from manager.gateway.core.acme_settings import AcmeSettings
-from manager.gateway.core.orders import OrderProgress, RenewalAdvice
+from manager.gateway.core.orders import OrderProgress, RenewalInfo
 
 
 class AcmeServer(Protocol):
@@ -35,7 +35,7 @@ class AcmeServer(Protocol):
         """Return the chain of a valid order in PEM."""
         ...
 
-    def advise(self, pem: bytes) -> RenewalAdvice:
+    def advise(self, pem: bytes) -> RenewalInfo:
         """Return the authority's advice on the renewal of a certificate."""
         ...
 

@@ -17,7 +17,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.store.additions import FIELDS
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -42,7 +42,7 @@ class GatewayAllocator:
         self._due = {node.id for node in view.nodes}
         self._waiting: set[str] = set()
 
-    def on_event(self, event: Event, view: View) -> None:
+    def on_event(self, event: StoreEvent, view: View) -> None:
         """Schedule the nodes that a change affects. The allocation must know the change."""
         is_gone = event.action is Action.REMOVE
         match event.object:
@@ -96,7 +96,7 @@ class GatewayAllocator:
                 self._waiting.add(node.id)
                 continue
             try:
-                addresses = self._allocation.addresses.give(gateway_id(node.id), network_id)
+                addresses = self._allocation.addresses.allocate(gateway_id(node.id), network_id)
             except SkepError as error:
                 self._waiting.add(node.id)
                 if not is_quiet:

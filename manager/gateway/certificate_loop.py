@@ -16,18 +16,18 @@ from api.errors import Unavailable
 from manager.core.objects.certificate import ACCOUNT_ID, Certificate, PendingOrder, certificate_id
 from manager.core.objects.service import Service
 from manager.core.store.additions import KINDS
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import CERTIFICATES, CLUSTERS, CONFIGS, SECRETS, SERVICES
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.gateway.acme_server import AcmeServer, ConnectAcme
 from manager.gateway.acme_session import AcmeSession, new_account, new_key
 from manager.gateway.core import orders
 from manager.gateway.core.acme_settings import AcmeSettings, acme_settings
 from manager.gateway.core.certificate_label import CERTIFICATE, host_names
 from manager.gateway.core.certificates import has_gateways, last_change_ns
-from manager.gateway.core.orders import AcmeError, OrderStatus, RenewalAdvice, Step
+from manager.gateway.core.orders import AcmeError, OrderStatus, OrderStep, RenewalInfo
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
@@ -73,7 +73,9 @@ class CertificateLoop:
         """Keep the certificates current until cancelled."""
         kinds = SERVICES, CLUSTERS, SECRETS, CONFIGS
         try:
-            await run_controller(self, self._store, self._clock, *(Match(kind) for kind in kinds))
+            await run_controller(
+                self, self._store, self._clock, *(WatchFilter(kind) for kind in kinds)
+            )
         finally:
             await cancel(*self._workers.values())
 
@@ -83,7 +85,7 @@ class CertificateLoop:
         for service in view.services.by(label=CERTIFICATE):
             self._note(service)
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Examine the host names of a changed service, or all if the settings may have changed."""
         if isinstance(event.object, Service):
             self._note(event.object)
@@ -129,7 +131,9 @@ class CertificateLoop:
         if self._due_ns[host] <= now_ns:
             self._workers[host] = asyncio.create_task(self._work(step, certificate, settings))
 
-    async def _work(self, step: Step, certificate: Certificate, settings: AcmeSettings) -> None:
+    async def _work(
+        self, step: OrderStep, certificate: Certificate, settings: AcmeSettings
+    ) -> None:
         try:
             try:
                 await self._take_step(step, certificate, settings)
@@ -143,16 +147,16 @@ class CertificateLoop:
             await self._clock.sleep(_LONGEST_POLL_S)
 
     async def _take_step(
-        self, step: Step, certificate: Certificate, settings: AcmeSettings
+        self, step: OrderStep, certificate: Certificate, settings: AcmeSettings
     ) -> None:
         match step:
-            case Step.PLACE:
+            case OrderStep.PLACE:
                 await self._place(certificate, settings)
-            case Step.CONTINUE:
+            case OrderStep.CONTINUE:
                 await self._continue(certificate, settings)
-            case Step.ASK_ADVICE:
+            case OrderStep.ASK_ADVICE:
                 await self._ask_advice(certificate, settings)
-            case Step.DELETE:
+            case OrderStep.DELETE:
                 await self._store.update(lambda tx: tx.certificates.remove(certificate.id))
                 log.info("certificate.deleted", host=certificate.host)
 
@@ -186,11 +190,11 @@ class CertificateLoop:
         await self._clock.sleep(min(max(progress.retry_after_s, age_s / 5), _LONGEST_POLL_S))
 
     async def _ask_advice(self, certificate: Certificate, settings: AcmeSettings) -> None:
-        issued, advice = certificate.issued, RenewalAdvice()
+        issued, advice = certificate.issued, RenewalInfo()
         assert issued is not None
         with suppress(AcmeError):  # the planned time stands
             advice = await self._call(settings, lambda acme: acme.advise(issued.pem))
-        await self._save(orders.with_advice(certificate, advice, self._now_ns()))
+        await self._save(orders.with_renewal_info(certificate, advice, self._now_ns()))
 
     async def _wait_for_nodes(self, host: str) -> None:
         """Wait until each node answers challenges for a host name: any of them may be asked."""

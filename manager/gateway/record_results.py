@@ -8,11 +8,11 @@ import structlog
 
 from api.errors import Unavailable
 from manager.core.objects.rollout import Rollout
-from manager.core.rollout.history import store_numbers
-from manager.core.store.apply import Event
+from manager.core.rollout.history import store_metrics
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
@@ -32,13 +32,13 @@ class ResultLoop:
 
     async def run(self) -> None:
         """Record results until cancelled."""
-        await run_controller(self, self._store, self._clock, Match(ROLLOUTS))
+        await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
     def resync(self, view: View) -> None:
         """Find the rollouts in progress."""
         self._open |= {(each.id, each.canary): each for each in view.rollouts if not each.is_over}
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Keep a rollout's last state: a replacement overwrites it in the store."""
         if not event.object.is_over:
             self._open[event.object.id, event.object.canary] = event.object
@@ -54,7 +54,7 @@ class ResultLoop:
                 sides, checks = self._monitor.measure_ended(rollout)
                 if sides or checks:
                     await self._store.update(
-                        partial(store_numbers, ended=rollout, sides=sides, checks=checks)
+                        partial(store_metrics, ended=rollout, sides=sides, checks=checks)
                     )
             except Unavailable:
                 raise

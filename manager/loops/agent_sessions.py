@@ -10,26 +10,31 @@ import structlog
 from api.errors import NotFound, SkepError
 from api.ids import new_object_id
 from manager.core.dispatcher.node_status import (
-    Arrival,
-    arrived,
-    gone,
-    inherited,
+    Registration,
     is_live,
     is_paused,
-    paused,
+    mark_down,
+    mark_paused,
+    mark_ready,
+    mark_unknown,
 )
-from manager.core.dispatcher.session_info import Common, Notice, common_of, notice_for
-from manager.core.dispatcher.sessions import Sessions
+from manager.core.dispatcher.session_info import (
+    ClusterSessionInfo,
+    SessionInfo,
+    build_cluster_info,
+    build_session_info,
+)
+from manager.core.dispatcher.sessions import SessionTable
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.rollout.connections import ConnectionReports
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NODES
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.core.swarm_spec import DEFAULT_HEARTBEAT_NS
 from manager.ports.outcomes import NotLeader
 from manager.ports.store import Store
@@ -79,9 +84,9 @@ class AgentSessions:
         self._silent_managers = silent_managers
         self._store = store
         self._clock = clock
-        self._table = Sessions(self._configured_period_s(), LOST_GRACE_S)
+        self._table = SessionTable(self._configured_period_s(), LOST_GRACE_S)
         self._mail: dict[str, _Mailbox] = {}
-        self._common: tuple[object, Common] | None = None
+        self._common: tuple[object, ClusterSessionInfo] | None = None
         self.connections = ConnectionReports()
 
     def __len__(self) -> int:
@@ -109,7 +114,7 @@ class AgentSessions:
         for mailbox in self._mail.values():
             mailbox.close(NotLeader())
 
-    async def register(self, node_id: str, arrival: Arrival) -> str:
+    async def register(self, node_id: str, arrival: Registration) -> str:
         """Begin a node's session and return its id; its earlier session ends.
 
         Errors:  NoSuchNode when the node was removed; NotDone, OutcomeUnknown.
@@ -120,13 +125,13 @@ class AgentSessions:
         self._table.register(node_id, session_id, self._clock.now_s())
         self._mail[node_id] = _Mailbox()
         # Write it even if the node looks ready: a change that marks it down may be in flight.
-        await self._write([node_id], lambda node: arrived(node, arrival))
+        await self._write([node_id], lambda node: mark_ready(node, arrival))
         log.info("session.registered", node_id=node_id, address=arrival.address)
         return session_id
 
     def heartbeat(self, node_id: str, session_id: str) -> float:
         """Record a heartbeat; return the seconds until the next one. Errors: NoSession."""
-        if not self._table.beat(node_id, session_id, self._clock.now_s()):
+        if not self._table.heartbeat(node_id, session_id, self._clock.now_s()):
             raise NoSession
         return self._table.period_s
 
@@ -136,7 +141,7 @@ class AgentSessions:
         If its machine still answers, the agent gets more time.
         """
         self._broken.append((node_id, session_id))
-        self._table.lose(node_id, session_id, self._clock.now_s())
+        self._table.mark_disconnected(node_id, session_id, self._clock.now_s())
 
     async def pause(self, node_id: str, session_id: str) -> None:
         """Record that a session's agent stops and will return; later leaders know it too.
@@ -148,7 +153,7 @@ class AgentSessions:
         log.info("session.paused", node_id=node_id)
 
         def unless_back(node: Node) -> Node:
-            return paused(node) if self._table.is_current(node_id, session_id) else node
+            return mark_paused(node) if self._table.is_current(node_id, session_id) else node
 
         await self._write([node_id], unless_back)
 
@@ -165,7 +170,7 @@ class AgentSessions:
         if on_end is not None:
             self._mail[node_id].on_end.append(on_end)
 
-    async def watch_session(self, node_id: str, session_id: str) -> AsyncIterator[Notice]:
+    async def watch_session(self, node_id: str, session_id: str) -> AsyncIterator[SessionInfo]:
         """Yield the node's information, now and after each change, while the session lasts.
 
         Errors:  NoSession at its end; NotLeader when leadership is lost.
@@ -173,7 +178,7 @@ class AgentSessions:
         if not self._table.is_current(node_id, session_id):
             raise NoSession
         mailbox = self._mail[node_id]
-        last: Notice | None = None
+        last: SessionInfo | None = None
         while True:
             notice = self._notice(node_id)
             if notice != last:
@@ -181,20 +186,20 @@ class AgentSessions:
                 last = notice
             await mailbox.news()
 
-    def _notice(self, node_id: str) -> Notice:
+    def _notice(self, node_id: str) -> SessionInfo:
         view = self._store.view()
         node = view.nodes.get(node_id)
         if node is None:
             raise NoSession
-        return notice_for(node, self._common_of(view))
+        return build_session_info(node, self._common_of(view))
 
-    def _common_of(self, view: View) -> Common:
+    def _common_of(self, view: View) -> ClusterSessionInfo:
         """Return the information for all nodes, cached until its sources change."""
         cluster = _cluster(view)
         managers = view.nodes.by(membership="manager")
         sources = [cluster.meta.version_index, *((node.id, node.manager) for node in managers)]
         if self._common is None or self._common[0] != sources:
-            self._common = (sources, common_of(cluster, managers, self._node_id))
+            self._common = (sources, build_cluster_info(cluster, managers, self._node_id))
         return self._common[1]
 
     def _configured_period_s(self) -> float:
@@ -205,7 +210,7 @@ class AgentSessions:
         """Notify the sessions of changes."""
         while True:
             try:
-                with self._store.watch(Match(NODES), Match(CLUSTERS)) as changes:
+                with self._store.watch(WatchFilter(NODES), WatchFilter(CLUSTERS)) as changes:
                     self._tell_all()
                     async for events in changes:
                         for event in events:
@@ -213,7 +218,7 @@ class AgentSessions:
             except LaggedBehind:
                 log.warning("sessions.lagged")
 
-    def _take(self, event: Event) -> None:
+    def _take(self, event: StoreEvent) -> None:
         match event.object:
             case Node(id=node_id) if event.action is Action.REMOVE:
                 self._end(node_id)
@@ -242,14 +247,14 @@ class AgentSessions:
         expected = [node for node in self._store.view().nodes if is_live(node)]
         for node in expected:
             self._table.wait_for(node.id, now_s, is_paused=is_paused(node))
-        await self._write_absent([node.id for node in expected], inherited)
+        await self._write_absent([node.id for node in expected], mark_unknown)
 
     async def _examine(self, node_id: str, session_id: str) -> None:
         """Give a node more time if only its daemon ended: its containers run on."""
         node = self._store.view().nodes.get(node_id)
         if node is not None and await self._answers(node.status.Addr):
             log.info("session.machine_answers", node_id=node_id)
-            self._table.spare(node_id, session_id)
+            self._table.mark_host_alive(node_id, session_id)
 
     async def _expire(self, group: asyncio.TaskGroup) -> None:
         """Mark nodes as down when their sessions expire."""
@@ -259,12 +264,12 @@ class AgentSessions:
                 if self._table.is_current(node_id, session_id):
                     group.create_task(self._examine(node_id, session_id))
             now_s = self._clock.now_s()
-            self._table.doubt(self._silent_managers(), now_s)
+            self._table.suspect(self._silent_managers(), now_s)
             for_down = self._table.expire(now_s)
             for node_id in for_down:
                 log.warning("node.down", node_id=node_id)
                 self._end(node_id)
-            await self._write_absent(for_down, gone)
+            await self._write_absent(for_down, mark_down)
             await self._sleep()
 
     async def _sleep(self) -> None:
@@ -276,7 +281,7 @@ class AgentSessions:
         deaf_s = self._clock.now_s() - began_s - pause_s
         if deaf_s > _CHECK_S:
             log.warning("manager.was_deaf", seconds=round(deaf_s, 1))
-            self._table.grant(deaf_s)
+            self._table.extend_deadlines(deaf_s)
 
     async def _write_absent(
         self, node_ids: Collection[str], become: Callable[[Node], Node]

@@ -10,18 +10,18 @@ from msgspec.structs import replace
 from api.errors import SkepError
 from api.types.cluster_networks import Endpoint
 from api.types.tasks import TaskState
-from manager.core.allocator.allocation import Allocation, has_alike
-from manager.core.allocator.tasks import allocated, needs_addresses
+from manager.core.allocator.allocation import Allocation, has_same_allocations
+from manager.core.allocator.tasks import allocate_task, needs_addresses
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import NETWORKS, NODES, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.gateway.allocate import GatewayAllocator
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
@@ -49,7 +49,12 @@ class AllocateLoop:
 
     async def run(self) -> None:
         """Allocate until cancelled."""
-        matches = Match(SERVICES), Match(TASKS), Match(NETWORKS), Match(NODES)
+        matches = (
+            WatchFilter(SERVICES),
+            WatchFilter(TASKS),
+            WatchFilter(NETWORKS),
+            WatchFilter(NODES),
+        )
         await run_controller(self, self._store, self._clock, *matches)
 
     def resync(self, view: View) -> None:
@@ -62,13 +67,13 @@ class AllocateLoop:
         self._refused = {}
         self._refused_nodes = {}
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Record new requests, and released allocations."""
         is_gone = event.action is Action.REMOVE
         match event.object:
             case Service() as service:
                 self._take_service(service, is_gone=is_gone)
-            case Task() as task if is_gone or not has_alike(event.old, task):
+            case Task() as task if is_gone or not has_same_allocations(event.old, task):
                 self._given.note_task(task, is_gone=is_gone)
                 if not is_gone and _is_new(task):
                     self._tasks[task.id] = None
@@ -193,13 +198,13 @@ class AllocateLoop:
         if not self._given.is_complete(service):
             return _with_reason(task, self._refused.get(service.id, ""))
         if not needs_addresses(task, service):
-            return _with_reason(allocated(task, service), "")
+            return _with_reason(allocate_task(task, service), "")
         try:
             attachments = self._given.plan_task(task, service)
         except SkepError as error:
             self._refuse(service.id, error)
             return _with_reason(task, error.message)
-        return _with_reason(allocated(task, service, attachments), "")
+        return _with_reason(allocate_task(task, service, attachments), "")
 
 
 def _is_new(task: Task) -> bool:

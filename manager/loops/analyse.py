@@ -11,32 +11,32 @@ from api.errors import SkepError, Unavailable
 from manager.core.dispatcher.network_members import is_member
 from manager.core.objects.rollout import Analysis, Check, Rollout, RolloutState
 from manager.core.objects.service import Service
-from manager.core.rollout.changes import apply_verdict, describe, sides
+from manager.core.rollout.changes import apply_verdict, describe, split_sides
 from manager.core.rollout.checks import uses_stable, with_tasks
 from manager.core.rollout.connections import ConnectionReports
 from manager.core.rollout.machine import Verdict, is_watched, may_fail, needs_smoke_test
 from manager.core.rollout.outcomes import (
     WEBHOOK,
-    Outcome,
-    answered,
+    CheckOutcome,
     combine,
-    compared,
+    comparison_outcome,
+    inconclusive_outcome,
     result_name,
     result_names,
-    skipped,
+    skipped_outcome,
     smoke_result,
     tolerate,
-    unknown,
+    webhook_outcome,
 )
 from manager.core.rollout.reasons import to_line
-from manager.core.rollout.results import CheckBoard
-from manager.core.rollout.smoke import begin, is_begun
-from manager.core.rollout.smoke import outcome as smoke_verdict
+from manager.core.rollout.results import CheckResultCache
+from manager.core.rollout.smoke import has_started, start_smoke_test
+from manager.core.rollout.smoke import judge_smoke_test as smoke_verdict
 from manager.core.secret_labels import read_credentials
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.metrics_provider import MetricsProvider
 from manager.ports.store import Store
@@ -59,7 +59,7 @@ class AnalysisLoop:
         clock: Clock,
         measurements: MetricsProvider,
         connections: ConnectionReports,
-        board: CheckBoard,
+        board: CheckResultCache,
     ) -> None:
         self._store = store
         self._clock = clock
@@ -70,7 +70,7 @@ class AnalysisLoop:
 
     async def run(self) -> None:
         """Analyse rollouts until cancelled."""
-        await run_controller(self, self._store, self._clock, Match(ROLLOUTS))
+        await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
     def resync(self, view: View) -> None:
         """Find the rollouts that are analysed now; a new step is checked at once."""
@@ -84,7 +84,7 @@ class AnalysisLoop:
         ]
         self._due_s = {each: self._due_s.get(each, 0.0) for each in watched}
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Record a rollout's progress, or a correction of its checks."""
         old, new = event.old, event.object
         if old is not None and (old.since_ns, old.analysis) != (new.since_ns, new.analysis):
@@ -111,7 +111,7 @@ class AnalysisLoop:
             if verdict is None:
                 self._due_s[service_id] = self._clock.now_s() + _SMOKE_PAUSE_S
                 return
-            if why := verdict.failure or verdict.lack:
+            if why := verdict.failure or verdict.inconclusive:
                 log.warning("rollout.analysed", service_id=service_id, why=to_line(why))
             await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
         except Unavailable:
@@ -125,15 +125,19 @@ class AnalysisLoop:
             smoke = smoke_verdict(view, rollout, analysis.smoke)
             self._board.record(rollout, smoke_result(analysis.smoke, smoke))
             # A user may pause before the new tasks are ready to be tested.
-            if smoke is None and not is_begun(rollout) and rollout.state is RolloutState.HOLDING:
-                await self._store.update(partial(begin, rollout=rollout, name=analysis.smoke))
+            if smoke is None and not has_started(rollout) and rollout.state is RolloutState.HOLDING:
+                await self._store.update(
+                    partial(start_smoke_test, rollout=rollout, name=analysis.smoke)
+                )
             if smoke != GOOD:
                 return smoke
         try:
             return await self._verdict(view, rollout, analysis)
         except Exception as error:  # the rollout pauses with a reason, instead of hanging
             log.exception("rollout.analysis_failed", service_id=rollout.id)
-            return Verdict(lack=f"the checks ended with an internal error: {type(error).__name__}")
+            return Verdict(
+                inconclusive=f"the checks ended with an internal error: {type(error).__name__}"
+            )
 
     async def _verdict(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict:
         """Run all checks, record their results, and return their common verdict."""
@@ -159,12 +163,14 @@ class AnalysisLoop:
 
     async def _check(
         self, view: View, rollout: Rollout, analysis: Analysis, check: Check
-    ) -> Outcome:
+    ) -> CheckOutcome:
         name = result_name(check)
         if rollout.share == _WHOLE and uses_stable(check):
-            return skipped(name, "the old tasks have no traffic to compare with")
+            return skipped_outcome(name, "the old tasks have no traffic to compare with")
         service = view.services.need(rollout.id)
-        new, old = ([task for task in side if is_member(task)] for side in sides(view, service))
+        new, old = (
+            [task for task in side if is_member(task)] for side in split_sides(view, service)
+        )
         values = []
         for query in (check.left, check.right):
             try:
@@ -175,17 +181,17 @@ class AnalysisLoop:
                     analysis.prometheus, with_tasks(query, new, old), credentials
                 )
             except SkepError as error:
-                return unknown(name, f"check {check.name}: {error.message}")
+                return inconclusive_outcome(name, f"check {check.name}: {error.message}")
             if value is None and not rollout.share:
-                return skipped(name, "the new tasks have no traffic yet")
+                return skipped_outcome(name, "the new tasks have no traffic yet")
             if value is None:
-                return unknown(name, f"check {check.name} has no data: {query}")
+                return inconclusive_outcome(name, f"check {check.name} has no data: {query}")
             values.append(value)
-        return compared(check, *values)
+        return comparison_outcome(check, *values)
 
     async def _call_webhook(
         self, view: View, service: Service, rollout: Rollout, analysis: Analysis
-    ) -> Outcome:
+    ) -> CheckOutcome:
         container = service.spec.TaskTemplate.ContainerSpec
         payload = {
             "Service": rollout.id,
@@ -199,5 +205,5 @@ class AnalysisLoop:
             credentials = read_credentials(view, service.spec.Labels, analysis.webhook_secret)
             refusal = await self._measurements.call_webhook(analysis.webhook, payload, credentials)
         except SkepError as error:
-            return unknown(WEBHOOK, f"webhook: {error.message}")
-        return answered(refusal)
+            return inconclusive_outcome(WEBHOOK, f"webhook: {error.message}")
+        return webhook_outcome(refusal)

@@ -9,14 +9,19 @@ import structlog
 
 from api.errors import Unavailable
 from manager.core.objects.rollout import Analysis, Rollout
-from manager.core.rollout.changes import apply_verdict, sides
-from manager.core.rollout.connections import ConnectionReports, ConnectionTally, Sides, Trial
+from manager.core.rollout.changes import apply_verdict, split_sides
+from manager.core.rollout.connections import (
+    ConnectionReports,
+    ConnectionStats,
+    ConnectionTally,
+    TaskSides,
+)
 from manager.core.rollout.machine import is_watched
-from manager.core.rollout.results import CheckBoard
-from manager.core.store.apply import Event
+from manager.core.rollout.results import CheckResultCache
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
@@ -35,18 +40,18 @@ class ConnectionAnalysisLoop:
         clock: Clock,
         now_ns: Callable[[], int],
         reports: ConnectionReports,
-        board: CheckBoard,
+        board: CheckResultCache,
     ) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
         self._reports = reports
         self._board = board
-        self._trials: dict[str, Trial] = {}
+        self._trials: dict[str, ConnectionStats] = {}
 
     async def run(self) -> None:
         """Judge rollouts until cancelled."""
-        await run_controller(self, self._store, self._clock, Match(ROLLOUTS))
+        await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
     def resync(self, view: View) -> None:
         """Find the services whose connections count; a new state of a rollout is a new trial."""
@@ -62,9 +67,9 @@ class ConnectionAnalysisLoop:
                 del self._trials[service_id]
                 self._reports.verdicts.pop(service_id, None)
         for service_id, since_ns in judged.items():
-            self._trials.setdefault(service_id, Trial(since_ns))
+            self._trials.setdefault(service_id, ConnectionStats(since_ns))
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Record a rollout's progress."""
         del event
         self.resync(self._store.view())
@@ -102,11 +107,11 @@ class ConnectionAnalysisLoop:
             await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
 
 
-def _sides(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> Sides:
-    new, old = sides(view, view.services.need(rollout.id))
+def _sides(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> TaskSides:
+    new, old = split_sides(view, view.services.need(rollout.id))
     grown_ns = now_ns - analysis.interval_ns
     grown = frozenset(each.id for each in new if 0 < each.running_ns <= grown_ns)
-    return Sides(
+    return TaskSides(
         new=grown,
         young=frozenset(each.id for each in new) - grown,
         old=frozenset(each.id for each in old),

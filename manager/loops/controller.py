@@ -11,10 +11,10 @@ from typing import Any, Protocol
 
 import structlog
 
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.query import View
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.ports.store import Store, WatchStream
 from process.clock import Clock
 from process.tasks import wait_first
@@ -31,7 +31,7 @@ class Controller(Protocol):
         """Start again from the store's present state."""
         ...
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Process one change. `store.view()` has it, and maybe later ones."""
         ...
 
@@ -41,7 +41,7 @@ class Controller(Protocol):
 
 
 async def run_controller(
-    follower: Controller, store: Store, clock: Clock, *matches: Match[Any]
+    follower: Controller, store: Store, clock: Clock, *matches: WatchFilter[Any]
 ) -> None:
     """Pass changes to a follower and let it act, until cancelled.
 
@@ -65,7 +65,7 @@ async def run_controller(
             log.warning("loop.lagged", loop=type(follower).__name__, reason=error.message)
 
 
-async def _news(changes: WatchStream, clock: Clock, pause_s: float) -> list[Event]:
+async def _news(changes: WatchStream, clock: Clock, pause_s: float) -> list[StoreEvent]:
     """Return the next changes; [] if there are none within the pause."""
     if pause_s == NEVER:
         return await anext(changes)
@@ -73,10 +73,10 @@ async def _news(changes: WatchStream, clock: Clock, pause_s: float) -> list[Even
     return await wait_first(_next(changes), _nothing_after(clock, pause_s))
 
 
-async def _next(changes: WatchStream) -> list[Event]:
+async def _next(changes: WatchStream) -> list[StoreEvent]:
     return await anext(changes)
 
 
-async def _nothing_after(clock: Clock, pause_s: float) -> list[Event]:
+async def _nothing_after(clock: Clock, pause_s: float) -> list[StoreEvent]:
     await clock.sleep(pause_s)
     return []

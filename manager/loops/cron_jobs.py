@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.services import UpdateState, UpdateStatus
 from api.types.tasks import TaskState
-from manager.core.cron_schedule import Timetable, due_ns, next_run, timetable_of
+from manager.core.cron_schedule import CronSchedule, due_ns, next_run, schedule_of
 from manager.core.objects.service import Service
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import SERVICES, TASKS
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import RETRY_S, isolate
 from manager.ports.store import Store
@@ -36,12 +36,14 @@ class CronJobLoop:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
-        self._timetables: dict[str, Timetable] = {}
+        self._timetables: dict[str, CronSchedule] = {}
         self._to_report: set[str] = set()
 
     async def run(self) -> None:
         """Begin runs until cancelled."""
-        await run_controller(self, self._store, self._clock, Match(SERVICES), Match(TASKS))
+        await run_controller(
+            self, self._store, self._clock, WatchFilter(SERVICES), WatchFilter(TASKS)
+        )
 
     def resync(self, view: View) -> None:
         """Read all timetables."""
@@ -49,7 +51,7 @@ class CronJobLoop:
         for service in view.services:
             self._take(service)
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Update a changed service; a run may wait for the end of a task."""
         if isinstance(event.object, Service):
             self._take(event.object)
@@ -81,7 +83,7 @@ class CronJobLoop:
             pause_s = min(pause_s, wait_s)
         return pause_s
 
-    async def _run_if_due(self, service_id: str, timetable: Timetable, now_ns: int) -> float:
+    async def _run_if_due(self, service_id: str, timetable: CronSchedule, now_ns: int) -> float:
         """Return the seconds until a job's next run; 0 if this call began or skipped one."""
         service = self._store.view().services.get(service_id)
         if service is None or service.job is None:
@@ -94,7 +96,7 @@ class CronJobLoop:
         return NEVER
 
 
-def _read(service: Service) -> tuple[Timetable | None, str]:
+def _read(service: Service) -> tuple[CronSchedule | None, str]:
     """Return a job's timetable, or why this manager cannot read it.
 
     An older release may have stored any text, and another manager may know more time zones.
@@ -102,7 +104,7 @@ def _read(service: Service) -> tuple[Timetable | None, str]:
     if service.is_removed or service.job is None:
         return None, ""
     try:
-        return timetable_of(service.spec), ""
+        return schedule_of(service.spec), ""
     except InvalidSpec as error:
         return None, _STOPPED + error.reason
 
@@ -127,7 +129,7 @@ def _report(service_id: str) -> Callable[[Transaction], None]:
     return change
 
 
-def _begin(service_id: str, timetable: Timetable) -> Callable[[Transaction], bool]:
+def _begin(service_id: str, timetable: CronSchedule) -> Callable[[Transaction], bool]:
     """Return a change that begins a run or skips it, and returns whether it did either."""
 
     def change(tx: Transaction) -> bool:

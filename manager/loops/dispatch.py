@@ -9,13 +9,13 @@ from api.errors import SkepError
 from api.types.tasks import TaskStatus
 from api.wire_version import version_read
 from manager.core.dispatcher.assign import AssignmentChange, NodeAssignments, concerns_node
-from manager.core.dispatcher.statuses import check_report, seen
+from manager.core.dispatcher.statuses import apply_report, check_report
 from manager.core.objects.task import Task
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import TASKS
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
@@ -47,7 +47,7 @@ class DispatchLoop:
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
-        await run_controller(self, self._store, self._clock, Match(TASKS))
+        await run_controller(self, self._store, self._clock, WatchFilter(TASKS))
 
     def resync(self, view: View) -> None:
         """Send everything to all nodes again: changes may have been missed."""
@@ -55,7 +55,7 @@ class DispatchLoop:
             outbox.send_everything()
             self._turns[node_id] = None
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Queue a changed task for its node; a task never moves."""
         task: Task = event.object
         outbox = self._outboxes.get(task.node_id)
@@ -159,7 +159,10 @@ def _change(node_id: str, reports: Sequence[Report]) -> Callable[[Transaction], 
     def change(tx: Transaction) -> None:
         for task_id, status in reports:
             task = tx.tasks.get(task_id)
-            if task is not None and (after := seen(task, node_id, status, tx.now_ns)) is not task:
+            if (
+                task is not None
+                and (after := apply_report(task, node_id, status, tx.now_ns)) is not task
+            ):
                 tx.tasks.update(after)
 
     return change

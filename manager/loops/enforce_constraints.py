@@ -9,15 +9,15 @@ import structlog
 
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
-from manager.core.orchestrator.apply_actions import carry_out
+from manager.core.orchestrator.apply_actions import apply_action
 from manager.core.orchestrator.enforcer import enforce
 from manager.core.rollout.changes import active_rollout
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import isolate
 from manager.loops.orchestrate import is_equivalent
@@ -37,13 +37,13 @@ class ConstraintEnforcerLoop:
 
     async def run(self) -> None:
         """Enforce constraints until cancelled."""
-        await run_controller(self, self._store, self._clock, Match(NODES))
+        await run_controller(self, self._store, self._clock, WatchFilter(NODES))
 
     def resync(self, view: View) -> None:
         """Schedule all nodes."""
         self._changed = {node.id: None for node in view.nodes}
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Schedule a node that changed."""
         node, old = event.object, event.old
         if event.action is Action.UPDATE and not is_equivalent(old, node):
@@ -76,7 +76,7 @@ def _change(node_id: str) -> Callable[[Transaction], int]:
         with isolate("node", node_id):
             actions = enforce(node, tx.tasks.by(node=node_id), partial(_service_of, tx))
         for action in actions:
-            carry_out(tx, action)
+            apply_action(tx, action)
         return len(actions)
 
     return change

@@ -17,13 +17,13 @@ from api.errors import NotFound, SkepError
 from api.frames import Stream, pack_frame
 from api.ids import new_object_id
 from api.types.logs import LogOptions, LogPosition
-from manager.core.logs.selection import Selection, incomplete
+from manager.core.logs.selection import LogSelector, describe_incomplete_log
 from manager.core.objects.task import Task
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import TASKS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.pipe import Pipe, ReaderStalled
@@ -94,7 +94,7 @@ class LogBroker:
 
     async def run(self) -> None:
         """Extend readings to new tasks, until cancelled."""
-        await run_controller(self, self._store, self._clock, Match(TASKS))
+        await run_controller(self, self._store, self._clock, WatchFilter(TASKS))
 
     def resync(self, view: View) -> None:
         """Extend all following readings."""
@@ -102,7 +102,7 @@ class LogBroker:
             if reading.options.follow:
                 self._ask(reading, reading.selection.tasks(view))
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Extend following readings to a newly assigned task; drop it when it is deleted."""
         for reading in self._readings.values():
             if not reading.options.follow or not reading.selection.has(event.object):
@@ -124,7 +124,7 @@ class LogBroker:
 
     async def read(
         self,
-        selection: Selection,
+        selection: LogSelector,
         options: LogOptions,
         positions: Mapping[str, LogPosition] = MappingProxyType({}),
     ) -> AsyncGenerator[LogChunk, None]:
@@ -258,7 +258,7 @@ class _Subscription:
     """
 
     id: str
-    selection: Selection
+    selection: LogSelector
     options: LogOptions
     pipe: Pipe = field(default_factory=lambda: Pipe(PIPE_BYTES, STALL_TIMEOUT_S))
     asked: dict[str, set[str]] = field(default_factory=dict)
@@ -308,7 +308,7 @@ class _Subscription:
     def end_if_whole(self) -> None:
         if not self.options.follow and not self.pending:
             if self.problems and not self.last_word:
-                self.last_word = incomplete(dict.fromkeys(self.problems))
+                self.last_word = describe_incomplete_log(dict.fromkeys(self.problems))
             self.pipe.end()
 
     def fail(self, word: str) -> None:

@@ -6,13 +6,13 @@ from collections.abc import Callable, Sequence
 
 import structlog
 
-from manager.core.network_keys import KEPT, NEVER_NS, changed, due_ns, is_encrypted
+from manager.core.network_keys import KEYRING_SIZE, NEVER_NS, due_ns, is_encrypted, rotate_keys
 from manager.core.objects.cluster import Cluster
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NETWORKS
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
@@ -41,12 +41,14 @@ class NetworkKeyLoop:
 
     async def run(self) -> None:
         """Rotate keys until cancelled."""
-        await run_controller(self, self._store, self._clock, Match(NETWORKS), Match(CLUSTERS))
+        await run_controller(
+            self, self._store, self._clock, WatchFilter(NETWORKS), WatchFilter(CLUSTERS)
+        )
 
     def resync(self, view: View) -> None:
         """Do nothing: each act reads the present state."""
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Do nothing: each act reads the present state."""
 
     async def reconcile(self) -> float:
@@ -66,7 +68,7 @@ class NetworkKeyLoop:
         await self._change(is_worn=True)
 
     async def _change(self, *, is_worn: bool) -> None:
-        secrets = [self._new_secret() for _ in range(KEPT)]
+        secrets = [self._new_secret() for _ in range(KEYRING_SIZE)]
         clock = await self._store.update(lambda tx: _change(tx, secrets, is_worn=is_worn))
         log.info("network_keys.changed", clock=clock, is_worn=is_worn)
 
@@ -75,7 +77,7 @@ def _change(tx: Transaction, secrets: Sequence[bytes], *, is_worn: bool) -> int:
     cluster = next(iter(tx.clusters))
     is_needed = _is_needed(tx)
     if _left_s(cluster, tx.now_ns, is_needed=is_needed, is_worn=is_worn) <= 0:
-        cluster = changed(cluster, tx.now_ns, secrets, is_needed=is_needed)
+        cluster = rotate_keys(cluster, tx.now_ns, secrets, is_needed=is_needed)
         tx.clusters.update(cluster)
     return cluster.network_key_clock
 

@@ -17,15 +17,15 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import Action
-from manager.core.orchestrator.apply_actions import carry_out
+from manager.core.orchestrator.apply_actions import apply_action
 from manager.core.orchestrator.reconcile import reconcile
 from manager.core.orchestrator.view import is_away
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action as Change
 from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, NODES, SERVICES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
@@ -70,7 +70,12 @@ class OrchestrateLoop:
 
     async def run(self) -> None:
         """Reconcile services until cancelled."""
-        matches = Match(SERVICES), Match(TASKS), Match(NODES), Match(CLUSTERS)
+        matches = (
+            WatchFilter(SERVICES),
+            WatchFilter(TASKS),
+            WatchFilter(NODES),
+            WatchFilter(CLUSTERS),
+        )
         await run_controller(self, self._store, self._clock, *matches)
 
     def resync(self, view: View) -> None:
@@ -84,7 +89,7 @@ class OrchestrateLoop:
             if task.service_id:
                 self._agenda.add(task.service_id)
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Schedule the services that a change may affect."""
         match event.object:
             case Service() as service:
@@ -296,7 +301,7 @@ def _change(
     def change(tx: Transaction) -> None:
         if _is_same(planned, tx.services.get(service_id)):
             for action in actions:
-                carry_out(tx, action)
+                apply_action(tx, action)
 
     return change
 

@@ -11,13 +11,13 @@ from api.types.nodes import NodeState
 from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
-from manager.core.task_state import observe
+from manager.core.store.watch import WatchFilter
+from manager.core.task_state import apply_status
 from manager.loops.controller import NEVER, run_controller
 from manager.loops.isolation import RETRY_S, isolate
 from manager.ports.store import Store
@@ -45,7 +45,7 @@ class OrphanLoop:
 
     async def run(self) -> None:
         """Give up tasks until cancelled."""
-        await run_controller(self, self._store, self._clock, Match(NODES))
+        await run_controller(self, self._store, self._clock, WatchFilter(NODES))
 
     def resync(self, view: View) -> None:
         """Wait for all nodes that are down, from their last change; give up removed nodes."""
@@ -58,7 +58,7 @@ class OrphanLoop:
             if task.node_id and task.node_id not in view.nodes and _may_run(task):
                 self._give_up_in(task.node_id, 0)
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Begin or end waiting for a node."""
         node: Node = event.object
         if event.action is Action.REMOVE:
@@ -99,7 +99,7 @@ def _change(node_id: str) -> Callable[[Transaction], int]:
                 State=TaskState.ORPHANED,
                 Message=ORPHANED,
             )
-            tx.tasks.update(observe(task, status, tx.now_ns))
+            tx.tasks.update(apply_status(task, status, tx.now_ns))
         return len(lost)
 
     return change

@@ -9,12 +9,12 @@ from api.errors import SkepError
 from api.types.overlay import OverlayUpdate
 from manager.core.dispatcher.node_status import is_awaited
 from manager.core.dispatcher.overlays import (
-    NodeOverlays,
-    Touched,
-    touched_by,
-    touched_by_gateway,
-    touched_by_node,
-    touched_by_service,
+    DirtySet,
+    OverlayAssignments,
+    dirty_by_gateway,
+    dirty_by_node,
+    dirty_by_service,
+    dirty_by_task,
 )
 from manager.core.network_keys import is_encrypted, keys_of
 from manager.core.objects.cluster import Cluster
@@ -23,7 +23,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.view import is_up
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import (
@@ -36,7 +36,7 @@ from manager.core.store.tables import (
     SERVICES,
     TASKS,
 )
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.gateway.core.certificates import affected_services
 from manager.gateway.drain import Drains
 from manager.loops.agent_sessions import AgentSessions
@@ -65,7 +65,7 @@ class OverlayLoop:
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
         kinds = TASKS, SERVICES, NETWORKS, NODES, CLUSTERS, SECRETS, CERTIFICATES, ACME_ACCOUNTS
-        await run_controller(self, self._store, self._clock, *(Match(each) for each in kinds))
+        await run_controller(self, self._store, self._clock, *(WatchFilter(each) for each in kinds))
 
     def resync(self, view: View) -> None:
         """Send everything to all nodes again: changes may have been missed."""
@@ -74,32 +74,32 @@ class OverlayLoop:
         for outbox in self._outboxes.values():
             outbox.send_everything()
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Queue a change for the nodes that need it."""
         if not isinstance(event.object, Task):
             for affected in affected_services(self._store.view(), event):
-                self._note(touched_by_service(affected, self._ingress_id))
+                self._note(dirty_by_service(affected, self._ingress_id))
         match event.object:
             case Task() as task:
                 is_gone = event.action is Action.REMOVE
-                self._note(touched_by(event.old, task, is_gone=is_gone), task.node_id)
+                self._note(dirty_by_task(event.old, task, is_gone=is_gone), task.node_id)
             case Service() as service:
-                self._note(touched_by_service(service, self._ingress_id))
+                self._note(dirty_by_service(service, self._ingress_id))
                 if event.old is not None:
-                    self._note(touched_by_service(event.old, self._ingress_id))
+                    self._note(dirty_by_service(event.old, self._ingress_id))
             case Network() as network:
                 if network.spec.Ingress:
                     self.resync(self._store.view())
                 else:
-                    self._note({network.id: Touched()})
+                    self._note({network.id: DirtySet()})
             case Node() as node:
                 is_gone = event.action is Action.REMOVE
                 before, after = (node, None) if is_gone else (event.old, node)
-                self._note(touched_by_gateway(before, after), node.id)
+                self._note(dirty_by_gateway(before, after), node.id)
                 self._take_node(None if is_gone else event.old, node)
             case Cluster() as cluster if keys_of(cluster) != keys_of(event.old):
                 networks = self._store.view().networks
-                self._note({each.id: Touched() for each in networks if is_encrypted(each)})
+                self._note({each.id: DirtySet() for each in networks if is_encrypted(each)})
 
     async def reconcile(self) -> float:
         """Let the streams with updates send."""
@@ -169,7 +169,7 @@ class OverlayLoop:
         self._outboxes[node_id] = outbox
         try:
             while True:
-                outbox.sent = NodeOverlays(node_id, takes_targets=takes_targets)
+                outbox.sent = OverlayAssignments(node_id, takes_targets=takes_targets)
                 yield outbox.next_update({}, self._store.view(), is_complete=True)
                 while (touched := await outbox.news()) is not None:
                     news = outbox.next_update(touched, self._store.view())
@@ -180,7 +180,7 @@ class OverlayLoop:
             if self._outboxes.get(node_id) is outbox:
                 del self._outboxes[node_id]
 
-    def _note(self, touched: Mapping[str, Touched], node_id: str = "") -> None:
+    def _note(self, touched: Mapping[str, DirtySet], node_id: str = "") -> None:
         if not touched:
             return
         for own_id, outbox in self._outboxes.items():
@@ -192,9 +192,9 @@ class OverlayLoop:
         )
         if not has_moved and is_up(old) is is_up(node):
             return
-        touched = touched_by_node(self._store.view(), node, has_moved=has_moved)
+        touched = dirty_by_node(self._store.view(), node, has_moved=has_moved)
         if self._ingress_id and has_moved:
-            touched.setdefault(self._ingress_id, Touched()).members.add(node.id)
+            touched.setdefault(self._ingress_id, DirtySet()).members.add(node.id)
         self._note(touched, node.id)
 
 
@@ -202,9 +202,9 @@ class _Outbox:
     """Updates to send on one stream, each once. None: everything."""
 
     def __init__(self) -> None:
-        self.sent: NodeOverlays | None = None
+        self.sent: OverlayAssignments | None = None
         self.draining: frozenset[str] = frozenset()
-        self._touched: dict[str, Touched] = {}
+        self._touched: dict[str, DirtySet] = {}
         self._is_all = False
         self._end: SkepError | None = None
         self._woken = asyncio.Event()
@@ -216,7 +216,7 @@ class _Outbox:
         self._changed = Notifier()
 
     def next_update(
-        self, touched: Mapping[str, Touched], view: View, *, is_complete: bool = False
+        self, touched: Mapping[str, DirtySet], view: View, *, is_complete: bool = False
     ) -> OverlayUpdate:
         """Return the node's update for objects that may have changed, and count it as sent."""
         assert self.sent is not None
@@ -251,10 +251,10 @@ class _Outbox:
             await self._changed.wait()
         return not self._is_over
 
-    def add(self, touched: Mapping[str, Touched], *, is_own: bool) -> None:
+    def add(self, touched: Mapping[str, DirtySet], *, is_own: bool) -> None:
         for network_id, each in touched.items():
             if is_own or (self.sent is not None and self.sent.has(network_id)):
-                self._touched.setdefault(network_id, Touched()).add(each)
+                self._touched.setdefault(network_id, DirtySet()).add(each)
                 self._note()
 
     def send_everything(self) -> None:
@@ -272,7 +272,7 @@ class _Outbox:
         self._end = why
         self._woken.set()
 
-    async def news(self) -> dict[str, Touched] | None:
+    async def news(self) -> dict[str, DirtySet] | None:
         """Return the updates to send, once there are some. Errors: why the session ended."""
         await self._woken.wait()
         self._woken.clear()

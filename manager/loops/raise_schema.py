@@ -11,7 +11,7 @@ from functools import partial
 import structlog
 
 from api.errors import Unavailable
-from manager.core.member import Member
+from manager.core.member import RaftMember
 from manager.core.store.migrate import SCHEMA
 from manager.core.store.transaction import Transaction
 from manager.ports.manager_status import StatusSource
@@ -67,7 +67,7 @@ class SchemaLoop:
             log.info("schema.waits", written=written, newest=self._newest, managers=behind)
         return min((*schemas, self._newest))
 
-    async def _schema_of(self, member: Member, written: int) -> int:
+    async def _schema_of(self, member: RaftMember, written: int) -> int:
         """Return the newest schema that a manager reads; a silent one reads the present one."""
         own = self._statuses.local_status()
         if member.raft_id == own.raft_id:

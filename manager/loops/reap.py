@@ -9,14 +9,14 @@ from manager.core.objects.cluster import Cluster
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import DeleteTask
-from manager.core.orchestrator.apply_actions import carry_out
+from manager.core.orchestrator.apply_actions import apply_action
 from manager.core.orchestrator.reaper import reap
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import CLUSTERS, SERVICES, TASKS
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.controller import run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.loops.isolation import RETRY_S, isolate
@@ -39,7 +39,7 @@ class ReapLoop:
 
     async def run(self) -> None:
         """Delete tasks until cancelled."""
-        matches = Match(TASKS), Match(SERVICES), Match(CLUSTERS)
+        matches = WatchFilter(TASKS), WatchFilter(SERVICES), WatchFilter(CLUSTERS)
         await run_controller(self, self._store, self._clock, *matches)
 
     def resync(self, view: View) -> None:
@@ -48,7 +48,7 @@ class ReapLoop:
         for task in view.tasks:
             self._agenda.add(task.service_id)
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Schedule services whose tasks may have ended."""
         match event.object:
             case Task() as task:
@@ -99,6 +99,6 @@ def _change(actions: list[DeleteTask]) -> Callable[[Transaction], None]:
 
     def change(tx: Transaction) -> None:
         for action in actions:
-            carry_out(tx, action)
+            apply_action(tx, action)
 
     return change

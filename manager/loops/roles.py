@@ -11,14 +11,21 @@ import structlog
 from api.cluster_errors import QuorumLoss
 from api.errors import Conflict, Unavailable
 from api.types.nodes import NodeRole
-from manager.core.member import Member
+from manager.core.member import RaftMember
 from manager.core.objects.node import Node
-from manager.core.roles import HandOver, RemoveMember, Rewrite, dismissed, plan, settled
+from manager.core.roles import (
+    RemoveMember,
+    TransferLeadership,
+    UpdateNode,
+    demote,
+    plan,
+    reconcile_role,
+)
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.ports.members import RaftMembers
 from manager.ports.store import Store
 
@@ -39,7 +46,7 @@ class RoleLoop:
     async def run(self) -> None:
         """Reconcile roles until cancelled."""
         while True:
-            with suppress(LaggedBehind), self._store.watch(Match(NODES)) as changes:
+            with suppress(LaggedBehind), self._store.watch(WatchFilter(NODES)) as changes:
                 while True:
                     while await self.reconcile():
                         pass
@@ -61,25 +68,25 @@ class RoleLoop:
                 log.info("roles.postponed", action=repr(action), reason=error.message)
             else:
                 # After transferring leadership this manager has nothing more to do.
-                has_done = not isinstance(action, HandOver)
+                has_done = not isinstance(action, TransferLeadership)
         return has_done
 
-    async def _do(self, action: Rewrite | RemoveMember | HandOver) -> None:
+    async def _do(self, action: UpdateNode | RemoveMember | TransferLeadership) -> None:
         match action:
-            case Rewrite(node_id=node_id):
+            case UpdateNode(node_id=node_id):
                 await self._rewrite(node_id)
             case RemoveMember(raft_id=raft_id, node_id=node_id):
                 log.info("roles.removing_member", node_id=node_id)
                 await self._members.remove(raft_id)
                 await self._dismiss(node_id)
-            case HandOver():
+            case TransferLeadership():
                 log.info("roles.handing_over")
                 await self._members.transfer_leadership()
 
     async def _dismiss(self, node_id: str) -> None:
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)
-            if node is not None and (after := dismissed(node)) != node:
+            if node is not None and (after := demote(node)) != node:
                 tx.nodes.update(after)
 
         await self._store.update(change)
@@ -89,13 +96,13 @@ class RoleLoop:
 
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)
-            if node is not None and (after := settled(node, members.get(node_id))) != node:
+            if node is not None and (after := reconcile_role(node, members.get(node_id))) != node:
                 tx.nodes.update(after)
 
         await self._store.update(change)
 
 
-def _candidates(view: View, members: Iterable[Member]) -> list[Node]:
+def _candidates(view: View, members: Iterable[RaftMember]) -> list[Node]:
     """Return the nodes that are managers, should be, or are raft members; others need no step."""
     managers = NodeRole.MANAGER.value
     known = (view.nodes.get(each.node_id) for each in members)

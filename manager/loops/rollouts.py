@@ -16,14 +16,14 @@ from manager.core.orchestrator.defaults import update_policy
 from manager.core.orchestrator.draft import slot_of
 from manager.core.orchestrator.enforcer import UNFIT
 from manager.core.orchestrator.replicated import replicas_of
-from manager.core.rollout.changes import describe, sides, write
+from manager.core.rollout.changes import describe, split_sides, store_rollout
 from manager.core.rollout.failures import failed_tasks
-from manager.core.rollout.machine import Facts, advance, needed
+from manager.core.rollout.machine import TaskCounts, advance, desired_canaries
 from manager.core.rollout.nodes import rollout_nodes
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import NODES, ROLLOUTS, SERVICES, TASKS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.gateway.core.reports import GatewayReports
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
@@ -49,14 +49,19 @@ class RolloutLoop:
 
     async def run(self) -> None:
         """Lead rollouts until cancelled."""
-        matches = Match(ROLLOUTS), Match(SERVICES), Match(TASKS), Match(NODES)
+        matches = (
+            WatchFilter(ROLLOUTS),
+            WatchFilter(SERVICES),
+            WatchFilter(TASKS),
+            WatchFilter(NODES),
+        )
         await run_controller(self, self._store, self._clock, *matches)
 
     def resync(self, view: View) -> None:
         """Schedule the rollouts in progress."""
         self._active = {each.id: None for each in view.rollouts if not each.is_over}
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Record a rollout that began or ended."""
         if isinstance(event.object, Rollout):
             self.resync(self._store.view())
@@ -88,17 +93,17 @@ class RolloutLoop:
         if after is rollout:
             return max(due_ns - now_ns, 0) / _NS if due_ns else NEVER
         log.info("rollout.changed", service_id=service_id, state=describe(after))
-        await self._store.update(partial(write, rollout=after))
+        await self._store.update(partial(store_rollout, rollout=after))
         return 0.0
 
 
-def count_tasks(view: View, rollout: Rollout) -> Facts:
+def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
     """Return how the tasks of a service are that is in a rollout.
 
     So many new tasks may fail as the service says for any update: none, where it says nothing.
     """
     service = view.services.need(rollout.id)
-    new, _ = sides(view, service)
+    new, _ = split_sides(view, service)
     failed = failed_tasks(new, rollout.watched_ns)
     replicas, ready = replicas_of(service.spec), sum(map(is_target, new))
     if rollout.is_global:
@@ -107,8 +112,10 @@ def count_tasks(view: View, rollout: Rollout) -> Facts:
         ready = len(node_ids & {task.node_id for task in new if is_target(task)})
         failed = [task for task in failed if task.status.Err != UNFIT]  # its node has changed
     ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
-    are_too_many = len({slot_of(task) for task in failed}) > ratio * needed(rollout, replicas)
-    return Facts(
+    are_too_many = len({slot_of(task) for task in failed}) > ratio * desired_canaries(
+        rollout, replicas
+    )
+    return TaskCounts(
         replicas=replicas,
         ready=ready,
         failure=_why(min(failed, key=lambda each: each.ended_ns)) if are_too_many else "",

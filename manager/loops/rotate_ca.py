@@ -11,16 +11,16 @@ from msgspec.structs import replace
 
 from manager.cluster.ca.change import complete_rotation
 from manager.cluster.swarm.cluster_object import get_cluster
-from manager.core.ca.rotation import Progress, asked, progress
+from manager.core.ca.rotation import RotationProgress, check_progress, request_renewal
 from manager.core.ca.signer import signer_of
 from manager.core.objects.cluster import Cluster, RootCA
 from manager.core.objects.node import Node
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS, NODES
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.ports.issuer import Issuer
 from manager.ports.store import Store
 from pki.tls_info import tls_info
@@ -45,7 +45,10 @@ class RootRotationLoop:
     async def run(self) -> None:
         """Complete rotations until cancelled."""
         while True:
-            with suppress(LaggedBehind), self._store.watch(Match(CLUSTERS), Match(NODES)) as news:
+            with (
+                suppress(LaggedBehind),
+                self._store.watch(WatchFilter(CLUSTERS), WatchFilter(NODES)) as news,
+            ):
                 self._root = None
                 await self.reconcile(())
                 async for events in news:
@@ -73,9 +76,9 @@ class RootRotationLoop:
             found = self._progress(nodes, root)
             self._waiting.difference_update(changed)
         self._waiting.update(found.waiting)
-        if found.to_ask:
-            log.info("rotation.asking", nodes=len(found.to_ask))
-            await self._store.batch(self._asking(each, root) for each in found.to_ask)
+        if found.to_renew:
+            log.info("rotation.asking", nodes=len(found.to_renew))
+            await self._store.batch(self._asking(each, root) for each in found.to_renew)
         elif root.rotation is not None and not self._waiting:
             await self._finish(root)
 
@@ -85,7 +88,7 @@ class RootRotationLoop:
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)
             if node is not None and not self._is_issued(certificate, node):
-                tx.nodes.update(asked(node))
+                tx.nodes.update(request_renewal(node))
 
         return change
 
@@ -102,10 +105,10 @@ class RootRotationLoop:
         if await self._store.update(change):
             log.info("rotation.finished", digest=following.digest)
 
-    def _progress(self, nodes: Iterable[Node], root: RootCA) -> Progress:
+    def _progress(self, nodes: Iterable[Node], root: RootCA) -> RotationProgress:
         certificate = signer_of(root).certificate
         key = tls_info(certificate.encode()).CertIssuerPublicKey
-        return progress(nodes, key, lambda node: self._is_issued(certificate, node))
+        return check_progress(nodes, key, lambda node: self._is_issued(certificate, node))
 
     def _is_issued(self, certificate: str, node: Node) -> bool:
         """Return whether a root signed a node's certificate; answers are cached."""
@@ -119,7 +122,7 @@ class RootRotationLoop:
         return self._issued[key]
 
 
-def _may_matter(event: Event) -> bool:
+def _may_matter(event: StoreEvent) -> bool:
     """Return whether a change may affect a rotation: roots, certificates, or a node's trust."""
     old, new = event.old, event.object
     if isinstance(new, Cluster):

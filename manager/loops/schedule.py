@@ -12,13 +12,13 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.place import Assignment, Decision, Unplaced
 from manager.core.scheduler.recheck import Recheck
-from manager.core.scheduler.scheduler import Scheduler, is_held_alike
-from manager.core.store.apply import Event
+from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.tables import NODES, TASKS, slot_key
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.store import Store
 from process.clock import Clock
@@ -41,7 +41,7 @@ class ScheduleLoop:
 
     async def run(self) -> None:
         """Schedule until cancelled."""
-        await run_controller(self, self._store, self._clock, Match(NODES), Match(TASKS))
+        await run_controller(self, self._store, self._clock, WatchFilter(NODES), WatchFilter(TASKS))
 
     def resync(self, view: View) -> None:
         """Read all nodes and tasks."""
@@ -53,7 +53,7 @@ class ScheduleLoop:
         for task in view.tasks:
             self._scheduler.set_task(task, now_ns)
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Process a change of a node or task."""
         is_gone = event.action is Action.REMOVE
         match event.object:
@@ -63,7 +63,7 @@ class ScheduleLoop:
                 self._scheduler.set_node(node)
             case Task() as task if is_gone:
                 self._scheduler.remove_task(task.id)
-            case Task() as task if not is_held_alike(event.old, task):
+            case Task() as task if not holds_same_resources(event.old, task):
                 self._scheduler.set_task(task, self._now_ns())
 
     async def reconcile(self) -> float:
@@ -111,7 +111,7 @@ def _change(
                 if task is not None and task.status.State is TaskState.PENDING:
                     status = replace(task.status, Err=decision.reason)
                     tx.tasks.update(replace(task, status=status))
-            elif recheck.still_holds(task, tx.nodes.get(decision.node_id)):
+            elif recheck.is_still_valid(task, tx.nodes.get(decision.node_id)):
                 assert task is not None, "nothing holds of a task that is gone"
                 tx.tasks.update(_assigned(task, decision, tx.now_ns))
             else:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from manager.core.dependencies import waits_for
+from manager.core.dependencies import describe_unmet_dependencies
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import RolloutState
@@ -34,7 +34,7 @@ def service_view(view: View, service_id: str, nodes: Mapping[str, Node]) -> Serv
         log_driver=cluster.spec.TaskDefaults.LogDriver if cluster is not None else None,
         history_limit=DEFAULT_HISTORY if limit is None else limit,
         is_rebalanced=rollout is None and is_rebalanced(view, service),
-        waits_for="" if service.is_removed else waits_for(view, service),
+        waits_for="" if service.is_removed else describe_unmet_dependencies(view, service),
         rollout=rollout,
         stable=None if rollout is None else stable_service(view, service, rollout),
         aborted_ns=aborted_ns(view, service),

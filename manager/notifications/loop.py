@@ -7,10 +7,10 @@ import asyncio
 import structlog
 
 from api.errors import Unavailable
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import ROLLOUTS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from manager.ports.metrics_provider import MetricsProvider
 from manager.ports.store import Store
@@ -35,14 +35,14 @@ class NotificationLoop:
         """Send notifications until cancelled."""
         self._group, self._sending = asyncio.TaskGroup(), set()
         async with self._group:
-            await run_controller(self, self._store, self._clock, Match(ROLLOUTS))
+            await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
     def resync(self, view: View) -> None:
         """Start a sender for each queue."""
         for rollout in view.rollouts:
             self._start_sender(rollout.id)
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         """Start a sender if a rollout's queue has none, and log a lost notification."""
         error = event.object.notify_error
         if error and event.old is not None and error != event.old.notify_error:

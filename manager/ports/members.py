@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from manager.core.member import Member
+from manager.core.member import RaftMember
 
-__all__ = ["Member", "RaftMembers"]
+__all__ = ["RaftMember", "RaftMembers"]
 
 
 class RaftMembers(Protocol):
     """The membership. Only the leader changes it."""
 
-    def list_local(self) -> Sequence[Member]:
+    def list_local(self) -> Sequence[RaftMember]:
         """Return the members in this manager's log, including learners."""
         ...
 
-    async def list_from_leader(self) -> Sequence[Member]:
+    async def list_from_leader(self) -> Sequence[RaftMember]:
         """Return the members as the leader sees them; the local list if it does not respond."""
         ...
 

@@ -7,11 +7,11 @@ from contextlib import AbstractContextManager
 from typing import Any, Protocol, TypeVar
 
 from manager.core.objects.meta import StoredObject
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 
 T = TypeVar("T")
 Stored = TypeVar("Stored", bound=StoredObject)
@@ -25,9 +25,9 @@ class WatchStream(Protocol):
 
     def __aiter__(self) -> WatchStream: ...
 
-    async def __anext__(self) -> list[Event]: ...
+    async def __anext__(self) -> list[StoreEvent]: ...
 
-    def poll(self) -> list[Event]:
+    def poll(self) -> list[StoreEvent]:
         """Return the next list without waiting; [] if there is none."""
         ...
 
@@ -57,6 +57,6 @@ class Store(Protocol):
         """
         ...
 
-    def watch(self, *matches: Match[Any]) -> AbstractContextManager[WatchStream]:
+    def watch(self, *matches: WatchFilter[Any]) -> AbstractContextManager[WatchStream]:
         """Subscribe to matching changes from now on, one command at a time."""
         ...

@@ -14,7 +14,7 @@ from api.types.configs import ConfigSpec
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
 from api.types.swarm import SwarmSpec
-from manager.core.features import FEATURES, FeatureUnavailable, Write, missing_feature
+from manager.core.features import FEATURES, FeatureUnavailable, WriteRequest, find_missing_feature
 from manager.core.store.query import View
 from manager.ports.leadership import Leadership
 from manager.ports.store import Store
@@ -52,24 +52,26 @@ class FeatureGate:
 
     async def _check(self, request: Request, body: bytes) -> None:
         view = self._store.view()
-        if missing_feature(_write_of(request, body, view), view.schema) is None:
+        if find_missing_feature(_write_of(request, body, view), view.schema) is None:
             return
         # The leader may have raised the schema a moment ago.
         await self._leadership.read_barrier()
         view = self._store.view()
-        if feature := missing_feature(_write_of(request, body, view), view.schema):
+        if feature := find_missing_feature(_write_of(request, body, view), view.schema):
             raise FeatureUnavailable(feature)
 
 
-def _write_of(request: Request, body: bytes, view: View) -> Write:
+def _write_of(request: Request, body: bytes, view: View) -> WriteRequest:
     path: str = request.scope["path"]
     if path == "/swarm/update" and body:
-        return Write(path, _DECODE_SWARM(body), next((each.spec for each in view.clusters), None))
+        return WriteRequest(
+            path, _DECODE_SWARM(body), next((each.spec for each in view.clusters), None)
+        )
     match = _SENDS_SPEC.fullmatch(path)
     # A rollback ignores the spec that it sends.
     is_rollback = request.query_params.getlist("rollback") == ["previous"]
     if match is None or not body or (is_rollback and match[1] == "services" and match[2]):
-        return Write(path)
+        return WriteRequest(path)
     nouns, ref = match.groups()
     stored = getattr(view, nouns).lookup(ref) if ref else []
-    return Write(path, _DECODERS[nouns](body), stored[0].spec if len(stored) == 1 else None)
+    return WriteRequest(path, _DECODERS[nouns](body), stored[0].spec if len(stored) == 1 else None)

@@ -16,7 +16,7 @@ from manager.cluster.services.rollout import (
     retry_rollout,
     show_rollout,
 )
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from manager.routes.envs import Cluster
 from manager.routes.leader_proxy import IS_STALE
 
@@ -48,7 +48,9 @@ async def post_rollout(request: Request, ref: str, verb: str, env: Cluster, quer
     """Promote, pause, resume, abort or retry a rollout."""
     if verb == _RETRY:
         return Answer(await retry_rollout(env, ref, author_of(request)))
-    if verb not in [*Verb]:
-        raise InvalidArgument(f"unknown verb {verb!r}: expected {', '.join([*Verb, _RETRY])}")
+    if verb not in [*RolloutCommand]:
+        raise InvalidArgument(
+            f"unknown verb {verb!r}: expected {', '.join([*RolloutCommand, _RETRY])}"
+        )
     revision, step = query.integer("revision", 0), query.integer("step", 0)
-    return Answer(await control_rollout(env, ref, Verb(verb), revision, step))
+    return Answer(await control_rollout(env, ref, RolloutCommand(verb), revision, step))

@@ -15,8 +15,8 @@ from api.types.nodes import NodeAvailability as Availability
 from api.types.nodes import NodeDescription
 from api.types.nodes import NodeRole as Role
 from api.wire_version import VERSION
-from manager.core.dispatcher.node_status import Arrival
-from manager.core.dispatcher.session_info import Notice, Peer
+from manager.core.dispatcher.node_status import Registration
+from manager.core.dispatcher.session_info import SessionInfo, WeightedPeer
 from manager.loops.agent_sessions import AgentSessions
 from manager.loops.dispatch import DispatchLoop
 from manager.ports.outcomes import NotLeader
@@ -64,7 +64,7 @@ class DispatcherService(DispatcherServicer):
         self,
         sessions: Callable[[], AgentSessions | None],
         tasks: Callable[[], DispatchLoop | None],
-        leader: Callable[[], Peer | None],
+        leader: Callable[[], WeightedPeer | None],
     ) -> None:
         self._sessions = sessions
         self._tasks = tasks
@@ -79,7 +79,7 @@ class DispatcherService(DispatcherServicer):
             yield SessionMessage(leader=self._elsewhere())
             return
         node_id = caller().node_id
-        arrival = Arrival(
+        arrival = Registration(
             description=_decode(request.description, NodeDescription),
             address=request.address or _host_of(context.peer()),
             data_path_address=request.data_path_address,
@@ -98,7 +98,7 @@ class DispatcherService(DispatcherServicer):
             raise NotLeader
         node_id = caller().node_id
         period_s = sessions.heartbeat(node_id, request.session_id)
-        sessions.connections.take(node_id, connections_from_wire(request))
+        sessions.connections.record(node_id, connections_from_wire(request))
         return HeartbeatResponse(
             period_ms=round(period_s * 1000), counted_services=sessions.connections.services
         )
@@ -150,8 +150,8 @@ class DispatcherService(DispatcherServicer):
         return _manager_to_wire(leader)
 
 
-def _to_wire(notice: Notice, session_id: str, period_s: float) -> SessionMessage:
-    common = notice.common
+def _to_wire(notice: SessionInfo, session_id: str, period_s: float) -> SessionMessage:
+    common = notice.cluster
     return SessionMessage(
         session_id=session_id,
         heartbeat_period_ms=round(period_s * 1000),
@@ -163,7 +163,7 @@ def _to_wire(notice: Notice, session_id: str, period_s: float) -> SessionMessage
     )
 
 
-def _manager_to_wire(peer: Peer) -> Manager:
+def _manager_to_wire(peer: WeightedPeer) -> Manager:
     return Manager(node_id=peer.node_id, address=peer.address, weight=peer.weight)
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import grpc.aio
 
 from api.types.logs import LogPosition
-from manager.core.logs.selection import Selection
+from manager.core.logs.selection import LogSelector
 from manager.loops.log_broker import LogBroker, PublishedLogs, SubscriptionMessage
 from manager.ports.outcomes import NotLeader
 from manager.rpc.auth import caller
@@ -42,7 +42,7 @@ class LogsService(LogsServicer):
 
     async def Read(self, request: LogsRequest, context: Context) -> AsyncIterator[LogsPiece]:
         """Send the requested logs. Errors: NotLeader."""
-        selection = Selection(frozenset(request.service_ids), frozenset(request.task_ids))
+        selection = LogSelector(frozenset(request.service_ids), frozenset(request.task_ids))
         known = positions_from_wire(request.positions)
         reading = self._led().read(selection, from_wire(request.options), known)
         async for passage in reading:

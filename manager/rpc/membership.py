@@ -8,8 +8,8 @@ from typing import Any
 from api.errors import Conflict, InvalidArgument
 from manager.consensus.membership import MembershipManager
 from manager.consensus.roster import MemberAddress
+from manager.core.member import RaftMember
 from manager.core.store.state import FIRST_SCHEMA
-from manager.ports.members import Member
 from manager.rpc.raft import calling_node
 from protos.skep.v1.membership_pb2 import (
     JoinRequest,
@@ -18,10 +18,10 @@ from protos.skep.v1.membership_pb2 import (
     LeaveResponse,
     ListRequest,
     ListResponse,
-    RaftMember,
     ResolveRequest,
     ResolveResponse,
 )
+from protos.skep.v1.membership_pb2 import RaftMember as WireMember
 from protos.skep.v1.membership_pb2_grpc import MembershipServicer
 
 
@@ -78,9 +78,9 @@ class MembershipService(MembershipServicer):
         return ListResponse(members=[to_wire(member) for member in self._membership.list_local()])
 
 
-def to_wire(member: Member) -> RaftMember:
+def to_wire(member: RaftMember) -> WireMember:
     """Return a member as a message."""
-    return RaftMember(
+    return WireMember(
         raft_id=member.raft_id,
         node_id=member.node_id,
         address=member.address,
@@ -91,9 +91,9 @@ def to_wire(member: Member) -> RaftMember:
     )
 
 
-def from_wire(wire: RaftMember) -> Member:
+def from_wire(wire: WireMember) -> RaftMember:
     """Return the member."""
-    return Member(
+    return RaftMember(
         raft_id=wire.raft_id,
         node_id=wire.node_id,
         address=wire.address,

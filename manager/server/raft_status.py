@@ -7,8 +7,8 @@ from collections.abc import Collection, Sequence
 from api.errors import Unavailable
 from manager.adapters.manager_client import ManagerClient
 from manager.consensus.consensus import Consensus
-from manager.core.dispatcher.session_info import FOLLOWER_WEIGHT, Peer
-from manager.core.member import Member
+from manager.core.dispatcher.session_info import FOLLOWER_WEIGHT, WeightedPeer
+from manager.core.member import RaftMember
 from manager.core.store.migrate import SCHEMA
 from manager.ports.manager_status import LocalStatus
 from process.version import own_version
@@ -22,7 +22,7 @@ class RaftStatusView:
         self._consensus = consensus
         self._client = client
 
-    def list_local(self) -> Sequence[Member]:
+    def list_local(self) -> Sequence[RaftMember]:
         """Return the members in this manager's log, including learners."""
         return self._consensus.membership.list_local()
 
@@ -30,7 +30,7 @@ class RaftStatusView:
         """Return the nodes of members that this leading manager gets no answers from."""
         return {each.node_id for each in self.list_local() if each.is_reachable is False}
 
-    async def list_from_leader(self) -> Sequence[Member]:
+    async def list_from_leader(self) -> Sequence[RaftMember]:
         """Return the members as the leader sees them; the local list if it does not respond."""
         address = self._consensus.leader_address
         if self._consensus.is_leader or address is None:
@@ -66,12 +66,12 @@ class RaftStatusView:
         """Return the status of the manager at this address."""
         return await self._client.status(address)
 
-    def leader(self) -> Peer | None:
+    def leader(self) -> WeightedPeer | None:
         """Return the leader's address for agents; None if unknown."""
         lead = self._consensus.status().lead.leader
         for member in self.list_local():
             if member.raft_id == lead:
-                return Peer(member.node_id, member.address, FOLLOWER_WEIGHT)
+                return WeightedPeer(member.node_id, member.address, FOLLOWER_WEIGHT)
         return None
 
     async def wait_elected(self) -> int:

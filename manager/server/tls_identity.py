@@ -16,7 +16,7 @@ from manager.core.ca.signer import trusted_roots
 from manager.core.objects.node import Node
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.rpc.auth import AuthInterceptor
 from manager.startup.state_directory import StateDirectory
 from manager.store.replicated_store import ReplicatedStore
@@ -67,7 +67,7 @@ class TlsState:
     async def run(self) -> None:
         """Apply changes of certificate and trust until cancelled."""
         while True:
-            with suppress(LaggedBehind), self._store.watch(Match(CLUSTERS)) as changes:
+            with suppress(LaggedBehind), self._store.watch(WatchFilter(CLUSTERS)) as changes:
                 while True:
                     await self._refresh()
                     with suppress(TimeoutError):

@@ -12,7 +12,7 @@ from manager.adapters.keys import Keys
 from manager.consensus.consensus import Consensus
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.routes.locked import locked_api
 from manager.store.replicated_store import ReplicatedStore
 from pki.tokens import parse_unlock_key
@@ -75,7 +75,7 @@ class AutolockWatcher:
         """Follow the cluster's key until cancelled; first finish an interrupted change."""
         await self._forget_old_keys()
         while True:
-            with suppress(LaggedBehind), self._store.watch(Match(CLUSTERS)) as changes:
+            with suppress(LaggedBehind), self._store.watch(WatchFilter(CLUSTERS)) as changes:
                 while True:
                     await self._settle()
                     await anext(changes)

@@ -26,10 +26,10 @@ from manager.cluster.swarm.init import (
 from manager.consensus.roster import MemberAddress
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import Node
-from manager.core.store.codec import Reader
+from manager.core.store.codec import FieldReader
 from manager.core.store.errors import UnreadableState
 from manager.core.store.query import View
-from manager.core.store.snapshot import load
+from manager.core.store.snapshot import decode_snapshot
 from manager.core.store.transaction import Transaction
 from manager.ports.issuer import Issuer
 from manager.startup.join import fetch_unlock_key
@@ -128,7 +128,7 @@ def _read_backup(orders: InitConfig) -> tuple[Cluster, StoreSnapshot, Sequence[N
     """
     pieces = tuple(BackupFiles().open(Path(orders.Backup), orders.BackupKey))
     try:
-        view = View(load(pieces, Reader()))
+        view = View(decode_snapshot(pieces, FieldReader()))
     except UnreadableState as error:
         raise BadBackup(error.message) from error
     cluster = next(iter(view.clusters), None)

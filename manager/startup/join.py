@@ -10,7 +10,7 @@ import structlog
 from api.errors import Expired, Unavailable
 from manager.adapters.membership_client import MembershipClient
 from manager.consensus.roster import MemberAddress
-from manager.ports.members import Member
+from manager.ports.members import RaftMember
 from pki.channels import Credentials, open_channel
 from pki.tokens import parse_unlock_key
 from process.backoff import Backoff
@@ -89,7 +89,7 @@ async def _first_answer(
         await clock.sleep(_BACKOFF.wait_s(rounds, 0.5))
 
 
-def _leader(members: Sequence[Member], through: str) -> str:
+def _leader(members: Sequence[RaftMember], through: str) -> str:
     """Return the leader's address. Errors: Unavailable if there is none."""
     for member in members:
         if member.is_leader:

@@ -7,14 +7,14 @@ from contextlib import suppress
 from manager.consensus.consensus import Consensus
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import CLUSTERS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.store.replicated_store import ReplicatedStore
 
 
 async def watch_raft_config(store: ReplicatedStore, consensus: Consensus) -> None:
     """Keep SnapshotInterval and LogEntriesForSlowFollowers in force until cancelled."""
     while True:
-        with suppress(LaggedBehind), store.watch(Match(CLUSTERS)) as changes:
+        with suppress(LaggedBehind), store.watch(WatchFilter(CLUSTERS)) as changes:
             while True:
                 for cluster in store.view().clusters:
                     raft = cluster.spec.Raft

@@ -16,16 +16,16 @@ from typing import Any, Final, TypeVar
 
 from api.errors import SkepError, Unavailable
 from manager.core.leader_time import LeaderTime
-from manager.core.store.apply import Applied, Event, apply
-from manager.core.store.codec import Reader
+from manager.core.store.apply import ApplyResult, StoreEvent, apply
+from manager.core.store.codec import FieldReader
 from manager.core.store.command import decode_command
-from manager.core.store.entry import Change, EntryBuilder, EntryLimits, NoRoom
+from manager.core.store.entry import Change, EntryBuilder, EntryFull, EntryLimits
 from manager.core.store.query import View
-from manager.core.store.snapshot import dump, load
-from manager.core.store.state import State, empty_state
+from manager.core.store.snapshot import decode_snapshot, encode_snapshot
+from manager.core.store.state import StoreState, empty_state
 from manager.core.store.tables import T, Table
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import PENDING_EVENTS, Mailbox, Match, Watchers
+from manager.core.store.watch import PENDING_EVENTS, Mailbox, Watchers, WatchFilter
 from manager.ports.outcomes import NotDone, OutcomeUnknown
 from manager.ports.proposer import Proposer
 
@@ -63,7 +63,7 @@ class ReplicatedStore:
         self._time = LeaderTime()
         self._limits = limits or EntryLimits()
         self._state = empty_state()
-        self._reader = Reader()
+        self._reader = FieldReader()
         self._watchers = Watchers(self._state.version)
         self._queue = _Queue()
         self._voids: deque[int] = deque(maxlen=64)
@@ -83,7 +83,7 @@ class ReplicatedStore:
         return View(self._state)
 
     def watch(
-        self, *matches: Match[Any], since: int | None = None, limit: int = PENDING_EVENTS
+        self, *matches: WatchFilter[Any], since: int | None = None, limit: int = PENDING_EVENTS
     ) -> Subscription:
         """Subscribe to changes from now on, or after the version `since`; close the subscription.
 
@@ -162,7 +162,9 @@ class ReplicatedStore:
                 batch.repeat()
         self._queue.put_back([batch for batch in gathered if not batch.done.done()])
 
-    async def _is_committed(self, proposer: Proposer, builder: EntryBuilder, base: State) -> bool:
+    async def _is_committed(
+        self, proposer: Proposer, builder: EntryBuilder, base: StoreState
+    ) -> bool:
         """Return whether the entry took effect; False if its state was outdated."""
         if builder.is_empty:
             await proposer.read_barrier()
@@ -192,14 +194,14 @@ class ReplicatedStore:
         self._watchers.publish(index, applied.events)
         self.changes += len(applied.events)
 
-    def _apply(self, index: int, data: bytes) -> Applied:
+    def _apply(self, index: int, data: bytes) -> ApplyResult:
         command = decode_command(data)
         self._time.note(command.time_ns)
         return apply(self._state, command, index, self._reader)
 
     def snapshot(self) -> Iterator[bytes]:
         """Return the present state in pieces, which another thread may read."""
-        return dump(self._state)
+        return encode_snapshot(self._state)
 
     def load(self, pieces: Iterable[bytes]) -> Callable[[int], None]:
         """Read a dump, in any thread; return a function that installs it at a log index.
@@ -209,12 +211,12 @@ class ReplicatedStore:
         """
         gc.disable()
         try:
-            state = load(pieces, Reader())
+            state = decode_snapshot(pieces, FieldReader())
         finally:
             gc.enable()
         return partial(self._become, state)
 
-    def _become(self, state: State, index: int) -> None:
+    def _become(self, state: StoreState, index: int) -> None:
         assert state.version <= index, "a dump holds nothing from after it was made"
         self._state = state
         self._watchers.restart(state.version)
@@ -232,7 +234,7 @@ class Subscription:
     def __init__(
         self,
         watchers: Watchers,
-        matches: tuple[Match[Any], ...],
+        matches: tuple[WatchFilter[Any], ...],
         since: int | None,
         limit: int,
     ) -> None:
@@ -254,13 +256,13 @@ class Subscription:
     def __aiter__(self) -> Subscription:
         return self
 
-    async def __anext__(self) -> list[Event]:
+    async def __anext__(self) -> list[StoreEvent]:
         while not (events := self.poll()):
             self._news.clear()
             await self._news.wait()
         return events
 
-    def poll(self) -> list[Event]:
+    def poll(self) -> list[StoreEvent]:
         """Return the next list without waiting; [] if there is none."""
         return self._mailbox.take()
 
@@ -283,13 +285,13 @@ class _Batch:
         self._attempts = 0
 
     def run_next(self, builder: EntryBuilder) -> bool:
-        """Run the next change; return whether more remain. Errors: NoRoom."""
+        """Run the next change; return whether more remain. Errors: EntryFull."""
         change = self._peek()
         if change is None:
             return False
         try:
             result = builder.run(change)
-        except NoRoom:
+        except EntryFull:
             raise
         except Exception as error:
             self._error = error
@@ -375,7 +377,7 @@ class _Queue:
                 while batch.run_next(builder):
                     if builder.is_full:
                         break
-            except NoRoom:
+            except EntryFull:
                 break
         if not self._waiting:
             self._news.clear()

@@ -20,7 +20,7 @@ from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.core.objects.certificate import Certificate, certificate_id
 from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
-from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalAdvice
+from manager.gateway.core.orders import AcmeError, OrderProgress, OrderStatus, RenewalInfo
 from manager.gateway.core.routes import route_of
 from manager.gateway.core.status import gateway_status
 from process.tasks import cancel
@@ -51,7 +51,7 @@ class FakeAcmeServer:
         self.orders: list[FakeOrder] = []
         self.outage: AcmeError | None = None
         self.failing: set[str] = set()
-        self.advice = RenewalAdvice()
+        self.advice = RenewalInfo()
 
     def place_order(self, host: str) -> str:
         self._check()
@@ -75,7 +75,7 @@ class FakeAcmeServer:
     def download(self, url: str) -> bytes:
         return self._order(url).chain
 
-    def advise(self, pem: bytes) -> RenewalAdvice:
+    def advise(self, pem: bytes) -> RenewalInfo:
         del pem
         self._check()
         return self.advice

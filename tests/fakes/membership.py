@@ -6,12 +6,12 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec.structs import replace
 
-from manager.core.member import Member
+from manager.core.member import RaftMember
 
 
-def member(number: int, node_id: str, **changes: object) -> Member:
+def member(number: int, node_id: str, **changes: object) -> RaftMember:
     """Return a reachable voter at 10.0.0.<number>:2377."""
-    usual = Member(
+    usual = RaftMember(
         raft_id=number, node_id=node_id, address=f"10.0.0.{number}:2377", is_reachable=True
     )
     return replace(usual, **changes)
@@ -23,17 +23,17 @@ class FakeMembership:
     `on_removal` is what happens in the cluster while a member is taken out.
     """
 
-    def __init__(self, members: Sequence[Member] = ()) -> None:
+    def __init__(self, members: Sequence[RaftMember] = ()) -> None:
         self.members = list(members)
         self.transfers = 0
         self.refusal: Exception | None = None
         self.on_removal: Callable[[], Awaitable[None]] | None = None
 
-    def list_local(self) -> Sequence[Member]:
+    def list_local(self) -> Sequence[RaftMember]:
         """Return what the log has: nothing of who is reachable."""
         return [replace(each, is_reachable=None) for each in self.members]
 
-    async def list_from_leader(self) -> Sequence[Member]:
+    async def list_from_leader(self) -> Sequence[RaftMember]:
         """Return all of it."""
         return list(self.members)
 

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Callable
 from typing import Any
 
-from manager.core.raft.config import Config
+from manager.core.raft.config import MemberConfig
 from manager.core.raft.errors import MessageRefused
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import (
@@ -22,7 +22,7 @@ from manager.core.raft.messages import (
 )
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
-from manager.core.raft.status import Role, Status
+from manager.core.raft.status import MemberStatus, RaftRole
 
 
 def make_member(
@@ -30,7 +30,7 @@ def make_member(
 ) -> Raft:
     """Return a member that starts from a log, or from a snapshot of one entry in term 1."""
     settings: dict[str, Any] = {"random_below": lambda _limit: 0, "has_pre_vote": False}
-    return Raft(Config(id=id_, **(settings | options)), log or first_log(voters))
+    return Raft(MemberConfig(id=id_, **(settings | options)), log or first_log(voters))
 
 
 def first_log(voters: tuple[int, ...], learners: tuple[int, ...] = ()) -> MemoryLog:
@@ -82,7 +82,7 @@ class Lone:
         self.drain()
         return self.step(message(MessageKind.VOTE_REPLY, term=self.status().hard_state.term))
 
-    def status(self) -> Status:
+    def status(self) -> MemberStatus:
         """Return the member's view."""
         return self.raft.status()
 
@@ -139,7 +139,7 @@ class Members:
         """Let a member win an election."""
         self[id_].campaign()
         self.settle()
-        assert self[id_].status().soft_state.role is Role.LEADER
+        assert self[id_].status().soft_state.role is RaftRole.LEADER
 
     def tick(self, id_: int, count: int = 1) -> None:
         """Let time pass for one member, and everything that follows happen."""
@@ -157,7 +157,7 @@ class Members:
         return [
             id_
             for id_, member in self.members.items()
-            if member.status().soft_state.role is Role.LEADER
+            if member.status().soft_state.role is RaftRole.LEADER
         ]
 
     def data(self, id_: int) -> list[bytes]:

@@ -17,11 +17,11 @@ from api.types.tasks import TaskState, TaskStatus
 from manager.cluster.services.create import create_service
 from manager.cluster.services.update import update_service
 from manager.core.dispatcher.assign import AssignmentChange, Item, Key
-from manager.core.dispatcher.node_status import Arrival
+from manager.core.dispatcher.node_status import Registration
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.rollout.results import CheckBoard
+from manager.core.rollout.results import CheckResultCache
 from manager.gateway.analyse_requests import RequestAnalysisLoop
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
@@ -64,7 +64,7 @@ class SimulatedAgent:
     async def connect(self) -> None:
         """Register, and listen from then on."""
         description = NodeDescription(Hostname=f"host-{self.node_id}")
-        arrival = Arrival(description=description, address="10.0.1.1")
+        arrival = Registration(description=description, address="10.0.1.1")
         self.session_id = await self.cluster.sessions.register(self.node_id, arrival)
         self._running = asyncio.create_task(self._listen(self.session_id))
 
@@ -129,7 +129,7 @@ class ServiceCluster:
         self.behind_s = 0.0
         self.sessions = AgentSessions("m1", cluster.store, self.clock)
         self.dispatch = DispatchLoop(cluster.store, self.clock, self.sessions)
-        self.board = CheckBoard()
+        self.board = CheckResultCache()
         self.metrics_provider = FakeMetricsProvider()
         self.agents: dict[str, SimulatedAgent] = {}
         self._running: list[asyncio.Task[None]] = []

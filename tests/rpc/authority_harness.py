@@ -29,7 +29,7 @@ from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node
 from manager.core.store.tables import CLUSTERS, NODES
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.rotate_ca import RootRotationLoop
 from manager.rpc.auth import AuthInterceptor
 from manager.rpc.ca import CAService
@@ -168,7 +168,7 @@ async def managers(directory: Path, number: int = 1) -> AsyncIterator[Managers]:
 
 
 async def _follow(lent: Managers) -> None:
-    with lent.env.store.watch(Match(CLUSTERS)) as news:
+    with lent.env.store.watch(WatchFilter(CLUSTERS)) as news:
         async for _ in news:
             for server in lent.servers:
                 await server.follow()
@@ -206,7 +206,7 @@ class Joiner:
 
     async def attend(self) -> None:
         """Be told what a session tells, and tell what it would, until cancelled."""
-        with self._managers.env.store.watch(Match(CLUSTERS), Match(NODES)) as news:
+        with self._managers.env.store.watch(WatchFilter(CLUSTERS), WatchFilter(NODES)) as news:
             while True:
                 await self._hear()
                 changing = asyncio.ensure_future(self.certificates.changed())

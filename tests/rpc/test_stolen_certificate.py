@@ -28,7 +28,7 @@ from api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
 from manager.adapters.tls import ServerTLS
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_contents
-from manager.core.logs.selection import Selection
+from manager.core.logs.selection import LogSelector
 from manager.core.objects.task import Task
 from manager.gateway.core.reports import GatewayReports
 from manager.loops.agent_sessions import NoSession
@@ -190,7 +190,7 @@ async def test_words_without_end_are_refused(bed: Bed) -> None:
 
 async def test_logs_that_others_are_asked_for_cannot_be_forged(bed: Bed) -> None:
     listener = asyncio.create_task(_orders(bed))
-    selection = Selection(service_ids=frozenset({bed.task.service_id}))
+    selection = LogSelector(service_ids=frozenset({bed.task.service_id}))
     reading = bed.broker.read(selection, LogOptions(follow=True))
     reader = asyncio.ensure_future(anext(reading))
     order = await listener

@@ -10,7 +10,7 @@ import pytest
 from manager.core.raft import candidate, leader, proposing, reads, replication, snapshot, terms
 from manager.core.raft.log import RaftLog
 from manager.core.raft.messages import ConfChange, Entry, Message, MessageKind, Snapshot
-from manager.core.raft.state import State
+from manager.core.raft.state import RaftState
 from tests.sim.schedule.plan import Plan
 
 Break = Callable[[pytest.MonkeyPatch, Plan], Plan]
@@ -29,7 +29,7 @@ def acknowledged_before_the_sync(_: pytest.MonkeyPatch, plan: Plan) -> Plan:
 def older_terms_commit_by_counting(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Count an entry of an earlier term as committed once a majority has it (raft figure 8)."""
 
-    def maybe_commit(state: State) -> bool:
+    def maybe_commit(state: RaftState) -> bool:
         index = state.membership.committed()
         if index <= state.log.committed:
             return False
@@ -44,7 +44,7 @@ def snapshots_raise_the_commit_index_unchecked(patch: pytest.MonkeyPatch, plan: 
     """Take a snapshot's index for committed wherever the log is long enough."""
     right = snapshot.restore
 
-    def restore(state: State, received: Snapshot) -> bool:
+    def restore(state: RaftState, received: Snapshot) -> bool:
         if received.meta.index <= state.log.last_index():
             state.log.commit_to(received.meta.index)
             return False
@@ -57,7 +57,7 @@ def snapshots_raise_the_commit_index_unchecked(patch: pytest.MonkeyPatch, plan: 
 def a_second_change_is_let_in(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Propose changes of membership while another one is under way."""
 
-    def check_change(state: State, change: ConfChange) -> None:
+    def check_change(state: RaftState, change: ConfChange) -> None:
         del state, change
 
     patch.setattr(proposing, "check_change", check_change)
@@ -67,7 +67,7 @@ def a_second_change_is_let_in(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
 def heartbeats_carry_the_whole_commit_index(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Tell a follower of a commit index past what it is known to have."""
 
-    def send_heartbeat(state: State, to: int, context: bytes) -> None:
+    def send_heartbeat(state: RaftState, to: int, context: bytes) -> None:
         state.send(
             Message(
                 kind=MessageKind.HEARTBEAT, to=to, sender=state.id, term=state.term,
@@ -101,13 +101,13 @@ def appends_cut_what_agrees(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
 
 def stale_acknowledgements_count(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Count an acknowledgement of an earlier term in this one."""
-    right = terms.admit
+    right = terms.check_term
 
-    def admit(state: State, message: Message) -> bool:
+    def check_term(state: RaftState, message: Message) -> bool:
         is_old = 0 < message.term < state.term
         return (is_old and message.kind is MessageKind.APPEND_REPLY) or right(state, message)
 
-    patch.setattr("manager.core.raft.raft.admit", admit)
+    patch.setattr("manager.core.raft.raft.check_term", check_term)
     return plan
 
 
@@ -124,21 +124,21 @@ def shorter_logs_win_votes(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
 
 def two_votes_in_a_term(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Give the vote to whoever asks, as often as it is asked."""
-    right = candidate.answer
+    right = candidate.handle_vote_request
 
-    def answer(state: State, message: Message) -> None:
+    def handle_vote_request(state: RaftState, message: Message) -> None:
         if message.kind is MessageKind.VOTE:
             state.vote = message.sender
         right(state, message)
 
-    patch.setattr(candidate, "answer", answer)
+    patch.setattr(candidate, "handle_vote_request", handle_vote_request)
     return plan
 
 
 def reads_are_answered_unconfirmed(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Answer reads by whoever believes to lead, without asking whether it still does."""
 
-    def decides_alone(state: State) -> bool:
+    def decides_alone(state: RaftState) -> bool:
         del state
         return True
 

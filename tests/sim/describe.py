@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 
-from manager.core.raft.members import Members
+from manager.core.raft.members import Configuration
 from manager.core.raft.messages import (
     LOCAL_APPEND,
     LOCAL_APPLY,
@@ -21,7 +21,7 @@ from manager.core.raft.messages import (
     decode_change,
 )
 from manager.core.raft.ready import Ready
-from manager.core.raft.status import PeerStatus, ProgressKind, Role
+from manager.core.raft.status import PeerStatus, ProgressKind, RaftRole
 
 # Skep knows one form of a change of membership, traces know two. A change that a script proposes
 # in the older one carries this context, so that it is spelled as the script spells it.
@@ -49,10 +49,10 @@ _KINDS = {
 }
 KINDS_BY_NAME = {name: kind for kind, name in _KINDS.items()}
 ROLES = {
-    Role.FOLLOWER: "StateFollower",
-    Role.PRE_CANDIDATE: "StatePreCandidate",
-    Role.CANDIDATE: "StateCandidate",
-    Role.LEADER: "StateLeader",
+    RaftRole.FOLLOWER: "StateFollower",
+    RaftRole.PRE_CANDIDATE: "StatePreCandidate",
+    RaftRole.CANDIDATE: "StateCandidate",
+    RaftRole.LEADER: "StateLeader",
 }
 _PROGRESS = {
     ProgressKind.PROBE: "StateProbe",
@@ -152,7 +152,7 @@ def describe_ready(ready: Ready) -> str:
     return f"Ready MustSync={str(ready.must_sync).lower()}:\n{text}"
 
 
-def describe_members(members: Members) -> str:
+def describe_members(members: Configuration) -> str:
     """Return a membership."""
     text = f"voters={_set(members.voters)}"
     if members.is_joint():

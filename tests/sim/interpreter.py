@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import msgspec
 
 from api.errors import SkepError
-from manager.core.raft.config import NO_LIMIT, Config, ReadMode
+from manager.core.raft.config import NO_LIMIT, MemberConfig, ReadMode
 from manager.core.raft.errors import MessageRefused, ProposalDropped
 from manager.core.raft.messages import (
     LOCAL_APPEND,
@@ -91,8 +91,8 @@ class Interpreter:
             id_ = len(self._nodes) + 1
             self._nodes[id_] = ScriptedNode(self._config(id_, command), snapshot)
 
-    def _config(self, id_: int, command: Command) -> Config:
-        return Config(
+    def _config(self, id_: int, command: Command) -> MemberConfig:
+        return MemberConfig(
             id=id_,
             random_below=self._random_below,
             election_ticks=3,

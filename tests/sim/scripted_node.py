@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.core.raft.config import Config
+from manager.core.raft.config import MemberConfig
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import (
     ConfState,
@@ -37,7 +37,7 @@ class ScriptedNode:
     The state machine appends: its state is all the commands' data, one after another.
     """
 
-    def __init__(self, config: Config, snapshot: Snapshot) -> None:
+    def __init__(self, config: MemberConfig, snapshot: Snapshot) -> None:
         self.config = config
         self.log = AppliedLog(snapshot)
         self.raft = Raft(config, self.log)

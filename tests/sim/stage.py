@@ -9,7 +9,7 @@ import msgspec
 
 from manager.core.raft.messages import ConfState, Message, MessageKind, Snapshot, SnapshotMeta
 from manager.core.raft.raft import Raft
-from manager.core.raft.status import Role
+from manager.core.raft.status import RaftRole
 from tests.sim.schedule.disk import Disk
 from tests.sim.schedule.machine import MachineState
 from tests.sim.schedule.member import Habits, Member
@@ -56,10 +56,10 @@ class Stage:
             self._leave_leader(number)
         self.waiting.clear()
         for _ in range(3):  # it may have to hear of newer terms first
-            if self.members[candidate].role is not Role.LEADER:
+            if self.members[candidate].role is not RaftRole.LEADER:
                 self._raft(candidate).campaign()
                 self.run(lambda m: {m.sender, m.to} <= among and m.kind in _ELECTION)
-        assert self.members[candidate].role is Role.LEADER
+        assert self.members[candidate].role is RaftRole.LEADER
 
     def beat(self, leader: int) -> None:
         """Let a leader send heartbeats, by whose answers it finds out who misses what."""
@@ -98,7 +98,7 @@ class Stage:
     def _leave_leader(self, number: int) -> None:
         """Let a leader hear of nobody until it steps down, and a follower forget its leader."""
         raft = self._raft(number)
-        if self.members[number].role is Role.LEADER:
+        if self.members[number].role is RaftRole.LEADER:
             for _ in range(_SILENCE_TICKS):
                 raft.tick()
         raft.forget_leader()

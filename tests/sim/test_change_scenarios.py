@@ -8,15 +8,15 @@ import pytest
 
 from manager.core.raft import members
 from manager.core.raft.errors import ChangeRefused
-from manager.core.raft.members import Members
-from manager.core.raft.membership import Membership
+from manager.core.raft.members import Configuration
+from manager.core.raft.membership import ProgressTracker
 from tests.sim.describe import describe_members, describe_progress, parse_changes
 from tests.sim.traces import Command, read_commands
 
 _SHARED = Path(__file__).parents[3] / "shared" / "raft-scenarios" / "confchange"
 
 
-def _changed(before: Members, command: Command) -> Members:
+def _changed(before: Configuration, command: Command) -> Configuration:
     steps = parse_changes(command.input)
     match command.name:
         case "simple":
@@ -31,7 +31,7 @@ def _changed(before: Members, command: Command) -> Members:
 @pytest.mark.parametrize("path", sorted(_SHARED.glob("*.txt")), ids=lambda path: path.stem)
 def test_change_leads_where_the_public_trace_does(path: Path) -> None:
     """The last index grows by one with each command, so that `next` tells when one was new."""
-    membership = Membership(max_inflight_messages=10, max_inflight_bytes=0)
+    membership = ProgressTracker(max_inflight_messages=10, max_inflight_bytes=0)
     for last_index, command in enumerate(read_commands(path)):
         try:
             membership.switch(_changed(membership.members, command), last_index)

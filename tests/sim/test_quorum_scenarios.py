@@ -7,20 +7,20 @@ from pathlib import Path
 import pytest
 
 from manager.core.raft.quorum import (
-    EVERYTHING,
-    Verdict,
+    MAX_INDEX,
+    VoteResult,
     committed_index,
     joint_committed_index,
-    joint_verdict,
-    verdict,
+    joint_vote_result,
+    vote_result,
 )
 from tests.sim.traces import Command, read_commands
 
 _SHARED = Path(__file__).parents[3] / "shared" / "raft-scenarios" / "quorum"
 _VERDICTS = {
-    Verdict.PENDING: "VotePending",
-    Verdict.LOST: "VoteLost",
-    Verdict.WON: "VoteWon",
+    VoteResult.PENDING: "VotePending",
+    VoteResult.LOST: "VoteLost",
+    VoteResult.WON: "VoteWon",
 }
 
 
@@ -41,15 +41,15 @@ def _committed(command: Command) -> str:
     index = joint_committed_index(voters, outgoing, lambda id_: matched.get(id_, 0))
     if "cfgj" not in command.values:
         assert index == committed_index(voters, lambda id_: matched.get(id_, 0))
-    return "∞" if index == EVERYTHING else str(index)
+    return "∞" if index == MAX_INDEX else str(index)
 
 
 def _vote(command: Command) -> str:
     votes = {id_: value == "y" for id_, value in _given(command, "votes").items()}
     voters, outgoing = _voters(command, "cfg"), _voters(command, "cfgj")
-    outcome = joint_verdict(voters, outgoing, votes)
+    outcome = joint_vote_result(voters, outgoing, votes)
     if "cfgj" not in command.values:
-        assert outcome == verdict(voters, votes)
+        assert outcome == vote_result(voters, votes)
     return _VERDICTS[outcome]
 
 

@@ -13,7 +13,7 @@ from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import NodeDescription
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.dispatcher.assign import Item, Key
-from manager.core.dispatcher.node_status import Arrival
+from manager.core.dispatcher.node_status import Registration
 from process.tasks import wait_first
 from tests.stateful.leader import Leader
 from tests.unit.manager.loops.test_overlays import NodeView
@@ -79,7 +79,7 @@ class Agent:
     async def _run_session(self, leader: Leader) -> None:
         with suppress(SkepError):  # the term has ended
             description = NodeDescription(Hostname=f"host-{self.node_id}")
-            arrival = Arrival(description=description, address=f"10.9.0.{self.node_id[1:]}")
+            arrival = Registration(description=description, address=f"10.9.0.{self.node_id[1:]}")
             session_id = await leader.sessions.register(self.node_id, arrival)
             parts = self._beat, self._take_assignments, self._take_overlays, self._report
             await wait_first(*(part(leader, session_id) for part in parts))

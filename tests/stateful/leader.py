@@ -8,7 +8,7 @@ from collections.abc import Coroutine
 from dataclasses import replace
 from typing import Any
 
-from manager.core.rollout.results import CheckBoard
+from manager.core.rollout.results import CheckResultCache
 from manager.gateway.core.monitor import RolloutMonitor
 from manager.gateway.core.reports import GatewayReports
 from manager.leader.service_loops import create_service_loops
@@ -52,7 +52,7 @@ class Leader(SmallCluster):
         self.dispatch = DispatchLoop(store, clock, self.sessions)
         self.overlays = OverlayLoop(store, clock, self.sessions)
         self.reports = GatewayReports()
-        monitor = RolloutMonitor(self.reports, self.sessions.connections, CheckBoard())
+        monitor = RolloutMonitor(self.reports, self.sessions.connections, CheckResultCache())
         self.env = replace(self.env, rollout_monitor=lambda: monitor)
         loops = create_service_loops(store, clock, store.now_ns, FakeMetricsProvider(), monitor)
         for loop in (self.sessions.run, self.dispatch.run, self.overlays.run, *loops.values()):

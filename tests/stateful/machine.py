@@ -40,7 +40,7 @@ from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.cluster.services.update import roll_back_service, update_service
 from manager.core.objects.service import Service
 from manager.core.revisions import revisions_of
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from manager.gateway.core.admission import HostTaken
 from tests.stateful import gateway, invariants
 from tests.stateful.cluster import NODES, Cluster
@@ -179,8 +179,12 @@ class ClusterMachine(RuleBasedStateMachine):
         self.cluster.wait(pause_s)
 
     @precondition(lambda self: any(not r.is_over for r in self.cluster.view.rollouts))
-    @rule(pick=picks, verb=st.sampled_from([Verb.PROMOTE, Verb.ABORT, *Verb]), pause_s=pauses)
-    def steer(self, pick: int, verb: Verb, pause_s: float) -> None:
+    @rule(
+        pick=picks,
+        verb=st.sampled_from([RolloutCommand.PROMOTE, RolloutCommand.ABORT, *RolloutCommand]),
+        pause_s=pauses,
+    )
+    def steer(self, pick: int, verb: RolloutCommand, pause_s: float) -> None:
         rollouts = [rollout for rollout in self.cluster.view.rollouts if not rollout.is_over]
         service_id = rollouts[pick % len(rollouts)].id
         self.attempt(control_rollout(self.cluster.env, service_id, verb), Conflict, NotFound)
@@ -359,7 +363,11 @@ class ClusterMachine(RuleBasedStateMachine):
                 if status is not None and "paused" in status.State and not status.CompletedAt:
                     self.update(service, service.spec)
             elif invariants.waits_for_user(service, rollout) and finishes_rollouts:
-                verb = Verb.ABORT if invariants.has_no_replicas(service) else Verb.PROMOTE
+                verb = (
+                    RolloutCommand.ABORT
+                    if invariants.has_no_replicas(service)
+                    else RolloutCommand.PROMOTE
+                )
                 self.cluster.call(control_rollout(self.cluster.env, service.id, verb))
 
     # Properties

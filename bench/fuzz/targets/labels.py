@@ -7,7 +7,7 @@ from api.types.container_spec import ContainerSpec
 from api.types.services import ReplicatedJob, ServiceMode, ServiceSpec
 from api.types.tasks import TaskSpec
 from bench.fuzz.target import Shape, Target
-from manager.core.features import Write, missing_feature
+from manager.core.features import WriteRequest, find_missing_feature
 from manager.core.validate.services import check_service_spec
 from manager.core.validate.storable import SPEC_LIMIT_BYTES
 
@@ -20,7 +20,7 @@ def _check(data: bytes) -> None:
         Mode=ServiceMode(ReplicatedJob=ReplicatedJob() if b"skep.schedule=" in data else None),
         TaskTemplate=TaskSpec(ContainerSpec=ContainerSpec(Image="a")),
     )
-    missing_feature(Write("/services/create", spec), 2)
+    find_missing_feature(WriteRequest("/services/create", spec), 2)
     check_service_spec(spec)
 
 

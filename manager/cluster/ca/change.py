@@ -8,17 +8,17 @@ from msgspec.structs import replace
 
 from api.types.swarm import CAConfig
 from manager.core.ca.rotation import (
-    Begin,
-    GoOn,
-    Keep,
-    TakeBack,
-    begun,
-    finished,
-    gone_on,
+    CancelRotation,
+    ContinueRotation,
+    KeepRoot,
+    StartRotation,
+    cancel_rotation,
+    continue_rotation,
+    finish_rotation,
     plan,
-    taken_back,
+    start_rotation,
 )
-from manager.core.ca.signer import authorities_of
+from manager.core.ca.signer import external_cas_of
 from manager.core.objects.cluster import RootCA
 from manager.ports.issuer import ExternalIssuer, Issuer, RootKeyPair
 
@@ -89,16 +89,16 @@ async def apply_ca_config(
     """
     decided = plan(root, config)
     match decided:
-        case Keep():
+        case KeepRoot():
             return replace(root, last_forced=config.ForceRotate)
-        case TakeBack(key=key):
-            return taken_back(root, key, config.ForceRotate)
-        case GoOn(key=key):
-            return gone_on(root, key, config.ForceRotate)
-        case Begin(certificate=certificate, key=key):
+        case CancelRotation(key=key):
+            return cancel_rotation(root, key, config.ForceRotate)
+        case ContinueRotation(key=key):
+            return continue_rotation(root, key, config.ForceRotate)
+        case StartRotation(certificate=certificate, key=key):
             new = issuer.new_root() if certificate is None else RootKeyPair(certificate, key)
             bridge = await _bridge(issuer, external, root, config, new.certificate)
-            return begun(root, new.certificate, new.key, bridge, config.ForceRotate)
+            return start_rotation(root, new.certificate, new.key, bridge, config.ForceRotate)
         case _:
             assert_never(decided)
 
@@ -106,7 +106,7 @@ async def apply_ca_config(
 def complete_rotation(issuer: Issuer, root: RootCA) -> RootCA:
     """Return the authority after its rotation, with the new root and new tokens."""
     assert root.rotation is not None
-    return with_new_tokens(issuer, finished(root, issuer.digest(root.rotation.certificate)))
+    return with_new_tokens(issuer, finish_rotation(root, issuer.digest(root.rotation.certificate)))
 
 
 async def _bridge(
@@ -115,5 +115,5 @@ async def _bridge(
     """Return the new root, certified by the present one."""
     if root.key:
         return issuer.cross_sign(new, RootKeyPair(root.certificate, root.key))
-    authorities = authorities_of(root.certificate, config.ExternalCAs, root.certificate)
+    authorities = external_cas_of(root.certificate, config.ExternalCAs, root.certificate)
     return await external.cross_sign(authorities, new, root)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.swarm import CAConfig
-from manager.core.ca.signer import authorities_of, signer_of, trusted_roots
+from manager.core.ca.signer import external_cas_of, signer_of, trusted_roots
 from manager.core.objects.cluster import RootCA
 from manager.core.swarm_spec import DEFAULT_CERTIFICATE_LIFE_NS
 from manager.ports.issuer import ExternalIssuer, Issuer
@@ -25,7 +25,7 @@ async def sign(
     Errors:  BadSigningRequest; ExternalIssuerFailed.
     """
     signer = signer_of(root)
-    authorities = authorities_of(signer.certificate, config.ExternalCAs, root.certificate)
+    authorities = external_cas_of(signer.certificate, config.ExternalCAs, root.certificate)
     if authorities or not signer.key:
         chain = await external.issue(authorities, signer.certificate, request, identity)
         return chain + signer.cross_signed.encode()

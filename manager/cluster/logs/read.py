@@ -11,7 +11,7 @@ from api.types.tasks import TaskSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
 from manager.cluster.tasks.refs import resolve_task
-from manager.core.logs.selection import Selection
+from manager.core.logs.selection import LogSelector
 from process.times import from_api_time
 
 _SECONDS = re.compile(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?")
@@ -38,7 +38,7 @@ def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStre
     """Return the logs of all tasks of a service. Errors: NoSuchService, NoStreamChosen."""
     _check(options)
     service = resolve_service(env.store.view().services, ref)
-    selection = Selection(service_ids=frozenset({service.id}))
+    selection = LogSelector(service_ids=frozenset({service.id}))
     return _reading(env, selection, options, service.spec.TaskTemplate)
 
 
@@ -46,7 +46,7 @@ def read_task_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
     """Return the log of one task. Errors: NoSuchTask, AmbiguousRef, NoStreamChosen."""
     _check(options)
     task = resolve_task(env.store.view().tasks, ref)
-    return _reading(env, Selection(task_ids=frozenset({task.id})), options, task.spec)
+    return _reading(env, LogSelector(task_ids=frozenset({task.id})), options, task.spec)
 
 
 def parse_since_ns(text: str) -> int:
@@ -74,7 +74,7 @@ def _check(options: LogOptions) -> None:
 
 
 def _reading(
-    env: ClusterEnv, selection: Selection, options: LogOptions, spec: TaskSpec
+    env: ClusterEnv, selection: LogSelector, options: LogOptions, spec: TaskSpec
 ) -> LogStream:
     container = spec.ContainerSpec
     has_terminal = container is not None and container.TTY

@@ -13,7 +13,7 @@ from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSp
 from api.types.networks import IPAMConfig, NetworkCreateRequest, NetworkCreateResponse
 from api.types.objects import Driver
 from manager.cluster.env import ClusterEnv
-from manager.core.allocator.networks import given, has_ipv4, noted
+from manager.core.allocator.networks import allocate_network, has_ipv4, record_last_allocated
 from manager.core.objects.network import Network
 from manager.core.store.transaction import Transaction
 from manager.core.validate.networks import check_network_spec
@@ -74,8 +74,8 @@ def add_network(tx: Transaction, network: Network) -> None:
             if other.spec.Ingress:
                 raise IngressExists(other.id)
     cluster = next(iter(tx.clusters))
-    made = tx.networks.create(given(network, list(tx.networks), cluster))
-    tx.clusters.update(noted(cluster, made))
+    made = tx.networks.create(allocate_network(network, list(tx.networks), cluster))
+    tx.clusters.update(record_last_allocated(cluster, made))
 
 
 def ingress_network() -> Network:

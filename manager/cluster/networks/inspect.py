@@ -23,7 +23,7 @@ from api.types.tasks import TaskState
 from manager.cluster.env import ClusterEnv
 from manager.cluster.networks.render import to_api
 from manager.cluster.refs import resolve
-from manager.core.allocator.vips import bare_by_network
+from manager.core.allocator.vips import bare_vips_by_network
 from manager.core.dispatcher.member_names import names_of
 from manager.core.objects.network import Network as StoredNetwork
 from manager.core.objects.node import Node
@@ -101,7 +101,7 @@ def _service(
 ) -> ServiceInfo:
     """Return a service's part of a network; without a service, that of plain containers."""
     endpoint = service.endpoint if service is not None else Endpoint()
-    virtual = bare_by_network(endpoint.VirtualIPs).get(network_id, ())
+    virtual = bare_vips_by_network(endpoint.VirtualIPs).get(network_id, ())
     return ServiceInfo(
         VIP=virtual[0] if virtual else "",
         Ports=[

@@ -9,17 +9,17 @@ from msgspec.structs import replace
 from api.types.nodes import ManagerStatus, Node, NodeDescription, Reachability
 from api.types.objects import ObjectVersion
 from api.wire_version import VERSION, version_read
-from manager.core.member import Member
+from manager.core.member import RaftMember
 from manager.core.objects.node import Node as StoredNode
 from process.times import to_api_time
 
 
-def by_node(members: Iterable[Member]) -> dict[str, Member]:
+def by_node(members: Iterable[RaftMember]) -> dict[str, RaftMember]:
     """Return the members by node id."""
     return {each.node_id: each for each in members}
 
 
-def to_api(node: StoredNode, members: Mapping[str, Member]) -> Node:
+def to_api(node: StoredNode, members: Mapping[str, RaftMember]) -> Node:
     """Return a node, with its manager's status if it is a raft member."""
     member = members.get(node.id)
     return Node(
@@ -46,7 +46,7 @@ def _described(description: NodeDescription) -> NodeDescription:
     return replace(description, Engine=shown)
 
 
-def _manager_status(member: Member) -> ManagerStatus:
+def _manager_status(member: RaftMember) -> ManagerStatus:
     match member.is_reachable:
         case True:
             reachability = Reachability.REACHABLE

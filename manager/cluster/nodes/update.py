@@ -15,7 +15,7 @@ from api.types.nodes import NodeAvailability, NodeRole, NodeSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.refs import resolve
 from manager.cluster.versions import effective_version
-from manager.core.member import Member, can_spare
+from manager.core.member import RaftMember, can_remove_member
 from manager.core.objects.node import Node
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
@@ -63,7 +63,7 @@ def _is_demotion(before: Node, after: Node) -> bool:
     return (before.spec.Role, after.spec.Role) == (NodeRole.MANAGER, NodeRole.WORKER)
 
 
-def _check_demotion(node: Node, tx: Transaction, members: Sequence[Member]) -> None:
+def _check_demotion(node: Node, tx: Transaction, members: Sequence[RaftMember]) -> None:
     """Refuse a demotion that would cost the quorum; the new spec is already written.
 
     A manager without a raft member can always be demoted: it was removed, or has not joined yet.
@@ -71,5 +71,5 @@ def _check_demotion(node: Node, tx: Transaction, members: Sequence[Member]) -> N
     if not tx.nodes.count(wanted_role=NodeRole.MANAGER):
         raise LastManager
     member = next((each for each in members if each.node_id == node.id), None)
-    if member is not None and not can_spare(members, member.raft_id):
+    if member is not None and not can_remove_member(members, member.raft_id):
         raise QuorumLoss

@@ -8,11 +8,11 @@ from api.ids import new_object_id
 from api.types.services import ServiceCreateResponse, ServiceSpec
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.references import check_ports, check_references, resolve_networks
-from manager.core.cron_schedule import timetable_of
+from manager.core.cron_schedule import schedule_of
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
-from manager.core.revisions import keep_revision
-from manager.core.service_spec import normal
+from manager.core.revisions import record_revision
+from manager.core.service_spec import normalize_spec
 from manager.core.store.transaction import Transaction
 from manager.core.validate.services import check_service_spec
 from manager.gateway.core.certificate_admission import check_certificate
@@ -29,7 +29,7 @@ async def create_service(
     Errors:  InvalidArgument, ServiceExists, ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
     service_id = new_object_id()
-    spec = normal(replace(spec, Name=spec.Name or f"service-{service_id[:_NAME_DIGITS]}"))
+    spec = normalize_spec(replace(spec, Name=spec.Name or f"service-{service_id[:_NAME_DIGITS]}"))
     warnings = check_service_spec(spec)
 
     def change(tx: Transaction) -> list[str]:
@@ -38,13 +38,13 @@ async def create_service(
         check_ports(tx, wanted, service_id)
         certificate_warnings = check_certificate(tx, wanted, None)
         is_job = wanted.Mode.ReplicatedJob is not None or wanted.Mode.GlobalJob is not None
-        waits = timetable_of(wanted) is not None
+        waits = schedule_of(wanted) is not None
         job = JobRun(started_ns=tx.now_ns, is_waiting=waits) if is_job else None
         made = tx.services.create(
             Service(id=service_id, spec=wanted, registry_auth=registry_auth, job=job)
         )
         check_cycles(tx, made)
-        keep_revision(tx, None, made, author)
+        record_revision(tx, None, made, author)
         return certificate_warnings
 
     warnings += await env.store.update(change)

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from manager.cluster.env import ClusterEnv
 from manager.cluster.services.refs import resolve_service
-from manager.core.revisions import forget_revisions
+from manager.core.revisions import delete_revisions
 from manager.core.store.transaction import Transaction
 
 
@@ -23,6 +23,6 @@ async def remove_service(env: ClusterEnv, ref: str) -> None:
             tx.services.update(replace(service, is_removed=True))
         else:
             tx.services.remove(service.id)
-            forget_revisions(tx, service.id)
+            delete_revisions(tx, service.id)
 
     await env.store.update(change)

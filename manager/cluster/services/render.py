@@ -10,7 +10,7 @@ from api.types.cluster_networks import EndpointSpec
 from api.types.objects import ObjectVersion
 from api.types.services import JobStatus, Service, ServiceStatus
 from api.types.tasks import TaskState
-from manager.core.allocator.networks import is_shown
+from manager.core.allocator.networks import is_address_visible
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service as StoredService
@@ -30,7 +30,11 @@ def to_api(
 ) -> Service:
     """Return a service, on request with defaults for missing values."""
     spec, endpoint = service.spec, service.endpoint
-    shown = [vip for vip in endpoint.VirtualIPs if is_shown(networks.get(vip.NetworkID), vip.Addr)]
+    shown = [
+        vip
+        for vip in endpoint.VirtualIPs
+        if is_address_visible(networks.get(vip.NetworkID), vip.Addr)
+    ]
     endpoint = replace(endpoint, VirtualIPs=shown)
     if insert_defaults:
         spec = with_defaults(spec)

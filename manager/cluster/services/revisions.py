@@ -13,8 +13,8 @@ from manager.cluster.services.refs import resolve_service
 from manager.cluster.services.update import manual_rollback, rollback_response, with_new_spec
 from manager.core.content_references import newest_versions, with_versions
 from manager.core.objects.service import Service
-from manager.core.revisions import keep_revision, revisions_of
-from manager.core.rollout.changes import active_rollout, give_way, labels_for
+from manager.core.revisions import record_revision, revisions_of
+from manager.core.rollout.changes import active_rollout, labels_for, supersede_rollout
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_admission import check_certificate
 from process.times import to_api_time
@@ -71,9 +71,9 @@ async def return_to_revision(
         if rollout is not None and service.spec == after.spec:
             return ServiceUpdateResponse()  # already in progress
         after = tx.services.update(after)
-        keep_revision(tx, service, after, author)
+        record_revision(tx, service, after, author)
         if rollout is not None:
-            give_way(tx, after, rollout)
+            supersede_rollout(tx, after, rollout)
         return rollback_response(tx, service.id)
 
     return await env.store.update(change)

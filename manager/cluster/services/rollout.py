@@ -13,14 +13,20 @@ from manager.cluster.services.revisions import with_revision
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.objects.task import Task
 from manager.core.rollout.admission import admit_rollout
-from manager.core.rollout.changes import change_service, describe, is_latest_update, sides, write
+from manager.core.rollout.changes import (
+    change_service,
+    describe,
+    is_latest_update,
+    split_sides,
+    store_rollout,
+)
 from manager.core.rollout.history import strategy_of
-from manager.core.rollout.machine import Verb, say
+from manager.core.rollout.machine import RolloutCommand, apply_command
 from manager.core.rollout.reasons import is_halted
 from manager.core.rollout.smoke import check_passed
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
-from manager.gateway.core.monitor import numbers_of
+from manager.gateway.core.monitor import metrics_of
 from process.times import to_api_time
 
 
@@ -52,13 +58,13 @@ def list_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
     results = [] if rollout is None else rollout.history[::-1]
     if rollout is not None and results and results[0].NewRevision == rollout.canary:
         # The numbers are stored a moment after the end.
-        numbers = numbers_of(view, rollout, env.rollout_monitor())
+        numbers = metrics_of(view, rollout, env.rollout_monitor())
         results[0] = replace(results[0], Sides=numbers.sides, Checks=numbers.checks)
     return results
 
 
 async def control_rollout(
-    env: ClusterEnv, ref: str, verb: Verb, revision: int = 0, step: int = 0
+    env: ClusterEnv, ref: str, verb: RolloutCommand, revision: int = 0, step: int = 0
 ) -> RolloutStatus:
     """Apply a user's command to a rollout.
 
@@ -73,10 +79,10 @@ async def control_rollout(
             raise StaleRollout("revision", revision, rollout.canary)
         if step not in (0, rollout.step + 1):
             raise StaleRollout("step", step, rollout.step + 1)
-        after = say(rollout, verb, tx.now_ns)
+        after = apply_command(rollout, verb, tx.now_ns)
         if after.step > rollout.step:
             check_passed(tx, rollout)
-        write(tx, after)
+        store_rollout(tx, after)
 
     await env.store.update(change)
     return show_rollout(env, ref)
@@ -127,10 +133,10 @@ def _rollout_of(view: View | Transaction, ref: str) -> Rollout:
 
 def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
     service = view.services.need(rollout.id)
-    new, old = sides(view, service)
+    new, old = split_sides(view, service)
     if rollout.state is RolloutState.ABORTED:  # the service has its old spec again
         new, old = old, new
-    numbers = numbers_of(view, rollout, env.rollout_monitor())
+    numbers = metrics_of(view, rollout, env.rollout_monitor())
     return RolloutStatus(
         Service=service.spec.Name,
         Strategy=strategy_of(rollout),

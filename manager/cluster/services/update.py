@@ -29,10 +29,10 @@ from manager.core.content_references import describe_older_versions, without_ver
 from manager.core.cron_schedule import LABEL as SCHEDULE
 from manager.core.dependencies import check_cycles
 from manager.core.objects.service import JobRun, Service
-from manager.core.revisions import keep_revision
+from manager.core.revisions import record_revision
 from manager.core.rollout.admission import admit_rollout
 from manager.core.rollout.changes import abort, active_rollout, change_service
-from manager.core.service_spec import normal
+from manager.core.service_spec import normalize_spec
 from manager.core.store.tables import SERVICES
 from manager.core.store.transaction import Transaction
 from manager.core.validate.services import check_service_spec
@@ -63,7 +63,7 @@ async def update_service(
     Errors:  NoSuchService, AmbiguousRef, StaleVersion, InvalidArgument; ServiceRename, ModeChange,
              OldNetworksChange; ReferencesMissing, PublishedPortTaken, NoSuchNetwork.
     """
-    spec = normal(spec)
+    spec = normalize_spec(spec)
     warnings = check_service_spec(spec, _stored_specs(env, ref))
 
     def change(tx: Transaction) -> list[str]:
@@ -126,7 +126,7 @@ async def roll_back_service(
         check_ports(tx, service.previous_spec, service.id)
         check_certificate(tx, service.previous_spec, service)
         after = _rolled_back(service, service.previous_spec, tx.now_ns)
-        keep_revision(tx, service, tx.services.update(after, version=seen), author)
+        record_revision(tx, service, tx.services.update(after, version=seen), author)
         return rollback_response(tx, service.id)
 
     return await env.store.update(change)

@@ -22,7 +22,7 @@ from manager.cluster.nodes.remove import certificate_end_ns
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
 from manager.core.store.transaction import Transaction
-from manager.core.swarm_spec import DEFAULTS, merged
+from manager.core.swarm_spec import DEFAULTS, merge_spec
 from manager.core.validate.nodes import check_availability
 from manager.core.validate.swarm import (
     DEFAULT_SUBNET_SIZE,
@@ -43,7 +43,7 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
 
     Errors:  InvalidArgument, before anything is created.
     """
-    spec = merged(request.Spec, DEFAULTS)
+    spec = merge_spec(request.Spec, DEFAULTS)
     locks = spec.EncryptionConfig.AutoLockManagers or request.AutoLockManagers
     spec = replace(spec, EncryptionConfig=replace(spec.EncryptionConfig, AutoLockManagers=locks))
     check_swarm_spec(spec)

@@ -18,7 +18,7 @@ from api.swarm_errors import (
 )
 from api.types.nodes import NodeRole
 from manager.cluster.env import ClusterEnv
-from manager.core.member import Member
+from manager.core.member import RaftMember
 from manager.ports.leadership import ApiRequest, ApiResponse
 
 log = structlog.get_logger(__name__)
@@ -52,11 +52,11 @@ async def leave(env: ClusterEnv, ask: CallApi, *, force: bool) -> None:
         log.warning("leave.without_farewell", reason=str(error))
 
 
-def _is_member(node_id: str, members: Sequence[Member]) -> bool:
+def _is_member(node_id: str, members: Sequence[RaftMember]) -> bool:
     return any(each.node_id == node_id for each in members)
 
 
-def _refusal(members: Sequence[Member], own_id: str) -> ManagerLeaves:
+def _refusal(members: Sequence[RaftMember], own_id: str) -> ManagerLeaves:
     """Return the reason why a manager should not leave, in Docker's words."""
     if not any(each.node_id == own_id and each.is_reachable for each in members):
         return CutOffManagerLeaves()

@@ -21,7 +21,7 @@ from manager.core.features import NOTIFICATIONS, FeatureUnavailable
 from manager.core.objects.cluster import Cluster
 from manager.core.secret_labels import check_named_secrets
 from manager.core.store.transaction import Transaction
-from manager.core.swarm_spec import merged
+from manager.core.swarm_spec import merge_spec
 from manager.core.validate.swarm import check_swarm_spec
 from manager.gateway.core.acme_settings import check_acme_labels
 from manager.notifications.core import labels as notify_labels
@@ -46,7 +46,7 @@ async def update_swarm(
     cluster = get_cluster(env.store.view().clusters)
     if cluster.meta.version_index != version:
         raise StaleVersion
-    wanted = merged(spec, cluster.spec)
+    wanted = merge_spec(spec, cluster.spec)
     check_swarm_spec(wanted)
     check_and_log_labels(wanted.Labels, Place.SWARM, [cluster.spec.Labels])
     check_acme_labels(env.store.view(), wanted.Labels)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from api.types.cluster_networks import NetworkAttachment
 from api.types.objects import ObjectVersion
 from api.types.tasks import Task, TaskState, TaskStatus
-from manager.core.allocator.networks import is_shown
+from manager.core.allocator.networks import is_address_visible
 from manager.core.cluster_network import find_network, network_to_api
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task as StoredTask
@@ -32,7 +32,9 @@ def to_api(task: StoredTask, view: View) -> Task:
         NetworksAttachments=[
             NetworkAttachment(
                 Network=network_to_api(network),
-                Addresses=[address for address in each.addresses if is_shown(network, address)],
+                Addresses=[
+                    address for address in each.addresses if is_address_visible(network, address)
+                ],
             )
             for each in task.networks
             if (network := find_network(view, each.network_id)) is not None

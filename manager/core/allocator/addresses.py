@@ -32,7 +32,7 @@ class NetworkGone(FailedPrecondition):
         super().__init__(f"network {network_id} not found")
 
 
-class Addresses:
+class AddressAllocator:
     """All addresses of all networks by owner: a task, a service or a node."""
 
     def __init__(self, networks: Iterable[Network] = ()) -> None:
@@ -53,7 +53,7 @@ class Addresses:
         """Stop allocating addresses of a network."""
         self._networks.pop(network_id, None)
 
-    def give(self, owner: str, network_id: str, wanted: Iterable[str] = ()) -> list[str]:
+    def allocate(self, owner: str, network_id: str, wanted: Iterable[str] = ()) -> list[str]:
         """Allocate an address of each of the network's families; return them in CIDR form.
 
         An owner that already has addresses keeps them; otherwise, `wanted` may request bare ones.
@@ -72,10 +72,10 @@ class Addresses:
             else _first_of(name, pools, version)
             for version in _versions(pools)
         ]
-        self.take(owner, {**owned, network_id: found})
+        self.reserve(owner, {**owned, network_id: found})
         return found
 
-    def take(self, owner: str, attachments: Attachments) -> None:
+    def reserve(self, owner: str, attachments: Attachments) -> None:
         """Record an owner's present addresses, and release its former ones."""
         before = self._owned.pop(owner, {})
         if not before and not attachments:
@@ -93,7 +93,7 @@ class Addresses:
 
     def release(self, owner: str) -> None:
         """Release all addresses of an owner."""
-        self.take(owner, {})
+        self.reserve(owner, {})
 
     def _places(self, network_id: str, addresses: Iterable[str]) -> Iterable[tuple[_Pool, int]]:
         _, pools = self._networks.get(network_id, ("", []))
@@ -124,7 +124,7 @@ class _Pool:
         """Return whether an address of the subnet, inside the range or not, has no owner."""
         return number not in self.owners and number != self._gateway
 
-    def give(self) -> str | None:
+    def allocate(self) -> str | None:
         """Allocate the next free address, in CIDR form; None if there is none."""
         span = self._last - self._first + 1
         if len(self.owners) >= span:
@@ -156,7 +156,7 @@ def _versions(pools: Iterable[_Pool]) -> list[int]:
 
 def _first_of(name: str, pools: Iterable[_Pool], version: int) -> str:
     for pool in pools:
-        found = pool.give() if pool.network.version == version else None
+        found = pool.allocate() if pool.network.version == version else None
         if found is not None:
             return found
     raise AddressesExhausted(name, version)

@@ -14,17 +14,17 @@ from api.cluster_errors import FailedPrecondition
 from api.types.cluster_networks import Endpoint, NetworkAttachmentConfig
 from api.types.gateway import gateway_id
 from api.types.tasks import TaskState
-from manager.core.allocator.addresses import Addresses
+from manager.core.allocator.addresses import AddressAllocator
 from manager.core.allocator.node_local import NODE_LOCAL
-from manager.core.allocator.ports import PublishedPorts
-from manager.core.allocator.services import endpoint_of, is_allocated
+from manager.core.allocator.ports import PortAllocator
+from manager.core.allocator.services import allocate_endpoint, is_allocated
 from manager.core.allocator.tasks import attachments_of_task
 from manager.core.allocator.vips import (
-    has_virtual_addresses,
+    allocate_vips,
+    has_vips,
     is_on_ingress,
     networks_of,
-    taken_by,
-    virtual_addresses,
+    vips_by_network,
 )
 from manager.core.objects.network import Network
 from manager.core.objects.node import Node
@@ -33,7 +33,7 @@ from manager.core.objects.task import Task, TaskNetwork
 from manager.core.store.query import View
 
 
-def has_alike(old: Task | None, task: Task) -> bool:
+def has_same_allocations(old: Task | None, task: Task) -> bool:
     """Return whether a changed task still has the same allocations."""
     if old is None or old.networks is not task.networks:
         return False
@@ -57,13 +57,13 @@ class Allocation:
 
     def __init__(self, view: View) -> None:
         present = [each for each in view.services if not each.is_removed]
-        self.ports = PublishedPorts(present)
-        self.addresses = Addresses(view.networks)
+        self.ports = PortAllocator(present)
+        self.addresses = AddressAllocator(view.networks)
         self.ingress_id = ""
         for network in view.networks:
             self.note_network(network)
         for service in present:
-            self.addresses.take(service.id, taken_by(service.endpoint.VirtualIPs))
+            self.addresses.reserve(service.id, vips_by_network(service.endpoint.VirtualIPs))
         for task in view.tasks:
             self.note_task(task)
         for node in view.nodes:
@@ -84,8 +84,8 @@ class Allocation:
             self.ports.release(service.id)
             self.addresses.release(service.id)
         else:
-            self.ports.take(service, service.endpoint)
-            self.addresses.take(service.id, taken_by(service.endpoint.VirtualIPs))
+            self.ports.reserve(service, service.endpoint)
+            self.addresses.reserve(service.id, vips_by_network(service.endpoint.VirtualIPs))
 
     def note_task(self, task: Task, *, is_gone: bool = False) -> None:
         """Record a task's addresses; an ended task releases them.
@@ -96,19 +96,19 @@ class Allocation:
             self.addresses.release(task.id)
         elif task.networks:
             given = {each.network_id: each.addresses for each in task.networks if each.addresses}
-            self.addresses.take(task.id, given)
+            self.addresses.reserve(task.id, given)
 
     def note_node(self, node: Node, *, is_gone: bool = False) -> None:
         """Record a node's addresses; a removed node releases them."""
         for owner, owned in (node.id, node.networks), (gateway_id(node.id), node.gateway_networks):
             attachments = {} if is_gone else {each.network_id: each.addresses for each in owned}
-            self.addresses.take(owner, attachments)
+            self.addresses.reserve(owner, attachments)
 
     def is_complete(self, service: Service) -> bool:
         """Return whether the service has all allocations that its spec needs."""
         if is_on_ingress(service.spec) and not self.ingress_id:
             return False
-        return is_allocated(service) and has_virtual_addresses(service, self.ingress_id)
+        return is_allocated(service) and has_vips(service, self.ingress_id)
 
     def plan_service(self, service: Service) -> Endpoint:
         """Allocate the ports and addresses in a service's spec; return its endpoint.
@@ -117,10 +117,10 @@ class Allocation:
         """
         if is_on_ingress(service.spec) and not self.ingress_id:
             raise IngressMissing
-        endpoint = endpoint_of(service, self.ports)
-        virtual = virtual_addresses(service, self.ingress_id, self.addresses)
-        self.ports.take(service, endpoint)
-        self.addresses.take(service.id, taken_by(virtual))
+        endpoint = allocate_endpoint(service, self.ports)
+        virtual = allocate_vips(service, self.ingress_id, self.addresses)
+        self.ports.reserve(service, endpoint)
+        self.addresses.reserve(service.id, vips_by_network(virtual))
         return replace(endpoint, VirtualIPs=virtual)
 
     def plan_task(self, task: Task, service: Service) -> list[TaskNetwork]:
@@ -134,7 +134,7 @@ class Allocation:
             else []
         )
         found = [
-            TaskNetwork(network_id=each, addresses=self.addresses.give(task.id, each))
+            TaskNetwork(network_id=each, addresses=self.addresses.allocate(task.id, each))
             for each in ingress
             if each
         ]
@@ -156,7 +156,9 @@ class Allocation:
         is_local = wanted.Target in NODE_LOCAL
         return TaskNetwork(
             network_id=wanted.Target,
-            addresses=[] if is_local else self.addresses.give(task.id, wanted.Target, addresses),
+            addresses=[]
+            if is_local
+            else self.addresses.allocate(task.id, wanted.Target, addresses),
             aliases=wanted.Aliases,
             driver_options=wanted.DriverOpts,
         )
@@ -169,7 +171,7 @@ class Allocation:
         if not self.ingress_id:
             self.addresses.release(node.id)
             return []
-        given = self.addresses.give(node.id, self.ingress_id)
+        given = self.addresses.allocate(node.id, self.ingress_id)
         return [TaskNetwork(network_id=self.ingress_id, addresses=given)]
 
     def is_node_complete(self, node: Node) -> bool:

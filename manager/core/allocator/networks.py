@@ -11,7 +11,13 @@ from api.addresses import first_address, free_subnet, overlaps, version_of
 from api.cluster_errors import FailedPrecondition
 from api.types.cluster_networks import ClusterIPAMConfig, IPAMOptions, NetworkSpec
 from api.types.objects import Driver
-from manager.core.allocator.vnis import OPTION, give_vnis, parse_vnis, state_with, vnis_of
+from manager.core.allocator.vnis import (
+    OPTION,
+    allocate_vnis,
+    build_driver_state,
+    parse_vnis,
+    vnis_of,
+)
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
 
@@ -35,7 +41,7 @@ class SubnetOverlaps(FailedPrecondition):
         )
 
 
-def given(network: Network, others: Sequence[Network], cluster: Cluster) -> Network:
+def allocate_network(network: Network, others: Sequence[Network], cluster: Cluster) -> Network:
     """Return a new network with its allocations, if its driver needs any.
 
     Errors:  SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken.
@@ -45,19 +51,19 @@ def given(network: Network, others: Sequence[Network], cluster: Cluster) -> Netw
         return replace(network, driver_state=driver, ipam=network.spec.IPAMOptions)
     configs = _configs(network, others, cluster)
     wanted = parse_vnis(driver.Options.get(OPTION, ""))
-    vnis = give_vnis(len(configs), wanted, others, cluster.last_given.vni)
+    vnis = allocate_vnis(len(configs), wanted, others, cluster.last_given.vni)
     extra = {PORT_OPTION: str(cluster.data_path_port)} if cluster.data_path_port != PORT else {}
     options = network.spec.IPAMOptions or IPAMOptions()
     ipam_driver = replace(options.Driver, Name=options.Driver.Name or "default")
     return replace(
         network,
         spec=replace(network.spec, IPv6Enabled=_has_ipv6(network)),
-        driver_state=state_with(OVERLAY, {**driver.Options, **extra}, vnis),
+        driver_state=build_driver_state(OVERLAY, {**driver.Options, **extra}, vnis),
         ipam=IPAMOptions(Driver=ipam_driver, Configs=configs),
     )
 
 
-def noted(cluster: Cluster, network: Network) -> Cluster:
+def record_last_allocated(cluster: Cluster, network: Network) -> Cluster:
     """Return the cluster with the network's subnets and VXLAN ids as the last assigned ones.
 
     Ignores the ones that a user requested.
@@ -91,7 +97,7 @@ def has_ipv4(spec: NetworkSpec) -> bool:
     return versions != {6} or not spec.IPv6Enabled or spec.Ingress
 
 
-def is_shown(network: Network | None, address: str) -> bool:
+def is_address_visible(network: Network | None, address: str) -> bool:
     """Return whether the API shows a task's or service's address on a network.
 
     It hides the IPv6 addresses on the ingress network, unless a user chose their subnet: service

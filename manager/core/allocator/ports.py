@@ -16,7 +16,7 @@ from api.types.cluster_networks import Endpoint, PortConfig, PublishMode
 from manager.core.ingress_labels import health_ports
 from manager.core.objects.service import Service
 
-FIRST_CHOSEN, LAST_CHOSEN = 30000, 32767
+DYNAMIC_PORT_START, DYNAMIC_PORT_END = 30000, 32767
 
 _Claim = tuple[str, int]
 
@@ -25,26 +25,28 @@ class PortsExhausted(InvalidSpec):
     """All ports for automatic choice are published."""
 
     def __init__(self, protocol: str) -> None:
-        super().__init__(f"no {protocol} port from {FIRST_CHOSEN} to {LAST_CHOSEN} is free")
+        super().__init__(
+            f"no {protocol} port from {DYNAMIC_PORT_START} to {DYNAMIC_PORT_END} is free"
+        )
 
 
-class PublishedPorts:
+class PortAllocator:
     """The ingress ports of all services.
 
-    Changing a service takes two steps: `plan`, then `take`.
+    Changing a service takes two steps: `plan`, then `reserve`.
     """
 
     def __init__(self, services: Iterable[Service] = ()) -> None:
         self._owners: dict[_Claim, str] = {}
-        self._next = FIRST_CHOSEN
+        self._next = DYNAMIC_PORT_START
         for service in services:
-            self.take(service, service.endpoint)
+            self.reserve(service, service.endpoint)
 
     def owner(self, protocol: str, port: int) -> str | None:
         """Return the id of the service that publishes a port."""
         return self._owners.get((protocol, port))
 
-    def take(self, service: Service, endpoint: Endpoint) -> None:
+    def reserve(self, service: Service, endpoint: Endpoint) -> None:
         """Record a service's published ports and health port, and release its former ones."""
         self.release(service.id)
         for port in (*endpoint.Ports, *health_ports(service.spec)):
@@ -83,9 +85,9 @@ class PublishedPorts:
     def _choose(self, port: PortConfig, service_id: str, planned: set[_Claim]) -> PortConfig:
         if port.PublishedPort:
             raise PortConflict(port.PublishedPort, self._owners[_claim(port)])
-        span = LAST_CHOSEN - FIRST_CHOSEN + 1
+        span = DYNAMIC_PORT_END - DYNAMIC_PORT_START + 1
         for offset in range(span):
-            number = FIRST_CHOSEN + (self._next - FIRST_CHOSEN + offset) % span
+            number = DYNAMIC_PORT_START + (self._next - DYNAMIC_PORT_START + offset) % span
             candidate = replace(port, PublishedPort=number)
             if _claim(candidate) not in planned and self._is_free(candidate, service_id):
                 self._next = number + 1

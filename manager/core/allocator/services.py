@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.types.cluster_networks import Endpoint, EndpointSpec
-from manager.core.allocator.ports import PublishedPorts
+from manager.core.allocator.ports import PortAllocator
 from manager.core.objects.service import Service
 
 _NO_SPEC = EndpointSpec()
@@ -16,7 +16,7 @@ def is_allocated(service: Service) -> bool:
     return service.endpoint.Spec == (service.spec.EndpointSpec or _NO_SPEC)
 
 
-def endpoint_of(service: Service, ports: PublishedPorts) -> Endpoint:
+def allocate_endpoint(service: Service, ports: PortAllocator) -> Endpoint:
     """Return the service's endpoint. The caller records it in `ports` when it is committed.
 
     Errors:  PortsExhausted, PortConflict.

@@ -18,7 +18,9 @@ _NO_NETWORKS: list[TaskNetwork] = []
 """Shared by all tasks without cluster networks; never change it."""
 
 
-def allocated(task: Task, service: Service, attachments: list[TaskNetwork] | None = None) -> Task:
+def allocate_task(
+    task: Task, service: Service, attachments: list[TaskNetwork] | None = None
+) -> Task:
     """Return the task as pending, with all it needs; unchanged while something is missing.
 
     The service must have its own allocations.

@@ -12,7 +12,7 @@ from api.types.cluster_networks import (
     ResolutionMode,
 )
 from api.types.services import ServiceSpec
-from manager.core.allocator.addresses import Addresses, Attachments
+from manager.core.allocator.addresses import AddressAllocator, Attachments
 from manager.core.allocator.node_local import NODE_LOCAL
 from manager.core.objects.service import Service
 from manager.gateway.core.labels import http_settings
@@ -45,14 +45,14 @@ def networks_of(spec: ServiceSpec, ingress_id: str) -> list[str]:
     return list(dict.fromkeys([*first, *named]))
 
 
-def has_virtual_addresses(service: Service, ingress_id: str) -> bool:
+def has_vips(service: Service, ingress_id: str) -> bool:
     """Return whether the service has addresses on exactly the networks that need them."""
     present = {each.NetworkID for each in service.endpoint.VirtualIPs}
     return present == set(_wanted(service, ingress_id))
 
 
-def virtual_addresses(
-    service: Service, ingress_id: str, addresses: Addresses
+def allocate_vips(
+    service: Service, ingress_id: str, addresses: AddressAllocator
 ) -> list[EndpointVirtualIP]:
     """Allocate a service's virtual addresses; existing ones stay.
 
@@ -61,11 +61,11 @@ def virtual_addresses(
     return [
         EndpointVirtualIP(NetworkID=network_id, Addr=address)
         for network_id in _wanted(service, ingress_id)
-        for address in addresses.give(service.id, network_id)
+        for address in addresses.allocate(service.id, network_id)
     ]
 
 
-def taken_by(virtual: Iterable[EndpointVirtualIP]) -> Attachments:
+def vips_by_network(virtual: Iterable[EndpointVirtualIP]) -> Attachments:
     """Return virtual addresses by network."""
     found: dict[str, list[str]] = {}
     for each in virtual:
@@ -73,11 +73,11 @@ def taken_by(virtual: Iterable[EndpointVirtualIP]) -> Attachments:
     return found
 
 
-def bare_by_network(virtual: Iterable[EndpointVirtualIP]) -> Mapping[str, tuple[str, ...]]:
+def bare_vips_by_network(virtual: Iterable[EndpointVirtualIP]) -> Mapping[str, tuple[str, ...]]:
     """Return virtual addresses by network, without the subnet's prefix length."""
     return {
         network_id: tuple(address.partition("/")[0] for address in found)
-        for network_id, found in taken_by(virtual).items()
+        for network_id, found in vips_by_network(virtual).items()
     }
 
 

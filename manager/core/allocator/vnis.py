@@ -43,7 +43,7 @@ def parse_vnis(text: str) -> list[int]:
     return [int(each) for each in words] if is_list else []
 
 
-def give_vnis(
+def allocate_vnis(
     count: int, wanted: Collection[int], others: Iterable[Network], after: int = 0
 ) -> list[int]:
     """Return `count` ids: the requested ones, then the next free ones after `after`.
@@ -65,6 +65,6 @@ def give_vnis(
     return given
 
 
-def state_with(driver: str, options: dict[str, str], vnis: Iterable[int]) -> Driver:
+def build_driver_state(driver: str, options: dict[str, str], vnis: Iterable[int]) -> Driver:
     """Return the driver state of a network with these ids."""
     return Driver(Name=driver, Options={**options, OPTION: ",".join(map(str, vnis))})

@@ -19,42 +19,42 @@ from msgspec.structs import replace
 
 from api.cluster_errors import InvalidSpec
 from api.types.swarm import CAConfig, ExternalCA
-from manager.core.ca.signer import authorities_of, is_same, signer_of
+from manager.core.ca.signer import external_cas_of, is_same_pem, signer_of
 from manager.core.objects.cluster import RootCA, RootRotation
 from manager.core.objects.node import IssuanceState, Node
 
 
 @dataclass(frozen=True, slots=True)
-class Keep:
+class KeepRoot:
     """The root, or the rotation in progress, is the wanted one."""
 
 
 @dataclass(frozen=True, slots=True)
-class TakeBack:
+class CancelRotation:
     """Keep the present root and end the rotation; `key` signs from now on."""
 
     key: str = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
-class GoOn:
+class ContinueRotation:
     """Continue the rotation; `key` signs from now on."""
 
     key: str = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
-class Begin:
+class StartRotation:
     """Start or restart a rotation to the given root, or to a new one for None."""
 
     certificate: str | None = None
     key: str = field(default="", repr=False)
 
 
-Plan: TypeAlias = Keep | TakeBack | GoOn | Begin
+RotationPlan: TypeAlias = KeepRoot | CancelRotation | ContinueRotation | StartRotation
 
 
-def plan(root: RootCA, wanted: CAConfig) -> Plan:
+def plan(root: RootCA, wanted: CAConfig) -> RotationPlan:
     """Return the step that a spec requests; its certificates are normalised and checked.
 
     A known certificate without a key keeps its present key. So a spec that a client reads, without
@@ -63,59 +63,61 @@ def plan(root: RootCA, wanted: CAConfig) -> Plan:
     """
     certificate, key = wanted.SigningCACert, wanted.SigningCAKey
     if not certificate and wanted.ForceRotate != root.last_forced:
-        return Begin()
+        return StartRotation()
     if not certificate:
         signer = signer_of(root)
         which = "current" if root.rotation is None else "next"
         _check_signs(signer.certificate, signer.key, which, root, wanted.ExternalCAs)
-        return Keep()
+        return KeepRoot()
     decided = _towards(certificate, key, root)
     _check_signs(certificate, _key_of(decided, root), "desired", root, wanted.ExternalCAs)
     return decided
 
 
-def _towards(certificate: str, key: str, root: RootCA) -> Plan:
-    if is_same(certificate, root.certificate):
+def _towards(certificate: str, key: str, root: RootCA) -> RotationPlan:
+    if is_same_pem(certificate, root.certificate):
         is_there = root.rotation is None and key in ("", root.key)
-        return Keep() if is_there else TakeBack(key or root.key)
+        return KeepRoot() if is_there else CancelRotation(key or root.key)
     following = root.rotation
-    if following is not None and is_same(certificate, following.certificate):
-        return Keep() if key in ("", following.key) else GoOn(key)
-    return Begin(certificate, key)
+    if following is not None and is_same_pem(certificate, following.certificate):
+        return KeepRoot() if key in ("", following.key) else ContinueRotation(key)
+    return StartRotation(certificate, key)
 
 
-def _key_of(decided: Plan, root: RootCA) -> str:
-    return signer_of(root).key if isinstance(decided, Keep) else decided.key
+def _key_of(decided: RotationPlan, root: RootCA) -> str:
+    return signer_of(root).key if isinstance(decided, KeepRoot) else decided.key
 
 
 def _check_signs(
     certificate: str, key: str, which: str, root: RootCA, external: list[ExternalCA]
 ) -> None:
-    if not key and not authorities_of(certificate, external, root.certificate):
+    if not key and not external_cas_of(certificate, external, root.certificate):
         raise InvalidSpec(
             "there must be at least one valid, reachable external CA corresponding to the "
             f"{which} CA certificate"
         )
 
 
-def begun(root: RootCA, certificate: str, key: str, cross_signed: str, forced: int) -> RootCA:
+def start_rotation(
+    root: RootCA, certificate: str, key: str, cross_signed: str, forced: int
+) -> RootCA:
     """Return the authority in rotation to a new root. The tokens stay until the end."""
     rotation = RootRotation(certificate=certificate, key=key, cross_signed=cross_signed)
     return replace(root, rotation=rotation, last_forced=forced)
 
 
-def taken_back(root: RootCA, key: str, forced: int) -> RootCA:
+def cancel_rotation(root: RootCA, key: str, forced: int) -> RootCA:
     """Return the authority with its present root and no rotation."""
     return replace(root, key=key, rotation=None, last_forced=forced)
 
 
-def gone_on(root: RootCA, key: str, forced: int) -> RootCA:
+def continue_rotation(root: RootCA, key: str, forced: int) -> RootCA:
     """Return the authority in the same rotation, with another signing key."""
     assert root.rotation is not None
     return replace(root, rotation=replace(root.rotation, key=key), last_forced=forced)
 
 
-def finished(root: RootCA, digest: str) -> RootCA:
+def finish_rotation(root: RootCA, digest: str) -> RootCA:
     """Return the authority with the new root, but without tokens for it so far."""
     assert root.rotation is not None
     following = root.rotation
@@ -128,20 +130,20 @@ def finished(root: RootCA, digest: str) -> RootCA:
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class RotationProgress:
     """Nodes without a certificate of the signing root.
 
     to_ask:   nodes that must be asked to renew.
     waiting:  nodes that have not yet reported a new certificate, including to_ask.
     """
 
-    to_ask: tuple[str, ...] = ()
+    to_renew: tuple[str, ...] = ()
     waiting: tuple[str, ...] = ()
 
 
-def progress(
+def check_progress(
     nodes: Iterable[Node], issuer_key: bytes, is_issued: Callable[[Node], bool]
-) -> Progress:
+) -> RotationProgress:
     """Return the nodes' progress towards the root with this public key (DER).
 
     is_issued: tells whether that root signed the node's last certificate. This is enough for nodes
@@ -158,9 +160,9 @@ def progress(
         waiting.append(node.id)
         if not is_given and node.certificate.state is not IssuanceState.RENEW:
             to_ask.append(node.id)
-    return Progress(tuple(to_ask), tuple(waiting))
+    return RotationProgress(tuple(to_ask), tuple(waiting))
 
 
-def asked(node: Node) -> Node:
+def request_renewal(node: Node) -> Node:
     """Return the node with the request to renew its certificate."""
     return replace(node, certificate=replace(node.certificate, state=IssuanceState.RENEW))

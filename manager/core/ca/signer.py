@@ -36,14 +36,14 @@ def trusted_roots(root: RootCA) -> tuple[str, ...]:
     return (root.certificate,)
 
 
-def is_same(one: str, other: str) -> bool:
+def is_same_pem(one: str, other: str) -> bool:
     """Return whether two PEM texts are equal, ignoring line ends."""
     return "".join(one.split()) == "".join(other.split())
 
 
-def authorities_of(certificate: str, external: list[ExternalCA], current: str) -> list[ExternalCA]:
+def external_cas_of(certificate: str, external: list[ExternalCA], current: str) -> list[ExternalCA]:
     """Return the external authorities that sign for a root.
 
     An authority without a certificate in its spec signs for the cluster's present root.
     """
-    return [each for each in external if is_same(each.CACert.strip() or current, certificate)]
+    return [each for each in external if is_same_pem(each.CACert.strip() or current, certificate)]

@@ -13,7 +13,7 @@ from api.types.cluster_networks import PortConfig, PublishMode
 from api.types.gateway import gateway_id
 from api.types.overlay import Member, OverlayService
 from api.types.tasks import UNHEALTHY, TaskState
-from manager.core.allocator.vips import attachments_of, bare_by_network
+from manager.core.allocator.vips import attachments_of, bare_vips_by_network
 from manager.core.dispatcher.member_names import dns_names, names_of
 from manager.core.ingress_labels import health_port, is_local_only
 from manager.core.objects.network import Network
@@ -81,7 +81,7 @@ def endpoint_of(view: View, network: Network, endpoint_id: str) -> OverlayServic
         if is_target_of(view, task, service_id, network.id)
     ]
     targets = weights_of(view, service, tasks)
-    addresses = bare_by_network(service.endpoint.VirtualIPs).get(network.id, ())
+    addresses = bare_vips_by_network(service.endpoint.VirtualIPs).get(network.id, ())
     route = route_of(view, service, network, targets)
     if not targets and not addresses and (route is None or not route.hosts):
         return None

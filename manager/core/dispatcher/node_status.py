@@ -9,13 +9,13 @@ from api.engineless import has_engine
 from api.types.nodes import NodeAvailability, NodeDescription, NodeState, NodeStatus
 from manager.core.objects.node import Node
 
-SILENT = "heartbeat failure"
-NEVER_CAME = 'heartbeat failure for node in "unknown" state'
+HEARTBEAT_FAILURE = "heartbeat failure"
+HEARTBEAT_FAILURE_UNKNOWN = 'heartbeat failure for node in "unknown" state'
 PAUSED = "the node takes no new tasks for now: its daemon restarts, or its disk is full"
 LEADER_CHANGED = 'Node moved to "unknown" state due to leadership change in cluster'
 
 
-class Arrival(Struct, frozen=True, kw_only=True):
+class Registration(Struct, frozen=True, kw_only=True):
     """An agent's description of itself when it registers; addresses are without ports."""
 
     description: NodeDescription
@@ -23,7 +23,7 @@ class Arrival(Struct, frozen=True, kw_only=True):
     data_path_address: str = ""
 
 
-def arrived(node: Node, arrival: Arrival) -> Node:
+def mark_ready(node: Node, arrival: Registration) -> Node:
     """Return the node ready and as its agent describes it; the same object if nothing changed.
 
     A node without an engine is drained, since nothing would run the tasks that it got.
@@ -40,16 +40,18 @@ def arrived(node: Node, arrival: Arrival) -> Node:
     )
 
 
-def gone(node: Node) -> Node:
+def mark_down(node: Node) -> Node:
     """Return the node as down; the message says why."""
     is_unknown = node.status.State == NodeState.UNKNOWN
     status = replace(
-        node.status, State=NodeState.DOWN, Message=NEVER_CAME if is_unknown else SILENT
+        node.status,
+        State=NodeState.DOWN,
+        Message=HEARTBEAT_FAILURE_UNKNOWN if is_unknown else HEARTBEAT_FAILURE,
     )
     return node if node.status.State == NodeState.DOWN else replace(node, status=status)
 
 
-def paused(node: Node) -> Node:
+def mark_paused(node: Node) -> Node:
     """Return a ready node as paused: its agent has announced a restart."""
     if node.status.State != NodeState.READY:
         return node
@@ -67,7 +69,7 @@ def is_live(node: Node) -> bool:
     return node.status.State in {NodeState.READY, NodeState.DISCONNECTED, NodeState.UNKNOWN}
 
 
-def inherited(node: Node) -> Node:
+def mark_unknown(node: Node) -> Node:
     """Return a node as a new leader records it: its state is unknown until it registers again.
 
     A paused node stays paused: a change of leader does not undo its agent's announcement.

@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 
 @dataclass(slots=True)
-class Touched:
+class DirtySet:
     """Possible changes on a network: ids of members and of services.
 
     `targets` are members, by service, that may have become targets or ceased to be.
@@ -44,7 +44,7 @@ class Touched:
     services: set[str] = field(default_factory=set)
     targets: dict[str, set[str]] = field(default_factory=dict)
 
-    def add(self, other: Touched) -> None:
+    def add(self, other: DirtySet) -> None:
         """Add further effects."""
         self.members |= other.members
         self.services |= other.services
@@ -53,7 +53,7 @@ class Touched:
 
 
 @dataclass(slots=True)
-class _Told:
+class _SentState:
     version: int
     is_encrypted: bool
     members: dict[str, Member] = field(default_factory=dict)
@@ -61,20 +61,20 @@ class _Told:
     targets: dict[str, dict[str, int]] = field(default_factory=dict)
 
 
-class NodeOverlays:
+class OverlayAssignments:
     """The networks sent to one node; an old node gets whole services, not single targets."""
 
     def __init__(self, node_id: str, *, takes_targets: bool = True) -> None:
         self._node_id = node_id
         self._takes_targets = takes_targets
-        self._told: dict[str, _Told] = {}
+        self._told: dict[str, _SentState] = {}
         self._keys: tuple[OverlayKey, ...] | None = None
 
     def has(self, network_id: str) -> bool:
         """Return whether the node was sent a network."""
         return network_id in self._told
 
-    def change(self, touched: Mapping[str, Touched], view: View) -> list[NetworkUpdate]:
+    def change(self, touched: Mapping[str, DirtySet], view: View) -> list[NetworkUpdate]:
         """Return the update for the node, given the objects that may have changed."""
         networks = {
             network_id: network
@@ -86,7 +86,7 @@ class NodeOverlays:
             del self._told[network_id]
         changes = [NetworkUpdate(network_id=each, is_gone=True) for each in gone]
         for network in networks.values():
-            changes.append(self._of_network(network, touched.get(network.id, Touched()), view))
+            changes.append(self._of_network(network, touched.get(network.id, DirtySet()), view))
         return [each for each in changes if each]
 
     def keys(self, view: View) -> tuple[OverlayKey, ...] | None:
@@ -102,13 +102,13 @@ class NodeOverlays:
         self._keys = keys
         return keys
 
-    def _of_network(self, network: Network, touched: Touched, view: View) -> NetworkUpdate:
+    def _of_network(self, network: Network, touched: DirtySet, view: View) -> NetworkUpdate:
         told = self._told.get(network.id)
         is_new = told is None or told.version != network.meta.version_index
         if told is None or is_new:
-            told = _Told(network.meta.version_index, is_encrypted(network))
+            told = _SentState(network.meta.version_index, is_encrypted(network))
             self._told[network.id] = told
-            touched = all_of(network, view)
+            touched = mark_all_dirty(network, view)
         members = _changed(
             told.members, {each: member_of(view, network.id, each) for each in touched.members}
         )
@@ -124,7 +124,7 @@ class NodeOverlays:
         )
 
     def _services(
-        self, told: _Told, network: Network, touched: Touched, view: View
+        self, told: _SentState, network: Network, touched: DirtySet, view: View
     ) -> tuple[tuple[tuple[OverlayService, ...], tuple[str, ...]], tuple[TargetsChange, ...]]:
         """Return changed services, removed ones, and changed targets."""
         whole = set(touched.services)
@@ -146,7 +146,7 @@ class NodeOverlays:
         return _changed_services(told, now), tuple(targets)
 
 
-def _sides(told: _Told, view: View, service_id: str) -> set[str]:
+def _sides(told: _SentState, view: View, service_id: str) -> set[str]:
     """Return the ids of a service and of its rollout's sides: their weights change together.
 
     After a rollout this is so while the node still has the sides; otherwise the set is empty.
@@ -174,7 +174,7 @@ def _targets_of(
     return TargetsChange(service_id=service_id, targets=fresh, removed=tuple(gone))
 
 
-def touched_by(old: Task | None, task: Task, *, is_gone: bool = False) -> dict[str, Touched]:
+def dirty_by_task(old: Task | None, task: Task, *, is_gone: bool = False) -> dict[str, DirtySet]:
     """Return possible effects of a task's change, by network; {} if no node needs to know.
 
     For a deleted task, pass its last version.
@@ -187,23 +187,23 @@ def touched_by(old: Task | None, task: Task, *, is_gone: bool = False) -> dict[s
     if before == after:
         return {}
     return {
-        each: Touched({task.id}, targets={task.service_id: {task.id}} if task.service_id else {})
+        each: DirtySet({task.id}, targets={task.service_id: {task.id}} if task.service_id else {})
         for each in networks
     }
 
 
-def touched_by_node(view: View, node: Node, *, has_moved: bool) -> dict[str, Touched]:
+def dirty_by_node(view: View, node: Node, *, has_moved: bool) -> dict[str, DirtySet]:
     """Return possible effects of a node's change, by network.
 
     has_moved: its address or its own networks have changed; otherwise it came up or went down,
     which adds or removes its tasks as targets.
     """
-    touched = {each.network_id: Touched({node.id}) for each in node.networks} if has_moved else {}
+    touched = {each.network_id: DirtySet({node.id}) for each in node.networks} if has_moved else {}
     for each in node.gateway_networks if has_moved else ():
-        touched.setdefault(each.network_id, Touched()).members.add(gateway_id(node.id))
+        touched.setdefault(each.network_id, DirtySet()).members.add(gateway_id(node.id))
     for task in view.tasks.by(node=node.id):
         for each in task.networks:
-            found = touched.setdefault(each.network_id, Touched())
+            found = touched.setdefault(each.network_id, DirtySet())
             if has_moved:
                 found.members.add(task.id)
             if task.service_id:
@@ -211,20 +211,20 @@ def touched_by_node(view: View, node: Node, *, has_moved: bool) -> dict[str, Tou
     return touched
 
 
-def touched_by_gateway(old: Node | None, node: Node | None) -> dict[str, Touched]:
+def dirty_by_gateway(old: Node | None, node: Node | None) -> dict[str, DirtySet]:
     """Return the networks that a node's gateway has joined or left; None stands for no node."""
     before, after = (
         {(each.network_id, *each.addresses, at.id) for each in at.gateway_networks} if at else set()
         for at in (old, node)
     )
-    return {key[0]: Touched({gateway_id(key[-1])}) for key in before ^ after}
+    return {key[0]: DirtySet({gateway_id(key[-1])}) for key in before ^ after}
 
 
-def touched_by_service(service: Service, ingress_id: str) -> dict[str, Touched]:
+def dirty_by_service(service: Service, ingress_id: str) -> dict[str, DirtySet]:
     """Return possible effects of a service's change, by network."""
     networks = {each.NetworkID for each in service.endpoint.VirtualIPs}
     networks.update(networks_of(service.spec, ingress_id))
-    return {each: Touched(services={service.id}) for each in networks}
+    return {each: DirtySet(services={service.id}) for each in networks}
 
 
 def networks_of_node(view: View, node_id: str) -> list[str]:
@@ -242,7 +242,7 @@ def networks_of_node(view: View, node_id: str) -> list[str]:
     return list(dict.fromkeys([*own, *of_tasks]))
 
 
-def all_of(network: Network, view: View) -> Touched:
+def mark_all_dirty(network: Network, view: View) -> DirtySet:
     """Return all members and services of a network."""
     tasks = [each for each in view.tasks.by(network=network.id) if is_member(each)]
     members = {each.id for each in tasks}
@@ -256,7 +256,7 @@ def all_of(network: Network, view: View) -> Touched:
         if any(each.NetworkID == network.id for each in service.endpoint.VirtualIPs)
         or (PORT_LABEL in service.spec.Labels and network.id in networks_of(service.spec, ""))
     }
-    return Touched(members, services)
+    return DirtySet(members, services)
 
 
 def _of_interest(task: Task | None) -> tuple[object, ...]:
@@ -267,7 +267,7 @@ def _of_interest(task: Task | None) -> tuple[object, ...]:
 
 
 def _changed_services(
-    told: _Told, now: Mapping[str, OverlayService | None]
+    told: _SentState, now: Mapping[str, OverlayService | None]
 ) -> tuple[tuple[OverlayService, ...], tuple[str, ...]]:
     """Update services in the cache; return changed and removed ones."""
     fresh, gone = [], []

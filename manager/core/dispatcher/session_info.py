@@ -15,7 +15,7 @@ LEADER_WEIGHT = 1
 FOLLOWER_WEIGHT = 4
 
 
-class Peer(Struct, frozen=True):
+class WeightedPeer(Struct, frozen=True):
     """A manager's address for agents, and the weight with which they choose it."""
 
     node_id: str
@@ -23,31 +23,33 @@ class Peer(Struct, frozen=True):
     weight: int
 
 
-class Common(Struct, frozen=True):
+class ClusterSessionInfo(Struct, frozen=True):
     """Information that is the same for all nodes. Roots are all trusted certificates, as PEM."""
 
-    managers: tuple[Peer, ...]
+    managers: tuple[WeightedPeer, ...]
     roots: str
 
 
-class Notice(Struct, frozen=True):
+class SessionInfo(Struct, frozen=True):
     """Information for one node. renew: the root that signed its certificate is being replaced."""
 
-    common: Common
+    cluster: ClusterSessionInfo
     role: NodeRole
     availability: str
     renew: bool
 
 
-def common_of(cluster: Cluster, managers: Iterable[Node], leader_id: str) -> Common:
+def build_cluster_info(
+    cluster: Cluster, managers: Iterable[Node], leader_id: str
+) -> ClusterSessionInfo:
     """Return the common information, from the cluster and its managers' nodes."""
     root = cluster.root
     roots = root.certificate
     if root.rotation is not None:
         roots += root.rotation.certificate
-    return Common(
+    return ClusterSessionInfo(
         managers=tuple(
-            Peer(
+            WeightedPeer(
                 node.id,
                 node.manager.address,
                 LEADER_WEIGHT if node.id == leader_id else FOLLOWER_WEIGHT,
@@ -59,10 +61,10 @@ def common_of(cluster: Cluster, managers: Iterable[Node], leader_id: str) -> Com
     )
 
 
-def notice_for(node: Node, common: Common) -> Notice:
+def build_session_info(node: Node, common: ClusterSessionInfo) -> SessionInfo:
     """Return the information for one node."""
-    return Notice(
-        common=common,
+    return SessionInfo(
+        cluster=common,
         role=node.role,
         availability=node.spec.Availability,
         renew=node.certificate.state is IssuanceState.RENEW,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 
 # Number of consecutive missed heartbeats after which a node counts as down.
-MISSED_LIMIT = 3
+MAX_MISSED_HEARTBEATS = 3
 # When more than this many connections, and more than this share of all, are broken, the fault is
 # taken to be this manager's or the network's: no node is given up before it misses its heartbeats.
 # Replacing all their tasks at once would only add load.
@@ -15,12 +15,12 @@ MANY_SHARE = 0.25
 OVERDUE = 2
 
 
-class Sessions:
+class SessionTable:
     """At most one session per node.
 
-    A session ends `MISSED_LIMIT` periods after its last heartbeat, or `lost_grace_s` after its
-    connection broke if that comes first: a dead machine is noticed by its connection long before
-    its heartbeats are missed, and a restarting agent is back by then.
+    A session ends `MAX_MISSED_HEARTBEATS` periods after its last heartbeat, or `lost_grace_s` after
+    its connection broke if that comes first: a broken connection reveals a dead machine long before
+    missed heartbeats do, and a restarting agent is back by then.
     Only the heartbeats count, not the broken connection, if the agent has announced a restart, if
     its machine still answers (only the daemon ended, and its containers run on), or if many
     connections broke at once. If many heartbeats are missed on open connections, this manager is
@@ -58,7 +58,7 @@ class Sessions:
         self._ids[node_id] = session_id
         self._heard[node_id] = now_s
 
-    def beat(self, node_id: str, session_id: str, now_s: float) -> bool:
+    def heartbeat(self, node_id: str, session_id: str, now_s: float) -> bool:
         """Record a heartbeat; False when this is not the node's session."""
         if not self.is_current(node_id, session_id):
             return False
@@ -67,19 +67,19 @@ class Sessions:
         self._heard[node_id] = now_s
         return True
 
-    def lose(self, node_id: str, session_id: str, now_s: float) -> None:
+    def mark_disconnected(self, node_id: str, session_id: str, now_s: float) -> None:
         """Record a broken connection; ignored when the node has another session."""
         if self.is_current(node_id, session_id) and node_id not in self._paused:
             self._lost.setdefault(node_id, now_s)
 
     def pause(self, node_id: str, session_id: str, now_s: float) -> bool:
         """Record that a node's agent stops and will return; False when this is not its session."""
-        if not self.beat(node_id, session_id, now_s):
+        if not self.heartbeat(node_id, session_id, now_s):
             return False
         self._paused.add(node_id)
         return True
 
-    def spare(self, node_id: str, session_id: str) -> None:
+    def mark_host_alive(self, node_id: str, session_id: str) -> None:
         """Record that a node's machine answers, though the session's connection broke."""
         if self.is_current(node_id, session_id) and self._lost.pop(node_id, None) is not None:
             self._paused.add(node_id)
@@ -99,7 +99,7 @@ class Sessions:
         if is_paused:
             self._paused.add(node_id)
 
-    def doubt(self, node_ids: Collection[str], now_s: float) -> None:
+    def suspect(self, node_ids: Collection[str], now_s: float) -> None:
         """Mark awaited nodes as probably dead; clear the mark on all others."""
         for node_id in self._awaited:
             if node_id in node_ids and node_id not in self._paused:
@@ -114,7 +114,7 @@ class Sessions:
                 self._heard[node_id] += longer_s
         self.period_s = period_s
 
-    def grant(self, seconds: float) -> None:
+    def extend_deadlines(self, seconds: float) -> None:
         """Extend all deadlines: this manager was stopped and could receive no heartbeats."""
         for times in (self._heard, self._lost, self._awaited):
             for node_id in times:
@@ -171,7 +171,7 @@ class Sessions:
 
     @property
     def _limit_s(self) -> float:
-        return self.period_s * MISSED_LIMIT
+        return self.period_s * MAX_MISSED_HEARTBEATS
 
 
 def _before(times: Mapping[str, float], limit_s: float) -> list[str]:

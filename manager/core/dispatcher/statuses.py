@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from api.errors import Forbidden, InvalidArgument
 from api.types.tasks import TaskState, TaskStatus
 from manager.core.objects.task import Task
-from manager.core.task_state import observe
+from manager.core.task_state import apply_status
 from process.times import from_api_time, to_api_time
 
 _OBSERVED = frozenset(
@@ -46,7 +46,7 @@ def check_report(task_id: str, status: TaskStatus) -> None:
         raise NotSeen(task_id, status.State)
 
 
-def seen(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> Task:
+def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> Task:
     """Return the task with its reported status; the same object if nothing changes.
 
     An observed state only moves forward: late and repeated reports change nothing. Times are
@@ -62,4 +62,4 @@ def seen(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> Task:
         return task
     moment_ns = min(from_api_time(status.Timestamp) or now_ns, now_ns)
     moment_ns = max(moment_ns, from_api_time(before.Timestamp))
-    return observe(task, replace(status, Timestamp=to_api_time(moment_ns)), now_ns)
+    return apply_status(task, replace(status, Timestamp=to_api_time(moment_ns)), now_ns)

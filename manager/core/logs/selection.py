@@ -11,7 +11,7 @@ from manager.core.objects.task import Task
 from manager.core.store.query import View
 
 
-class Selection(Struct, frozen=True):
+class LogSelector(Struct, frozen=True):
     """Services and tasks by id."""
 
     service_ids: frozenset[str] = frozenset()
@@ -32,7 +32,7 @@ class Selection(Struct, frozen=True):
                 yield task
 
 
-def incomplete(problems: Iterable[str]) -> str:
+def describe_incomplete_log(problems: Iterable[str]) -> str:
     """Return the message at the end of an incomplete log."""
     return (
         "Error grabbing logs: warning: incomplete log stream. some logs could not be retrieved "

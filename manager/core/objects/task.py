@@ -26,7 +26,7 @@ class TaskNetwork(Struct, frozen=True, kw_only=True, gc=False):
 _NO_PORTS = PortStatus()
 
 
-def lean_status(status: TaskStatus) -> TaskStatus:
+def intern_status(status: TaskStatus) -> TaskStatus:
     """Return an equal status that shares common values with other tasks, to save memory."""
     ports = status.PortStatus if status.PortStatus.Ports else _NO_PORTS
     message, error = intern(status.Message), intern(status.Err)

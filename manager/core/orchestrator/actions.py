@@ -74,7 +74,7 @@ Action = (
 )
 
 
-class Plan(Struct, frozen=True):
+class ReconcilePlan(Struct, frozen=True):
     """The actions that are due, and when to check again without any change; 0 for never."""
 
     actions: list[Action]

@@ -7,7 +7,7 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from api.types.tasks import TaskState, TaskStatus
-from manager.core.allocator.tasks import allocated
+from manager.core.allocator.tasks import allocate_task
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import (
     Action,
@@ -20,16 +20,16 @@ from manager.core.orchestrator.actions import (
     SetDesired,
     SetUpdateStatus,
 )
-from manager.core.revisions import forget_revisions, keep_revision
+from manager.core.revisions import delete_revisions, record_revision
 from manager.core.store.transaction import Transaction
-from manager.core.task_state import observe
+from manager.core.task_state import apply_status
 from process.times import to_api_time
 
 REJECTED = "task rejected by constraint enforcer"
-BY_MANAGERS = "failed update"
+ROLLBACK_AUTHOR = "failed update"
 
 
-def carry_out(tx: Transaction, action: Action) -> None:
+def apply_action(tx: Transaction, action: Action) -> None:
     """Carry out a planned action, if it is still valid.
 
     A desired state never falls; deleted tasks stay deleted; ended tasks are not rejected.
@@ -60,7 +60,7 @@ def _create(tx: Transaction, task: Task) -> None:
     """Create a task. If the allocator has nothing to assign to it, it is pending at once."""
     service = tx.services.get(task.service_id)
     if service is not None:
-        tx.tasks.create(allocated(task, service))
+        tx.tasks.create(allocate_task(task, service))
 
 
 def _change_service(tx: Transaction, action: DeleteService | SetUpdateStatus | RollBack) -> None:
@@ -70,7 +70,7 @@ def _change_service(tx: Transaction, action: DeleteService | SetUpdateStatus | R
     match action:
         case DeleteService():
             tx.services.remove(service.id)
-            forget_revisions(tx, service.id)
+            delete_revisions(tx, service.id)
         case SetUpdateStatus(_, status):
             tx.services.update(replace(service, update_status=status))
         case RollBack(_, status):
@@ -83,7 +83,7 @@ def _change_service(tx: Transaction, action: DeleteService | SetUpdateStatus | R
                 previous_spec=None,
                 update_status=status,
             )
-            keep_revision(tx, service, tx.services.update(after), BY_MANAGERS)
+            record_revision(tx, service, tx.services.update(after), ROLLBACK_AUTHOR)
         case _:
             assert_never(action)
 
@@ -96,4 +96,4 @@ def _rejected(task: Task, reason: str, now_ns: int) -> Task:
         Err=reason,
         ContainerStatus=task.status.ContainerStatus,
     )
-    return observe(task, status, now_ns)
+    return apply_status(task, status, now_ns)

@@ -22,7 +22,7 @@ DEFAULT_UPDATE = UpdateConfig(
 _NO_POLICY = RestartPolicy()
 
 
-class Restart(Struct, frozen=True):
+class RestartSettings(Struct, frozen=True):
     """A restart policy with defaults; 0 for max_attempts or window_ns means no limit."""
 
     condition: RestartCondition
@@ -31,7 +31,7 @@ class Restart(Struct, frozen=True):
     window_ns: int
 
 
-class Update(Struct, frozen=True):
+class UpdateSettings(Struct, frozen=True):
     """An update policy with defaults; parallelism 0 replaces all tasks at once."""
 
     parallelism: int
@@ -42,10 +42,10 @@ class Update(Struct, frozen=True):
     is_start_first: bool
 
 
-def restart_policy(spec: TaskSpec) -> Restart:
+def restart_policy(spec: TaskSpec) -> RestartSettings:
     """Return a spec's restart policy."""
     policy = spec.RestartPolicy or _NO_POLICY
-    return Restart(
+    return RestartSettings(
         RestartCondition(policy.Condition or RestartCondition.ANY),
         RESTART_DELAY_NS if policy.Delay is None else policy.Delay,
         policy.MaxAttempts or 0,
@@ -53,10 +53,10 @@ def restart_policy(spec: TaskSpec) -> Restart:
     )
 
 
-def update_policy(spec: ServiceSpec, *, is_rollback: bool) -> Update:
+def update_policy(spec: ServiceSpec, *, is_rollback: bool) -> UpdateSettings:
     """Return a service's policy for updates or rollbacks."""
     config = (spec.RollbackConfig if is_rollback else spec.UpdateConfig) or DEFAULT_UPDATE
-    return Update(
+    return UpdateSettings(
         config.Parallelism,
         config.Delay,
         FailureAction(config.FailureAction or FailureAction.PAUSE),

@@ -12,7 +12,7 @@ from manager.core.objects.node import Node
 from manager.core.objects.rollout import DEFAULT_INTERVAL_NS, Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.actions import Action, CreateTask, Plan, SetDesired
+from manager.core.orchestrator.actions import Action, CreateTask, ReconcilePlan, SetDesired
 from manager.core.orchestrator.dirty import is_on_new_side
 from manager.core.orchestrator.new_task import new_task
 from manager.core.orchestrator.view import NewId, ServiceView, is_up
@@ -32,7 +32,7 @@ def slot_order(key: SlotKey) -> tuple[int, str]:
     return (key, "") if isinstance(key, int) else (0, key)
 
 
-class Draft:
+class ServiceDraft:
     """A service's planned tasks by slot, and the actions that lead there.
 
     `last_state` is the state that tasks should reach: RUNNING, or COMPLETE for jobs.
@@ -173,7 +173,7 @@ class Draft:
         """Request another check at a later time."""
         self._wakes.append(moment_ns)
 
-    def plan(self) -> Plan:
+    def plan(self) -> ReconcilePlan:
         """Return the actions: those that stop tasks first, then those that start them."""
         stops: list[Action] = []
         begins: list[Action] = []
@@ -183,7 +183,7 @@ class Draft:
                 begins.append(CreateTask(task))
             elif before.desired_state is not task.desired_state:
                 stops.append(SetDesired(task.id, task.desired_state))
-        return Plan([*stops, *begins, *self._others], min(self._wakes, default=0))
+        return ReconcilePlan([*stops, *begins, *self._others], min(self._wakes, default=0))
 
 
 def _with_port_timeout(task: Task, rollout: Rollout) -> Task:

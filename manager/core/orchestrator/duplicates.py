@@ -5,11 +5,11 @@ from __future__ import annotations
 from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_dirty
-from manager.core.orchestrator.draft import Draft
-from manager.core.orchestrator.move import is_pair
+from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.move import is_move_in_progress
 
 
-def stop_doubles(draft: Draft) -> None:
+def stop_duplicates(draft: ServiceDraft) -> None:
     """Stop all but one of a slot's running tasks.
 
     An old task and its successor may overlap, when an update starts the new one first or when a
@@ -22,7 +22,7 @@ def stop_doubles(draft: Draft) -> None:
         dirty = [task for task in runnable if _is_dirty(draft, task)]
         clean = [task for task in runnable if task not in dirty]
         # An update cancels a move: the task will be replaced anyway.
-        if is_pair(draft, runnable) and (clean or draft.view.stable is not None):
+        if is_move_in_progress(draft, runnable) and (clean or draft.view.stable is not None):
             continue
         for group in (*draft.sides(clean), *draft.sides(dirty)):
             for task in sorted(group, key=_rank)[1:]:
@@ -34,5 +34,5 @@ def _rank(task: Task) -> tuple[bool, int]:
     return (task.status.State is not TaskState.RUNNING, task.meta.created_ns)
 
 
-def _is_dirty(draft: Draft, task: Task) -> bool:
+def _is_dirty(draft: ServiceDraft, task: Task) -> bool:
     return is_dirty(draft.source_of(task), task, draft.nodes.get(task.node_id))

@@ -10,9 +10,9 @@ from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import RejectTask
-from manager.core.orchestrator.view import takes_tasks
+from manager.core.orchestrator.view import is_schedulable
 from manager.core.scheduler.constraint import is_met, parse_constraints
-from manager.core.scheduler.resources import Free, demand_of
+from manager.core.scheduler.resources import AvailableResources, reservation_of
 
 UNFIT = "assigned node no longer meets constraints"
 UNREADABLE = "assigned node runs an older version of Skep, which cannot read this task"
@@ -28,9 +28,9 @@ def enforce(
     constraints; when resources are short, the oldest tasks keep theirs. A paused node keeps its
     tasks; other steps empty nodes that are down or drained.
     """
-    if not takes_tasks(node):
+    if not is_schedulable(node):
         return []
-    free = Free(node.description.Resources)
+    free = AvailableResources(node.description.Resources)
     rejected = []
     for task in sorted(tasks, key=lambda task: (task.meta.created_ns, task.id)):
         if not _is_here(task):
@@ -41,7 +41,7 @@ def enforce(
         service = service_of(task.service_id)
         spec = task.spec if service is None else service.spec.TaskTemplate
         placement = spec.Placement or _ANYWHERE
-        demand = demand_of(task.spec)
+        demand = reservation_of(task.spec)
         if is_met(parse_constraints(placement.Constraints), node) and free.has(demand):
             free.claim(demand)
         else:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
-from manager.core.orchestrator.draft import Draft
+from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.replicated import remove_slot
 from manager.core.orchestrator.restart import is_finished, may_wait
-from manager.core.orchestrator.view import is_away, keeps_tasks, takes_tasks
+from manager.core.orchestrator.view import is_away, is_schedulable, may_keep_tasks
 from manager.core.scheduler.constraint import is_met, parse_constraints
 
 
-def clear(draft: Draft) -> None:
+def stop_ineligible(draft: ServiceDraft) -> None:
     """Stop tasks on nodes that are down, drained, gone or unsuitable.
 
     A task on a node that is down is kept if possible: it may continue to run there, and the service
@@ -24,23 +24,23 @@ def clear(draft: Draft) -> None:
             remove_slot(draft, tasks)
             continue
         for task in filter(draft.is_runnable, tasks):
-            may_stay = keeps_tasks(node) or (is_away(node) and may_wait(task, draft.now_ns))
-            if not may_stay or not belongs(draft.source_of(task), node):
+            may_stay = may_keep_tasks(node) or (is_away(node) and may_wait(task, draft.now_ns))
+            if not may_stay or not meets_constraints(draft.source_of(task), node):
                 draft.set_desired(task, TaskState.SHUTDOWN)
 
 
-def cover(draft: Draft) -> None:
+def add_global_tasks(draft: ServiceDraft) -> None:
     """Create missing tasks. A paused node keeps its task, but gets no new one."""
     slots = draft.slots()
     for node in draft.nodes.values():
         tasks = slots.get(node.id, [])
         if any(map(draft.is_runnable, tasks)) or (tasks and is_finished(tasks[-1], draft.now_ns)):
             continue
-        if takes_tasks(node) and belongs(draft.service, node):
+        if is_schedulable(node) and meets_constraints(draft.service, node):
             draft.create(draft.first_state(tasks), node_id=node.id)
 
 
-def belongs(service: Service, node: Node) -> bool:
+def meets_constraints(service: Service, node: Node) -> bool:
     """Return whether a node meets a service's constraints."""
     placement = service.spec.TaskTemplate.Placement
     return placement is None or is_met(parse_constraints(placement.Constraints), node)

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from api.types.tasks import TaskState
 from manager.core.objects.task import Task
-from manager.core.orchestrator.draft import Draft
-from manager.core.orchestrator.global_ import belongs
+from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.global_ import meets_constraints
 from manager.core.orchestrator.restart import is_finished
-from manager.core.orchestrator.view import takes_tasks
+from manager.core.orchestrator.view import is_schedulable
 
 
-def stop_old_runs(draft: Draft) -> None:
+def stop_old_runs(draft: ServiceDraft) -> None:
     """Stop tasks of earlier runs. Ended ones stay, with their logs."""
     assert draft.service.job is not None
     for task in draft.tasks:
@@ -25,7 +25,7 @@ def stop_old_runs(draft: Draft) -> None:
             draft.set_desired(task, wanted)
 
 
-def run_replicated(draft: Draft) -> None:
+def run_replicated(draft: ServiceDraft) -> None:
     """Create as many tasks as may run at a time, until enough have completed."""
     mode = draft.service.spec.Mode.ReplicatedJob
     assert mode is not None
@@ -38,7 +38,7 @@ def run_replicated(draft: Draft) -> None:
         draft.create(draft.last_state, slot=slot)
 
 
-def run_global(draft: Draft) -> None:
+def run_global(draft: ServiceDraft) -> None:
     """Create a task on each suitable node without a finished one in this run.
 
     A node that was down, drained or paused starts again, unless the restart policy has given up.
@@ -49,14 +49,14 @@ def run_global(draft: Draft) -> None:
         tasks = [task for task in slots.get(node.id, []) if task.job_iteration == iteration]
         if any(draft.is_runnable(task) or is_finished(task, draft.now_ns) for task in tasks):
             continue
-        if takes_tasks(node) and belongs(draft.service, node):
+        if is_schedulable(node) and meets_constraints(draft.service, node):
             draft.create(draft.first_state(tasks), node_id=node.id)
 
 
-def _current(draft: Draft) -> list[Task]:
+def _current(draft: ServiceDraft) -> list[Task]:
     assert draft.service.job is not None
     return [task for task in draft.tasks if task.job_iteration == draft.service.job.iteration]
 
 
-def _is_going(draft: Draft, task: Task) -> bool:
+def _is_going(draft: ServiceDraft, task: Task) -> bool:
     return draft.is_runnable(task) and task.status.State <= TaskState.RUNNING

@@ -5,25 +5,25 @@ from __future__ import annotations
 from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS
-from manager.core.orchestrator.draft import Draft
+from manager.core.orchestrator.draft import ServiceDraft
 
-PATIENCE_NS = 60 * SECOND_NS
+MOVE_TIMEOUT_NS = 60 * SECOND_NS
 """How long a moved task may take until it runs; then the move is cancelled."""
 
 
-def is_pair(draft: Draft, tasks: list[Task]) -> bool:
+def is_move_in_progress(draft: ServiceDraft, tasks: list[Task]) -> bool:
     """Return whether a slot's tasks are a moving task and its successor."""
     if not draft.view.is_rebalanced or len(tasks) != 2:
         return False
-    old, new = sorted(tasks, key=age)
+    old, new = sorted(tasks, key=creation_order)
     return (
         old.status.State is TaskState.RUNNING
         and bool(new.node_id)
         and new.node_id != old.node_id
-        and draft.now_ns < new.meta.created_ns + PATIENCE_NS
+        and draft.now_ns < new.meta.created_ns + MOVE_TIMEOUT_NS
     )
 
 
-def age(task: Task) -> tuple[int, str]:
+def creation_order(task: Task) -> tuple[int, str]:
     """Return a sort key that puts older tasks first."""
     return (task.meta.created_ns, task.id)

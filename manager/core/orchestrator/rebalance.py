@@ -13,17 +13,17 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.dirty import is_dirty
-from manager.core.orchestrator.draft import Draft
-from manager.core.orchestrator.global_ import belongs
-from manager.core.orchestrator.move import PATIENCE_NS, age, is_pair
-from manager.core.orchestrator.view import takes_tasks
+from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.global_ import meets_constraints
+from manager.core.orchestrator.move import MOVE_TIMEOUT_NS, creation_order, is_move_in_progress
+from manager.core.orchestrator.view import is_schedulable
 from manager.core.scheduler.constraint import label_of
 from manager.core.scheduler.requirements import preferences_of
 
 LABEL = "skep.rebalance"
 AUTO = "auto"
 
-CALM_NS = 10 * SECOND_NS
+STABLE_PERIOD_NS = 10 * SECOND_NS
 """How long all tasks must have run before a move, and so the least time between moves."""
 
 AVOID_NS = 600 * SECOND_NS
@@ -32,7 +32,7 @@ AVOID_NS = 600 * SECOND_NS
 _UNWELL = (TaskState.FAILED, TaskState.REJECTED, TaskState.ORPHANED)
 
 
-def rebalance(draft: Draft) -> None:
+def rebalance(draft: ServiceDraft) -> None:
     """Finish a move in progress, or start one if all tasks are stable and it evens out the shares.
 
     Updates and rollbacks go first: they replace tasks anyway.
@@ -47,23 +47,26 @@ def rebalance(draft: Draft) -> None:
         _begin(draft, [task for (task,) in slots])
 
 
-def _by_slot(draft: Draft) -> list[list[Task]]:
+def _by_slot(draft: ServiceDraft) -> list[list[Task]]:
     """Return the running tasks of each slot, the oldest first."""
-    slots = (sorted(filter(draft.is_runnable, each), key=age) for each in draft.slots().values())
+    slots = (
+        sorted(filter(draft.is_runnable, each), key=creation_order)
+        for each in draft.slots().values()
+    )
     return [tasks for tasks in slots if tasks]
 
 
-def _end(draft: Draft, tasks: list[Task]) -> None:
+def _end(draft: ServiceDraft, tasks: list[Task]) -> None:
     """Stop the old task once the new one runs."""
-    if is_pair(draft, tasks):
+    if is_move_in_progress(draft, tasks):
         old, new = tasks
         if new.status.State is TaskState.RUNNING:
             draft.set_desired(old, TaskState.SHUTDOWN)
         else:
-            draft.wake(new.meta.created_ns + PATIENCE_NS)
+            draft.wake(new.meta.created_ns + MOVE_TIMEOUT_NS)
 
 
-def _is_calm(draft: Draft, tasks: list[Task]) -> bool:
+def _is_calm(draft: ServiceDraft, tasks: list[Task]) -> bool:
     if not tasks:
         return False
     nodes = draft.nodes
@@ -73,14 +76,14 @@ def _is_calm(draft: Draft, tasks: list[Task]) -> bool:
         return False
     last_start_ns = max(task.running_ns for task in tasks)
     last_try_ns = max(task.meta.created_ns for task in draft.tasks)
-    calm_ns = max(last_start_ns, last_try_ns) + CALM_NS
+    calm_ns = max(last_start_ns, last_try_ns) + STABLE_PERIOD_NS
     if draft.now_ns < calm_ns:
         draft.wake(calm_ns)
         return False
     return True
 
 
-def _begin(draft: Draft, tasks: list[Task]) -> None:
+def _begin(draft: ServiceDraft, tasks: list[Task]) -> None:
     """Move a task from the fullest node to the emptiest one that its preferences treat alike.
 
     A difference of one task counts as even: a move would only reverse it.
@@ -88,7 +91,7 @@ def _begin(draft: Draft, tasks: list[Task]) -> None:
     counts = {
         node.id: 0
         for node in draft.nodes.values()
-        if takes_tasks(node) and belongs(draft.service, node)
+        if is_schedulable(node) and meets_constraints(draft.service, node)
     }
     held: dict[str, list[Task]] = {}
     for task in tasks:
@@ -101,12 +104,12 @@ def _begin(draft: Draft, tasks: list[Task]) -> None:
             if len(held[source]) - len(held.get(target, ())) < 2:
                 break
             if _is_alike(draft, source, target):
-                newest = max(held[source], key=age)
+                newest = max(held[source], key=creation_order)
                 draft.create(TaskState.RUNNING, slot=newest.slot, node_id=target)
                 return
 
 
-def _avoided(draft: Draft) -> set[str]:
+def _avoided(draft: ServiceDraft) -> set[str]:
     since_ns = draft.now_ns - AVOID_NS
     return {
         task.node_id
@@ -119,7 +122,7 @@ def _avoided(draft: Draft) -> set[str]:
     }
 
 
-def _is_alike(draft: Draft, one: str, other: str) -> bool:
+def _is_alike(draft: ServiceDraft, one: str, other: str) -> bool:
     """Return whether the placement preferences, which take precedence, treat two nodes alike."""
     over = preferences_of(draft.service.spec.TaskTemplate.Placement)
     pair = [draft.nodes.get(each) for each in (one, other)]

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from manager.core.orchestrator.actions import DeleteService, Plan
-from manager.core.orchestrator.draft import Draft
-from manager.core.orchestrator.duplicates import stop_doubles
-from manager.core.orchestrator.global_ import clear, cover
+from manager.core.orchestrator.actions import DeleteService, ReconcilePlan
+from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.duplicates import stop_duplicates
+from manager.core.orchestrator.global_ import add_global_tasks, stop_ineligible
 from manager.core.orchestrator.jobs import run_global, run_replicated, stop_old_runs
 from manager.core.orchestrator.rebalance import rebalance
 from manager.core.orchestrator.replicated import remove_slot, scale
@@ -17,13 +17,13 @@ from manager.core.orchestrator.updater import update
 from manager.core.orchestrator.view import NewId, ServiceView
 
 
-def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> Plan:
+def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     """Return the plan that brings a service in line with its spec; empty if nothing is due.
 
     Idempotent: after the plan is applied, the result for the same moment is empty, unless the plan
     restored a previous spec that needs other tasks.
     """
-    draft = Draft(view, now_ns, new_id)
+    draft = ServiceDraft(view, now_ns, new_id)
     mode = view.service.spec.Mode
     if view.service.is_removed:
         _remove(draft)
@@ -32,9 +32,9 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> Plan:
         stop_old_runs(draft)
     is_global = mode.Global is not None or mode.GlobalJob is not None
     if is_global:
-        clear(draft)
+        stop_ineligible(draft)
     restart_tasks(draft)
-    stop_doubles(draft)
+    stop_duplicates(draft)
     if is_global and view.rollout is not None and view.stable is not None:
         roll_out_global(draft, view.rollout, view.stable)
     elif view.aborted_ns:
@@ -46,7 +46,7 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> Plan:
     return draft.plan()
 
 
-def _replace_outdated(draft: Draft) -> None:
+def _replace_outdated(draft: ServiceDraft) -> None:
     if draft.view.stable is not None:
         roll_out(draft)
         rotate_sides(draft)
@@ -58,7 +58,7 @@ def _replace_outdated(draft: Draft) -> None:
         rotate_waiting_tasks(draft)
 
 
-def _fill(draft: Draft) -> None:
+def _fill(draft: ServiceDraft) -> None:
     """Create the tasks that the service's mode requires."""
     job, mode = draft.service.job, draft.service.spec.Mode
     if job is not None and job.is_waiting:
@@ -68,12 +68,12 @@ def _fill(draft: Draft) -> None:
     elif mode.GlobalJob is not None:
         run_global(draft)
     elif mode.Global is not None:
-        cover(draft)
+        add_global_tasks(draft)
     else:
         scale(draft)
 
 
-def _remove(draft: Draft) -> None:
+def _remove(draft: ServiceDraft) -> None:
     """Stop all tasks, then delete the service."""
     if not draft.tasks:
         draft.act(DeleteService(draft.service.id))

@@ -14,9 +14,9 @@ from api.types.cluster_networks import PublishMode
 from api.types.tasks import TaskState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.orchestrator.defaults import SECOND_NS, Update
+from manager.core.orchestrator.defaults import SECOND_NS, UpdateSettings
 from manager.core.orchestrator.dirty import is_dirty
-from manager.core.orchestrator.draft import Draft
+from manager.core.orchestrator.draft import ServiceDraft
 from manager.core.orchestrator.new_task import NO_ENDPOINT
 from manager.core.orchestrator.restart import is_finished
 
@@ -37,7 +37,7 @@ class _NodeTasks(Struct, frozen=True):
 
 
 def replace_on_nodes(
-    draft: Draft, sources: Mapping[str, Service], policy: Update, since_ns: int
+    draft: ServiceDraft, sources: Mapping[str, Service], policy: UpdateSettings, since_ns: int
 ) -> None:
     """Bring each node to the spec of its source, in order; nodes without a running task first.
 
@@ -64,7 +64,7 @@ def replace_on_nodes(
             busy += 1
 
 
-def _read_node(draft: Draft, node_id: str, source: Service, since_ns: int) -> _NodeTasks:
+def _read_node(draft: ServiceDraft, node_id: str, source: Service, since_ns: int) -> _NodeTasks:
     def is_current(task: Task) -> bool:
         return draft.source_of(task) is source and not is_dirty(source, task, draft.nodes[node_id])
 
@@ -84,7 +84,7 @@ def _is_serving(node: _NodeTasks) -> bool:
     return any(task.status.State is TaskState.RUNNING for task in node.outdated)
 
 
-def _is_busy(draft: Draft, node: _NodeTasks, policy: Update, since_ns: int) -> bool:
+def _is_busy(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, since_ns: int) -> bool:
     """Return whether a node's replacement is still starting, or rests for the policy's delay."""
     for task in node.current:
         is_rolled_out = draft.view.stable is not None and node.source is draft.service
@@ -96,7 +96,9 @@ def _is_busy(draft: Draft, node: _NodeTasks, policy: Update, since_ns: int) -> b
     return False
 
 
-def _is_failing(draft: Draft, node: _NodeTasks, policy: Update, since_ns: int) -> bool:
+def _is_failing(
+    draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, since_ns: int
+) -> bool:
     """Return whether a node's recent task has no place, or has failed and not yet recovered."""
     if node.finished is not None:
         has_failed = node.finished.status.State is not TaskState.COMPLETE
@@ -110,7 +112,7 @@ def _is_failing(draft: Draft, node: _NodeTasks, policy: Update, since_ns: int) -
     return False
 
 
-def _is_younger(draft: Draft, task: Task, age_ns: int) -> bool:
+def _is_younger(draft: ServiceDraft, task: Task, age_ns: int) -> bool:
     """Return whether a task has run for less than a time; if so, check again at its end."""
     if task.running_ns + age_ns <= draft.now_ns:
         return False
@@ -122,13 +124,13 @@ def _is_refused(task: Task) -> bool:
     return task.status.State is TaskState.PENDING and bool(task.status.Err)
 
 
-def _has_no_place(draft: Draft, node: _NodeTasks, task: Task) -> bool:
+def _has_no_place(draft: ServiceDraft, node: _NodeTasks, task: Task) -> bool:
     """Return whether the scheduler refuses a task although no other task is in its way."""
     is_alone = not node.outdated and not any(map(draft.may_run, draft.slots()[node.node_id]))
     return is_alone and _is_refused(task)
 
 
-def _finish_swap(draft: Draft, node: _NodeTasks) -> None:
+def _finish_swap(draft: ServiceDraft, node: _NodeTasks) -> None:
     """Stop the outdated task once its successor runs, or has no room beside it."""
     if any(task.status.State is TaskState.RUNNING or _is_refused(task) for task in node.current):
         for task in node.outdated:
@@ -137,7 +139,7 @@ def _finish_swap(draft: Draft, node: _NodeTasks) -> None:
         draft.wake(draft.now_ns + _PLACEMENT_POLL_NS)  # a refusal is no change of state
 
 
-def _replace(draft: Draft, node: _NodeTasks, policy: Update) -> None:
+def _replace(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings) -> None:
     if policy.is_start_first and not _has_host_port(node.source):
         draft.create(draft.last_state, node_id=node.node_id, source=node.source)
         draft.wake(draft.now_ns + _PLACEMENT_POLL_NS)

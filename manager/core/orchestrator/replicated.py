@@ -7,12 +7,12 @@ from itertools import count, islice
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
 from manager.core.objects.task import Task
-from manager.core.orchestrator.draft import Draft, SlotKey, slot_order
+from manager.core.orchestrator.draft import ServiceDraft, SlotKey, slot_order
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_up
 
 
-def scale(draft: Draft) -> None:
+def scale(draft: ServiceDraft) -> None:
     """Fill the lowest free slots, or remove surplus ones from the nodes with most tasks.
 
     A slot whose task has finished for good counts as filled. Removal only sets the desired state:
@@ -35,14 +35,14 @@ def replicas_of(spec: ServiceSpec) -> int:
     return 1 if wanted is None or wanted.Replicas is None else wanted.Replicas
 
 
-def is_filled(draft: Draft, tasks: list[Task]) -> bool:
+def is_filled(draft: ServiceDraft, tasks: list[Task]) -> bool:
     """Return whether a slot has a task that should run, or one that has finished for good."""
     if any(draft.is_runnable(task) for task in tasks):
         return True
     return tasks[-1].desired_state < TaskState.REMOVE and is_finished(tasks[-1], draft.now_ns)
 
 
-def remove_slot(draft: Draft, tasks: list[Task]) -> None:
+def remove_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
     """Stop and remove a slot's tasks."""
     for task in tasks:
         if task.desired_state < TaskState.REMOVE:
@@ -50,7 +50,10 @@ def remove_slot(draft: Draft, tasks: list[Task]) -> None:
 
 
 def _fill(
-    draft: Draft, slots: dict[SlotKey, list[Task]], filled: dict[SlotKey, list[Task]], missing: int
+    draft: ServiceDraft,
+    slots: dict[SlotKey, list[Task]],
+    filled: dict[SlotKey, list[Task]],
+    missing: int,
 ) -> set[SlotKey]:
     """Create tasks in `missing` free slots; return these slots."""
     free = [*islice((number for number in count(1) if number not in filled), missing)]
@@ -59,7 +62,7 @@ def _fill(
     return {*free}
 
 
-def _surplus(draft: Draft, filled: dict[SlotKey, list[Task]]) -> list[SlotKey]:
+def _surplus(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) -> list[SlotKey]:
     """Return the slots in the order of removal.
 
     Slots without a running task go first; then one slot per node in turn, the fullest nodes first.
@@ -82,7 +85,7 @@ def _surplus(draft: Draft, filled: dict[SlotKey, list[Task]]) -> list[SlotKey]:
     return [*reversed(idle), *(key for _, _, _, key in ranked)]
 
 
-def _runs_on(draft: Draft, tasks: list[Task]) -> str:
+def _runs_on(draft: ServiceDraft, tasks: list[Task]) -> str:
     for task in tasks:
         is_running = draft.is_runnable(task) and task.status.State is TaskState.RUNNING
         if is_running and is_up(draft.nodes.get(task.node_id)):

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from api.types.tasks import RestartCondition, TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import ExplainTask
-from manager.core.orchestrator.defaults import SECOND_NS, Restart, restart_policy
-from manager.core.orchestrator.draft import Draft
-from manager.core.orchestrator.move import is_pair
-from manager.core.orchestrator.view import is_away, is_up, keeps_tasks, takes_tasks
+from manager.core.orchestrator.defaults import SECOND_NS, RestartSettings, restart_policy
+from manager.core.orchestrator.draft import ServiceDraft
+from manager.core.orchestrator.move import is_move_in_progress
+from manager.core.orchestrator.view import is_away, is_schedulable, is_up, may_keep_tasks
 from manager.core.service_spec import stop_grace_ns
 from process.backoff import Backoff
 from process.times import from_api_time
@@ -26,7 +26,7 @@ STOP_TIMEOUT_NS = 60 * SECOND_NS
 
 _STOP_SLACK_NS = 30 * SECOND_NS
 
-REMEMBERED_RESTARTS = 1000
+MAX_RESTART_HISTORY = 1000
 """Restarts remembered for a policy with a window. A policy that allows more has no limit."""
 
 QUICK_NS = 10 * SECOND_NS
@@ -40,7 +40,7 @@ _SLOWLY = Backoff(first_s=0.1, longest_s=5.0)
 _BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
-def restart_tasks(draft: Draft) -> None:
+def restart_tasks(draft: ServiceDraft) -> None:
     """Replace each slot's tasks that have ended or lost their node.
 
     In a rollout, the two sides of a slot are separate: a lost task is replaced on its own side.
@@ -50,7 +50,7 @@ def restart_tasks(draft: Draft) -> None:
             _restart_one(draft, side)
 
 
-def _restart_one(draft: Draft, tasks: list[Task]) -> None:
+def _restart_one(draft: ServiceDraft, tasks: list[Task]) -> None:
     has_other = _moves(draft, tasks)
     for task in reversed(tasks):
         if not draft.is_runnable(task):
@@ -63,22 +63,22 @@ def _restart_one(draft: Draft, tasks: list[Task]) -> None:
             has_other = _replace(draft, task)
 
 
-def _moves(draft: Draft, tasks: list[Task]) -> bool:
+def _moves(draft: ServiceDraft, tasks: list[Task]) -> bool:
     """Return whether a slot's task is moving: it stays until its successor runs."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
-    return is_pair(draft, runnable) and not any(
+    return is_move_in_progress(draft, runnable) and not any(
         _needs_successor(draft, task) for task in runnable[:1]
     )
 
 
-def _needs_successor(draft: Draft, task: Task) -> bool:
+def _needs_successor(draft: ServiceDraft, task: Task) -> bool:
     if task.status.State > TaskState.RUNNING:
         is_due = draft.service.job is None or task.status.State is not TaskState.COMPLETE
         return is_due and not _ended_before_its_time(draft, task)
     return _is_displaced(draft, task)
 
 
-def _ended_before_its_time(draft: Draft, task: Task) -> bool:
+def _ended_before_its_time(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task ended during its delay, so that its successor must wait for the rest.
 
     Otherwise, a task that fails to prepare would be replaced in an endless loop.
@@ -86,19 +86,19 @@ def _ended_before_its_time(draft: Draft, task: Task) -> bool:
     return task.desired_state is TaskState.READY and _is_delayed(draft, task)
 
 
-def _is_delayed(draft: Draft, task: Task) -> bool:
+def _is_delayed(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task's restart delay is still running.
 
     A start time further away than the delay comes from a wrong clock, and is ignored.
     """
-    delay_ns = max(restart_policy(task.spec).delay_ns, slow_down_ns(task.quick_ends))
+    delay_ns = max(restart_policy(task.spec).delay_ns, crash_backoff_ns(task.quick_ends))
     if not draft.now_ns < task.start_ns <= draft.now_ns + delay_ns:
         return False
     draft.wake(task.start_ns)
     return True
 
 
-def _replace(draft: Draft, task: Task) -> bool:
+def _replace(draft: ServiceDraft, task: Task) -> bool:
     """Create a successor if the policy wants one; return whether it did."""
     if task.status.State <= TaskState.RUNNING:
         _move(draft, task)
@@ -109,7 +109,7 @@ def _replace(draft: Draft, task: Task) -> bool:
     return True
 
 
-def start_waiting(draft: Draft) -> None:
+def start_waiting(draft: ServiceDraft) -> None:
     """Start tasks waiting in READY once their delay is over and the old task has stopped."""
     for tasks in draft.slots().values():
         for task in tasks:
@@ -123,7 +123,7 @@ def start_waiting(draft: Draft) -> None:
             draft.set_desired(task, draft.last_state)
 
 
-def _explain(draft: Draft, task: Task) -> None:
+def _explain(draft: ServiceDraft, task: Task) -> None:
     """Show the missing dependency in `docker service ps`, if nothing else delays the task."""
     reason = f"waits for {draft.view.waits_for}"
     if task.status.State is TaskState.READY and task.status.Err != reason:
@@ -150,21 +150,21 @@ def may_restart(task: Task, now_ns: int) -> bool:
     return _attempts(task, policy, now_ns) < policy.max_attempts
 
 
-def _attempts(task: Task, policy: Restart, now_ns: int) -> int:
+def _attempts(task: Task, policy: RestartSettings, now_ns: int) -> int:
     if not policy.window_ns:
         return task.attempt
     return sum(each > now_ns - policy.window_ns for each in task.restart_times_ns)
 
 
-def _is_displaced(draft: Draft, task: Task) -> bool:
+def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task must leave its node. Tasks of global services have no other node."""
     if not task.slot or not task.node_id:
         return False
     node = draft.nodes.get(task.node_id)
-    return not keeps_tasks(node) and not (is_away(node) and _stays(draft, task))
+    return not may_keep_tasks(node) and not (is_away(node) and _stays(draft, task))
 
 
-def _stays(draft: Draft, task: Task) -> bool:
+def _stays(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task stays assigned to a node that is down, for lack of another place."""
     return not draft.has_place and may_wait(task, draft.now_ns)
 
@@ -178,30 +178,30 @@ def may_wait(task: Task, now_ns: int) -> bool:
     return task.status.State <= TaskState.RUNNING and may_restart(has_failed, now_ns)
 
 
-def _has_place(draft: Draft, task: Task) -> bool:
+def _has_place(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a successor has a place; a global service's task needs its own node."""
     node = draft.nodes.get(task.node_id)
-    return bool(task.slot) or (node is not None and takes_tasks(node))
+    return bool(task.slot) or (node is not None and is_schedulable(node))
 
 
-def _restart(draft: Draft, task: Task) -> None:
+def _restart(draft: ServiceDraft, task: Task) -> None:
     policy, source = restart_policy(task.spec), draft.source_of(task)
     is_same = task.spec_version == source.spec_version
-    times = [*task.restart_times_ns, draft.now_ns][-REMEMBERED_RESTARTS:] if is_same else []
+    times = [*task.restart_times_ns, draft.now_ns][-MAX_RESTART_HISTORY:] if is_same else []
     quick_ends = task.quick_ends + 1 if is_same and _ended_quickly(task) else 0
     draft.create(
         TaskState.READY,
         slot=task.slot,
         node_id="" if task.slot else task.node_id,
         source=source,
-        start_ns=draft.now_ns + max(policy.delay_ns, slow_down_ns(quick_ends)),
+        start_ns=draft.now_ns + max(policy.delay_ns, crash_backoff_ns(quick_ends)),
         attempt=task.attempt + 1 if is_same else 0,
         restart_times_ns=times if policy.window_ns else [],
         quick_ends=quick_ends,
     )
 
 
-def slow_down_ns(quick_ends: int) -> int:
+def crash_backoff_ns(quick_ends: int) -> int:
     """Return the minimum delay after this many quick ends in a row.
 
     It matters only if users set a delay below the default. Without it, a task that crashes at once
@@ -216,7 +216,7 @@ def _ended_quickly(task: Task) -> bool:
     return not task.running_ns or task.ended_ns - task.running_ns < QUICK_NS
 
 
-def _move(draft: Draft, task: Task) -> None:
+def _move(draft: ServiceDraft, task: Task) -> None:
     """Replace a task on another node at once; this does not count as an attempt."""
     source = draft.source_of(task)
     is_same = task.spec_version == source.spec_version
@@ -230,7 +230,7 @@ def _move(draft: Draft, task: Task) -> None:
     )
 
 
-def _waits(draft: Draft, task: Task, slot: list[Task]) -> bool:
+def _waits(draft: ServiceDraft, task: Task, slot: list[Task]) -> bool:
     if _is_delayed(draft, task):
         return True
     old = [each for each in slot if draft.is_in_the_way(each, task)]

@@ -6,11 +6,11 @@ from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.defaults import update_policy
 from manager.core.orchestrator.dirty import has_older_versions, is_dirty
-from manager.core.orchestrator.draft import Draft, slot_order
+from manager.core.orchestrator.draft import ServiceDraft, slot_order
 from manager.core.orchestrator.restart import is_finished
 
 
-def rotate_sides(draft: Draft) -> None:
+def rotate_sides(draft: ServiceDraft) -> None:
     """Replace outdated tasks during a rollout, each on its own side.
 
     The new task starts first, so that neither side loses its traffic, even to a bad value. Each
@@ -22,7 +22,7 @@ def rotate_sides(draft: Draft) -> None:
         _rotate_side(draft, side)
 
 
-def _rotate_side(draft: Draft, slots: tuple[list[Task], ...]) -> None:
+def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
     busy = 0
     waiting: list[Task] = []
     for tasks in slots:
@@ -43,16 +43,16 @@ def _rotate_side(draft: Draft, slots: tuple[list[Task], ...]) -> None:
         draft.create(draft.last_state, slot=task.slot, source=draft.source_of(task))
 
 
-def _is_outdated(draft: Draft, task: Task) -> bool:
+def _is_outdated(draft: ServiceDraft, task: Task) -> bool:
     return is_dirty(draft.source_of(task), task, draft.nodes.get(task.node_id))
 
 
-def _has_given_up(draft: Draft, newest: Task) -> bool:
+def _has_given_up(draft: ServiceDraft, newest: Task) -> bool:
     """Return whether a slot's replacement has ended, and its policy allows no further attempt."""
     return not _is_outdated(draft, newest) and is_finished(newest, draft.now_ns)
 
 
-def rotate_waiting_tasks(draft: Draft) -> None:
+def rotate_waiting_tasks(draft: ServiceDraft) -> None:
     """Replace a job's outdated tasks that still wait to start. Running tasks finish their work."""
     for task in draft.tasks:
         if task.desired_state is TaskState.READY and has_older_versions(draft.service, task):

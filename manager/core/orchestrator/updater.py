@@ -16,9 +16,9 @@ from api.types.services import FailureAction, UpdateState, UpdateStatus
 from api.types.tasks import TaskState
 from manager.core.objects.task import Task
 from manager.core.orchestrator.actions import RollBack, SetUpdateStatus
-from manager.core.orchestrator.defaults import Update, update_policy
+from manager.core.orchestrator.defaults import UpdateSettings, update_policy
 from manager.core.orchestrator.dirty import is_dirty
-from manager.core.orchestrator.draft import Draft, SlotKey, slot_order
+from manager.core.orchestrator.draft import ServiceDraft, SlotKey, slot_order
 from manager.core.orchestrator.restart import is_finished
 from manager.core.orchestrator.view import is_away
 from process.times import from_api_time, to_api_time
@@ -29,7 +29,7 @@ _ROLLED_BACK = "update rolled back"
 _ENDED_BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
-def update(draft: Draft) -> None:
+def update(draft: ServiceDraft) -> None:
     """Start, advance or end a service's update."""
     status = draft.service.update_status
     slots = _slots(draft)
@@ -72,7 +72,7 @@ class _Progress(Struct, frozen=True):
     watched_until_ns: int
 
 
-def _slots(draft: Draft) -> dict[SlotKey, _Slot]:
+def _slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
     found = {}
     for key, tasks in draft.slots().items():
         if _is_on_hold(draft, key):
@@ -87,17 +87,17 @@ def _slots(draft: Draft) -> dict[SlotKey, _Slot]:
     return found
 
 
-def _is_on_hold(draft: Draft, key: SlotKey) -> bool:
+def _is_on_hold(draft: ServiceDraft, key: SlotKey) -> bool:
     """Return whether a slot is on a paused or down node: its task stays until the node is back."""
     node = draft.nodes.get(key) if isinstance(key, str) else None
     return is_away(node) or (node is not None and node.spec.Availability == NodeAvailability.PAUSE)
 
 
-def _is_dirty(draft: Draft, task: Task) -> bool:
+def _is_dirty(draft: ServiceDraft, task: Task) -> bool:
     return is_dirty(draft.service, task, draft.nodes.get(task.node_id))
 
 
-def _finish_swaps(draft: Draft, slots: dict[SlotKey, _Slot]) -> None:
+def _finish_swaps(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> None:
     """Stop old tasks whose successors run, when the update starts new tasks first."""
     for slot in slots.values():
         if any(task.status.State is TaskState.RUNNING for task in slot.clean):
@@ -105,7 +105,7 @@ def _finish_swaps(draft: Draft, slots: dict[SlotKey, _Slot]) -> None:
                 draft.set_desired(task, TaskState.SHUTDOWN)
 
 
-def _begin(draft: Draft) -> UpdateStatus:
+def _begin(draft: ServiceDraft) -> UpdateStatus:
     status = UpdateStatus(
         State=UpdateState.UPDATING,
         StartedAt=to_api_time(draft.now_ns),
@@ -116,7 +116,7 @@ def _begin(draft: Draft) -> UpdateStatus:
 
 
 def _progress(
-    draft: Draft, slots: dict[SlotKey, _Slot], policy: Update, started_ns: int
+    draft: ServiceDraft, slots: dict[SlotKey, _Slot], policy: UpdateSettings, started_ns: int
 ) -> _Progress:
     busy = cooling = touched = 0
     watched_until_ns = 0
@@ -140,7 +140,7 @@ def _progress(
     return _Progress(busy, cooling, failed, touched, watched_until_ns)
 
 
-def _first_of_update(draft: Draft, tasks: list[Task], started_ns: int) -> Task | None:
+def _first_of_update(draft: ServiceDraft, tasks: list[Task], started_ns: int) -> Task | None:
     """Return the task that the update created in a slot, not a later restart of it.
 
     If that task ended and was lost, the update waits for its successor.
@@ -165,14 +165,18 @@ def _up_ns(task: Task) -> int:
     return task.running_ns or task.ended_ns
 
 
-def _failed_early(task: Task, policy: Update) -> bool:
+def _failed_early(task: Task, policy: UpdateSettings) -> bool:
     if not _has_ended(task):
         return False
     return not task.running_ns or task.ended_ns - task.running_ns <= policy.monitor_ns
 
 
 def _has_failed(
-    draft: Draft, progress: _Progress, waiting: int, policy: Update, status: UpdateStatus
+    draft: ServiceDraft,
+    progress: _Progress,
+    waiting: int,
+    policy: UpdateSettings,
+    status: UpdateStatus,
 ) -> bool:
     """Pause the update or roll it back if too many of its tasks failed; return whether it did."""
     total = progress.touched + waiting
@@ -205,11 +209,11 @@ def _named(task: Task) -> str:
 
 
 def _replace_some(
-    draft: Draft,
+    draft: ServiceDraft,
     slots: dict[SlotKey, _Slot],
     dirty: list[SlotKey],
     progress: _Progress,
-    policy: Update,
+    policy: UpdateSettings,
 ) -> None:
     """Replace as many slots as the policy allows, those without a running task first."""
     room = policy.parallelism - progress.busy - progress.cooling
@@ -234,7 +238,7 @@ def _runs(slot: _Slot) -> bool:
     return any(task.status.State is TaskState.RUNNING for task in slot.dirty)
 
 
-def _end(draft: Draft, progress: _Progress, status: UpdateStatus) -> None:
+def _end(draft: ServiceDraft, progress: _Progress, status: UpdateStatus) -> None:
     """End an update after its last task's monitored time."""
     if draft.now_ns < progress.watched_until_ns:
         draft.wake(progress.watched_until_ns)

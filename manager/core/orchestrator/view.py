@@ -52,7 +52,7 @@ def is_away(node: Node | None) -> bool:
     )
 
 
-def keeps_tasks(node: Node | None) -> bool:
+def may_keep_tasks(node: Node | None) -> bool:
     """Return whether tasks may stay on a node: it is neither down nor drained."""
     return (
         node is not None
@@ -61,7 +61,7 @@ def keeps_tasks(node: Node | None) -> bool:
     )
 
 
-def takes_tasks(node: Node) -> bool:
+def is_schedulable(node: Node) -> bool:
     """Return whether a node may get new tasks."""
     return (
         node.status.State == NodeState.READY and node.spec.Availability == NodeAvailability.ACTIVE

@@ -5,10 +5,10 @@ from __future__ import annotations
 from manager.core.raft import follower, leader
 from manager.core.raft.errors import ProposalDropped
 from manager.core.raft.messages import NONE, EntryKind, Message, MessageKind
-from manager.core.raft.quorum import Verdict
+from manager.core.raft.quorum import VoteResult
 from manager.core.raft.replication import broadcast_append
-from manager.core.raft.state import State
-from manager.core.raft.status import Role
+from manager.core.raft.state import RaftState
+from manager.core.raft.status import RaftRole
 
 TRANSFER = b"transfer"
 
@@ -18,9 +18,9 @@ _REPLIES = {
 }
 
 
-def stand(state: State, *, is_transfer: bool = False) -> None:
+def campaign(state: RaftState, *, is_transfer: bool = False) -> None:
     """Start an election, unless this member leads or may not lead."""
-    if state.role is Role.LEADER or not state.may_lead() or _has_unapplied_change(state):
+    if state.role is RaftRole.LEADER or not state.may_lead() or _has_unapplied_change(state):
         return
     if state.config.has_pre_vote and not is_transfer:
         _become_pre_candidate(state)
@@ -29,7 +29,7 @@ def stand(state: State, *, is_transfer: bool = False) -> None:
         _campaign(state, TRANSFER if is_transfer else b"")
 
 
-def answer(state: State, message: Message) -> None:
+def handle_vote_request(state: RaftState, message: Message) -> None:
     """Answer a request for a vote or a pre-vote."""
     may_vote = (
         state.vote == message.sender
@@ -53,15 +53,15 @@ def answer(state: State, message: Message) -> None:
         state.vote = message.sender
 
 
-def step(state: State, message: Message) -> None:
+def step(state: RaftState, message: Message) -> None:
     """Process a message of the current term as a candidate. Errors: ProposalDropped."""
     match message.kind:
         case MessageKind.APPEND | MessageKind.HEARTBEAT | MessageKind.SNAPSHOT:
             follower.become_follower(state, message.term, message.sender)
-            follower.follow(state, message)
-        case MessageKind.VOTE_REPLY if state.role is Role.CANDIDATE:
+            follower.handle_leader_message(state, message)
+        case MessageKind.VOTE_REPLY if state.role is RaftRole.CANDIDATE:
             _count(state, message)
-        case MessageKind.PRE_VOTE_REPLY if state.role is Role.PRE_CANDIDATE:
+        case MessageKind.PRE_VOTE_REPLY if state.role is RaftRole.PRE_CANDIDATE:
             _count(state, message)
         case MessageKind.PROPOSE:
             raise ProposalDropped("no leader is known")
@@ -69,21 +69,21 @@ def step(state: State, message: Message) -> None:
             return
 
 
-def _campaign(state: State, context: bytes) -> None:
+def _campaign(state: RaftState, context: bytes) -> None:
     state.reset(state.term + 1)
     state.vote = state.id
-    state.role = Role.CANDIDATE
+    state.role = RaftRole.CANDIDATE
     _ask_for_votes(state, MessageKind.VOTE, state.term, context)
 
 
-def _become_pre_candidate(state: State) -> None:
+def _become_pre_candidate(state: RaftState) -> None:
     """Ask for pre-votes. Only the role changes; the term and the vote stay."""
     state.membership.votes.clear()
     state.leader = NONE
-    state.role = Role.PRE_CANDIDATE
+    state.role = RaftRole.PRE_CANDIDATE
 
 
-def _ask_for_votes(state: State, kind: MessageKind, term: int, context: bytes) -> None:
+def _ask_for_votes(state: RaftState, kind: MessageKind, term: int, context: bytes) -> None:
     last = state.log.last_id()
     for id_ in sorted(state.membership.members.all_voters()):
         if id_ == state.id:
@@ -103,22 +103,22 @@ def _ask_for_votes(state: State, kind: MessageKind, term: int, context: bytes) -
         )
 
 
-def _count(state: State, message: Message) -> None:
+def _count(state: RaftState, message: Message) -> None:
     membership = state.membership
     membership.record_vote(message.sender, not message.reject)
     match membership.verdict(membership.votes):
-        case Verdict.WON if state.role is Role.PRE_CANDIDATE:
+        case VoteResult.WON if state.role is RaftRole.PRE_CANDIDATE:
             _campaign(state, b"")
-        case Verdict.WON:
+        case VoteResult.WON:
             leader.become_leader(state)
             broadcast_append(state)
-        case Verdict.LOST:
+        case VoteResult.LOST:
             follower.become_follower(state, state.term, NONE)
-        case Verdict.PENDING:
+        case VoteResult.PENDING:
             return
 
 
-def _has_unapplied_change(state: State) -> bool:
+def _has_unapplied_change(state: RaftState) -> bool:
     """Return whether a committed change of membership still has to be applied.
 
     Until then, votes would be counted by the wrong membership.

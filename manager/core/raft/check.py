@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.core.raft.config import NO_LIMIT, Config
+from manager.core.raft.config import NO_LIMIT, MemberConfig
 from manager.core.raft.errors import ChangeRefused, LogCorrupt, MessageRefused
 from manager.core.raft.members import from_conf_state
 from manager.core.raft.messages import (
@@ -14,7 +14,7 @@ from manager.core.raft.messages import (
     MessageKind,
     SnapshotMeta,
 )
-from manager.core.raft.state import State
+from manager.core.raft.state import RaftState
 from manager.core.raft.storage import Storage
 
 _LOCAL_REPLIES = {
@@ -35,7 +35,7 @@ _WITHOUT_TERM = frozenset({MessageKind.PROPOSE, MessageKind.READ_INDEX})
 _PAGE_BYTES = 4 << 20
 
 
-def check_message(state: State, message: Message) -> None:
+def check_message(state: RaftState, message: Message) -> None:
     """Refuse a message that no correct member would send. Errors: MessageRefused."""
     kind = message.kind
     if message.to != state.id:
@@ -61,7 +61,7 @@ def check_message(state: State, message: Message) -> None:
             return
 
 
-def check_start(config: Config, storage: Storage) -> HardState:
+def check_start(config: MemberConfig, storage: Storage) -> HardState:
     """Return the hard state to start with. Errors: LogCorrupt.
 
     Never repairs storage by dropping entries: this member may have acknowledged them.

@@ -25,7 +25,7 @@ class ReadMode(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
+class MemberConfig:
     """Settings of one member.
 
     random_below:  returns a number in [0, n). It is the only source of chance, so that a seeded

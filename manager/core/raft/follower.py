@@ -7,21 +7,21 @@ from manager.core.raft.config import ReadMode
 from manager.core.raft.errors import MessageRefused, ProposalDropped
 from manager.core.raft.messages import NONE, Message, MessageKind
 from manager.core.raft.ready import ReadState
-from manager.core.raft.state import State
-from manager.core.raft.status import Role
+from manager.core.raft.state import RaftState
+from manager.core.raft.status import RaftRole
 
 _GRACE_HEARTBEATS = 3
 _TURN_HEARTBEATS = 2
 
 
-def become_follower(state: State, term: int, leader: int) -> None:
+def become_follower(state: RaftState, term: int, leader: int) -> None:
     """Follow `leader` in `term`; NONE if the leader is not known yet."""
     state.reset(term)
-    state.role = Role.FOLLOWER
+    state.role = RaftRole.FOLLOWER
     state.leader = leader
 
 
-def tick(state: State) -> bool:
+def tick(state: RaftState) -> bool:
     """Count one tick on a follower or candidate; return True when an election is due."""
     state.election_elapsed += 1
     if state.election_elapsed < state.election_timeout or not state.may_lead():
@@ -30,7 +30,7 @@ def tick(state: State) -> bool:
     return True
 
 
-def step(state: State, message: Message) -> None:
+def step(state: RaftState, message: Message) -> None:
     """Process a message of the current term. Errors: ProposalDropped, MessageRefused."""
     match message.kind:
         case MessageKind.APPEND | MessageKind.HEARTBEAT | MessageKind.SNAPSHOT:
@@ -40,7 +40,7 @@ def step(state: State, message: Message) -> None:
                 )
             state.election_elapsed = 0
             state.leader = message.sender
-            follow(state, message)
+            handle_leader_message(state, message)
         case MessageKind.PROPOSE:
             _forward_proposal(state, message)
         case MessageKind.READ_INDEX_REPLY:
@@ -49,7 +49,7 @@ def step(state: State, message: Message) -> None:
             return
 
 
-def follow(state: State, message: Message) -> None:
+def handle_leader_message(state: RaftState, message: Message) -> None:
     """Process a message from this term's leader."""
     match message.kind:
         case MessageKind.APPEND:
@@ -72,7 +72,7 @@ def follow(state: State, message: Message) -> None:
             _acknowledge(state, message.sender, index)
 
 
-def on_leader_unreachable(state: State) -> None:
+def on_leader_unreachable(state: RaftState) -> None:
     """Bring the election forward, unless the leader is heard within a few heartbeats.
 
     All followers notice a dead process at once, so they stand in turn, by id, to avoid a split
@@ -90,21 +90,21 @@ def on_leader_unreachable(state: State) -> None:
     state.election_elapsed = max(state.election_elapsed, config.election_ticks - grace_ticks)
 
 
-def forget_leader(state: State) -> None:
+def forget_leader(state: RaftState) -> None:
     """Stop following the leader, in the same term."""
-    if state.role is Role.FOLLOWER and state.config.read_mode is not ReadMode.LEASE:
+    if state.role is RaftRole.FOLLOWER and state.config.read_mode is not ReadMode.LEASE:
         # With lease reads, the follower could otherwise vote within the lease that it granted.
         state.leader = NONE
 
 
-def forward(state: State, message: Message) -> None:
+def forward(state: RaftState, message: Message) -> None:
     """Forward a message to the leader. Errors: ProposalDropped when the leader is unknown."""
     if state.leader == NONE:
         raise ProposalDropped("no leader is known")
     state.send(message)
 
 
-def _forward_proposal(state: State, message: Message) -> None:
+def _forward_proposal(state: RaftState, message: Message) -> None:
     if not state.config.forwards_proposals:
         raise ProposalDropped("this manager does not lead, and forwards no proposals")
     forwarded = Message(
@@ -116,7 +116,7 @@ def _forward_proposal(state: State, message: Message) -> None:
     forward(state, forwarded)
 
 
-def _take_entries(state: State, message: Message) -> None:
+def _take_entries(state: RaftState, message: Message) -> None:
     log = state.log
     if message.index < log.committed:
         # The logs agree up to the commit index in any case.
@@ -142,7 +142,7 @@ def _take_entries(state: State, message: Message) -> None:
     )
 
 
-def _acknowledge(state: State, leader: int, index: int) -> None:
+def _acknowledge(state: RaftState, leader: int, index: int) -> None:
     state.send_when_stored(
         Message(
             kind=MessageKind.APPEND_REPLY,

@@ -12,15 +12,15 @@ from manager.core.raft.replication import (
     send_all_appends,
     send_append,
 )
-from manager.core.raft.state import State
-from manager.core.raft.status import ProgressKind, Role
+from manager.core.raft.state import RaftState
+from manager.core.raft.status import ProgressKind, RaftRole
 
 
-def become_leader(state: State) -> None:
+def become_leader(state: RaftState) -> None:
     """Lead the current term, and open it with an empty entry."""
     state.reset(state.term)
     state.leader = state.id
-    state.role = Role.LEADER
+    state.role = RaftRole.LEADER
     me = state.membership.peers[state.id]
     me.become_replicate()
     me.is_active = True
@@ -30,7 +30,7 @@ def become_leader(state: State) -> None:
     assert is_taken, "an empty entry counts nothing and is always taken"
 
 
-def tick(state: State) -> None:
+def tick(state: RaftState) -> None:
     """Count one tick: send heartbeats, check the quorum, give up a transfer that takes too long."""
     state.heartbeat_elapsed += 1
     state.election_elapsed += 1
@@ -39,12 +39,12 @@ def tick(state: State) -> None:
         if state.config.has_check_quorum:
             _check_quorum(state)
         state.transferee = NONE
-    if state.role is Role.LEADER and state.heartbeat_elapsed >= state.config.heartbeat_ticks:
+    if state.role is RaftRole.LEADER and state.heartbeat_elapsed >= state.config.heartbeat_ticks:
         state.heartbeat_elapsed = 0
         broadcast_heartbeat(state, state.reads.last_context())
 
 
-def step(state: State, message: Message) -> None:
+def step(state: RaftState, message: Message) -> None:
     """Process a message of the current term. Errors: ProposalDropped, ProposalTooLarge."""
     match message.kind:
         case MessageKind.APPEND_REPLY:
@@ -54,14 +54,14 @@ def step(state: State, message: Message) -> None:
         case MessageKind.PROPOSE:
             proposing.propose(state, message.entries)
         case MessageKind.READ_INDEX:
-            reads.ask(state, message)
+            reads.handle_read_index(state, message)
         case MessageKind.TRANSFER_LEADER:
             transfer(state, message.vote)
         case _:
             return
 
 
-def transfer(state: State, to: int) -> None:
+def transfer(state: RaftState, to: int) -> None:
     """Hand leadership to a voter once it has the whole log; until then, accept no proposals."""
     peer = state.membership.peers.get(to)
     if peer is None or peer.is_learner or to == state.transferee:
@@ -77,14 +77,14 @@ def transfer(state: State, to: int) -> None:
         send_append(state, to)
 
 
-def on_unreachable(state: State, id_: int) -> None:
+def on_unreachable(state: RaftState, id_: int) -> None:
     """Note that a message could not be sent: appends in flight are probably lost as well."""
     peer = state.membership.peers.get(id_)
     if peer and peer.kind is ProgressKind.REPLICATE:
         peer.become_probe()
 
 
-def on_snapshot_sent(state: State, id_: int, *, is_ok: bool) -> None:
+def on_snapshot_sent(state: RaftState, id_: int, *, is_ok: bool) -> None:
     """Note whether a snapshot was sent successfully."""
     peer = state.membership.peers.get(id_)
     if peer is None or peer.kind is not ProgressKind.SNAPSHOT:
@@ -96,10 +96,10 @@ def on_snapshot_sent(state: State, id_: int, *, is_ok: bool) -> None:
     peer.is_paused_by_probe = True
 
 
-def on_members_changed(state: State) -> None:
+def on_members_changed(state: RaftState) -> None:
     """Continue to lead after a change of membership."""
     members = state.membership.members
-    if state.id not in members.everyone() or state.id in members.learners:
+    if state.id not in members.all_members() or state.id in members.learners:
         if state.config.steps_down_on_removal:
             follower.become_follower(state, state.term, NONE)
         return
@@ -114,7 +114,7 @@ def on_members_changed(state: State) -> None:
         state.transferee = NONE
 
 
-def _check_quorum(state: State) -> None:
+def _check_quorum(state: RaftState) -> None:
     if not state.membership.is_quorum_active():
         follower.become_follower(state, state.term, NONE)
     for id_, peer in state.membership.peers.items():
@@ -122,7 +122,7 @@ def _check_quorum(state: State) -> None:
             peer.is_active = False
 
 
-def _on_append_reply(state: State, message: Message) -> None:
+def _on_append_reply(state: RaftState, message: Message) -> None:
     peer = state.membership.peers.get(message.sender)
     if peer is None:
         return
@@ -135,7 +135,7 @@ def _on_append_reply(state: State, message: Message) -> None:
         return
     _resume(state, peer, message.index)
     if maybe_commit(state):
-        reads.release_early(state)
+        reads.release_pending(state)
         broadcast_append(state)
     elif message.sender != state.id and peer.may_learn_commit(state.log.committed):
         send_append(state, message.sender)
@@ -145,7 +145,7 @@ def _on_append_reply(state: State, message: Message) -> None:
         _send_timeout_now(state, message.sender)
 
 
-def _on_rejection(state: State, peer: Progress, message: Message) -> None:
+def _on_rejection(state: RaftState, peer: Progress, message: Message) -> None:
     hint = message.reject_hint
     if message.log_term:
         # Entries of terms above the follower's cannot match either.
@@ -156,7 +156,7 @@ def _on_rejection(state: State, peer: Progress, message: Message) -> None:
         send_append(state, message.sender)
 
 
-def _resume(state: State, peer: Progress, index: int) -> None:
+def _resume(state: RaftState, peer: Progress, index: int) -> None:
     """Send at full speed again once the matching index is known."""
     match peer.kind:
         case ProgressKind.PROBE:
@@ -170,7 +170,7 @@ def _resume(state: State, peer: Progress, index: int) -> None:
             peer.inflights.free_to(index)
 
 
-def _on_heartbeat_reply(state: State, message: Message) -> None:
+def _on_heartbeat_reply(state: RaftState, message: Message) -> None:
     peer = state.membership.peers.get(message.sender)
     if peer is None:
         return
@@ -182,7 +182,7 @@ def _on_heartbeat_reply(state: State, message: Message) -> None:
         reads.confirm(state, message.sender, message.context)
 
 
-def _send_timeout_now(state: State, to: int) -> None:
+def _send_timeout_now(state: RaftState, to: int) -> None:
     # Members will vote for the successor within this leader's lease, so the lease ends here.
     state.has_handed_over = True
     state.send(Message(kind=MessageKind.TIMEOUT_NOW, to=to, sender=state.id, term=state.term))

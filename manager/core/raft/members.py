@@ -21,7 +21,7 @@ from manager.core.raft.messages import (
 _NOBODY: frozenset[int] = frozenset()
 
 
-class Members(msgspec.Struct, frozen=True):
+class Configuration(msgspec.Struct, frozen=True):
     """One membership. `learners_next` become learners when the joint configuration ends."""
 
     voters: frozenset[int] = _NOBODY
@@ -38,7 +38,7 @@ class Members(msgspec.Struct, frozen=True):
         """Return the voters of both sets."""
         return self.voters | self.outgoing
 
-    def everyone(self) -> frozenset[int]:
+    def all_members(self) -> frozenset[int]:
         """Return all voters and learners."""
         return self.voters | self.outgoing | self.learners
 
@@ -53,15 +53,15 @@ class Members(msgspec.Struct, frozen=True):
         )
 
 
-def everyone(conf: ConfState) -> tuple[int, ...]:
+def all_members(conf: ConfState) -> tuple[int, ...]:
     """Return all voters and learners of a membership in message form."""
     return conf.voters + conf.voters_outgoing + conf.learners
 
 
-def from_conf_state(conf: ConfState) -> Members:
+def from_conf_state(conf: ConfState) -> Configuration:
     """Return the membership from its message form. Errors: ChangeRefused if it is inconsistent."""
     return _checked(
-        Members(
+        Configuration(
             voters=frozenset(conf.voters),
             outgoing=frozenset(conf.voters_outgoing),
             learners=frozenset(conf.learners),
@@ -71,7 +71,7 @@ def from_conf_state(conf: ConfState) -> Members:
     )
 
 
-def change(members: Members, wanted: ConfChange) -> Members:
+def change(members: Configuration, wanted: ConfChange) -> Configuration:
     """Return the membership after a change. Errors: ChangeRefused."""
     if wanted.is_leave():
         return leave_joint(members)
@@ -80,7 +80,7 @@ def change(members: Members, wanted: ConfChange) -> Members:
     return simple(members, wanted.changes)
 
 
-def simple(members: Members, steps: tuple[ConfChangeSingle, ...]) -> Members:
+def simple(members: Configuration, steps: tuple[ConfChangeSingle, ...]) -> Configuration:
     """Return the membership after steps that move at most one voter. Errors: ChangeRefused."""
     if members.is_joint():
         raise ChangeRefused("can't apply simple config change in joint config")
@@ -91,8 +91,8 @@ def simple(members: Members, steps: tuple[ConfChangeSingle, ...]) -> Members:
 
 
 def enter_joint(
-    members: Members, steps: tuple[ConfChangeSingle, ...], *, auto_leave: bool
-) -> Members:
+    members: Configuration, steps: tuple[ConfChangeSingle, ...], *, auto_leave: bool
+) -> Configuration:
     """Return the joint membership that leads to the result of these steps.
 
     Errors:  ChangeRefused.
@@ -105,16 +105,16 @@ def enter_joint(
     return _checked(msgspec.structs.replace(_apply(joint, steps), auto_leave=auto_leave))
 
 
-def leave_joint(members: Members) -> Members:
+def leave_joint(members: Configuration) -> Configuration:
     """Return the membership at the end of a joint one. Errors: ChangeRefused."""
     if not members.is_joint():
         raise ChangeRefused("can't leave a non-joint config")
     return _checked(
-        Members(voters=members.voters, learners=members.learners | members.learners_next)
+        Configuration(voters=members.voters, learners=members.learners | members.learners_next)
     )
 
 
-def _apply(members: Members, steps: tuple[ConfChangeSingle, ...]) -> Members:
+def _apply(members: Configuration, steps: tuple[ConfChangeSingle, ...]) -> Configuration:
     for step in steps:
         if step.id == NONE:
             continue
@@ -134,7 +134,7 @@ def _apply(members: Members, steps: tuple[ConfChangeSingle, ...]) -> Members:
     return members
 
 
-def _with_learner(members: Members, id_: int) -> Members:
+def _with_learner(members: Configuration, id_: int) -> Configuration:
     if id_ in members.learners:
         return members
     rest = _without(members, id_)
@@ -144,7 +144,7 @@ def _with_learner(members: Members, id_: int) -> Members:
     return msgspec.structs.replace(rest, learners=rest.learners | {id_})
 
 
-def _without(members: Members, id_: int) -> Members:
+def _without(members: Configuration, id_: int) -> Configuration:
     """Return the membership without a member, which may still vote in the outgoing set."""
     return msgspec.structs.replace(
         members,
@@ -154,7 +154,7 @@ def _without(members: Members, id_: int) -> Members:
     )
 
 
-def _checked(members: Members) -> Members:
+def _checked(members: Configuration) -> Configuration:
     if members.learners & members.all_voters():
         raise ChangeRefused("a member is learner and voter at once")
     if not members.learners_next <= members.outgoing:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from manager.core.raft import quorum
-from manager.core.raft.members import Members
+from manager.core.raft.members import Configuration
 from manager.core.raft.progress import Inflights, Progress
-from manager.core.raft.quorum import Verdict
+from manager.core.raft.quorum import VoteResult
 
 
-class Membership:
+class ProgressTracker:
     """Members with their votes and their progress, which only a leader uses."""
 
     __slots__ = (
@@ -23,15 +23,15 @@ class Membership:
     def __init__(self, *, max_inflight_messages: int, max_inflight_bytes: int) -> None:
         self._max_inflight_messages = max_inflight_messages
         self._max_inflight_bytes = max_inflight_bytes
-        self.members = Members()
+        self.members = Configuration()
         self.peers: dict[int, Progress] = {}
         self.ids: tuple[int, ...] = ()
         self.votes: dict[int, bool] = {}
 
-    def switch(self, members: Members, last_index: int) -> None:
+    def switch(self, members: Configuration, last_index: int) -> None:
         """Install a membership. Remaining members keep their progress; new ones are probed."""
         self.members = members
-        self.ids = tuple(sorted(members.everyone()))
+        self.ids = tuple(sorted(members.all_members()))
         before = self.peers
         self.peers = {
             # New members count as active: a quorum check could otherwise end the term before they
@@ -61,15 +61,15 @@ class Membership:
     def is_quorum_active(self) -> bool:
         """Return whether a quorum has answered since the last check."""
         active = {id_: peer.is_active for id_, peer in self.peers.items() if not peer.is_learner}
-        return self.verdict(active) is Verdict.WON
+        return self.verdict(active) is VoteResult.WON
 
     def record_vote(self, id_: int, is_granted: bool) -> None:
         """Record a vote; only each member's first one counts."""
         self.votes.setdefault(id_, is_granted)
 
-    def verdict(self, votes: dict[int, bool]) -> Verdict:
+    def verdict(self, votes: dict[int, bool]) -> VoteResult:
         """Return the result of a vote among the voters."""
-        return quorum.joint_verdict(self.members.voters, self.members.outgoing, votes)
+        return quorum.joint_vote_result(self.members.voters, self.members.outgoing, votes)
 
     def _matched(self, id_: int) -> int:
         return self.peers[id_].match

@@ -15,7 +15,7 @@ from manager.core.raft.messages import Entry, EntryId, EntryKind, SnapshotMeta
 Ticket = TypeVar("Ticket")
 
 
-class Outcome(enum.Enum):
+class ProposalOutcome(enum.Enum):
     """How a proposal ended. After CERTAINLY_NOT, propose it again; after UNKNOWN, look it up."""
 
     COMMITTED = "committed"
@@ -23,7 +23,7 @@ class Outcome(enum.Enum):
     UNKNOWN = "unknown"
 
 
-class Proposals(Generic[Ticket]):
+class ProposalTracker(Generic[Ticket]):
     """A member's pending proposals. A ticket stands for the caller that waits for one.
 
     Pass every committed entry in order, and every restored snapshot.
@@ -49,68 +49,72 @@ class Proposals(Generic[Ticket]):
         assert key not in self._by_key, "two proposals have the same key"
         self._by_key[key] = ticket
 
-    def on_committed(self, entry: Entry) -> list[tuple[Ticket, Outcome]]:
+    def on_committed(self, entry: Entry) -> list[tuple[Ticket, ProposalOutcome]]:
         """Process a committed entry; return the proposals whose outcome it decides."""
-        settled: list[tuple[Ticket, Outcome]] = []
+        settled: list[tuple[Ticket, ProposalOutcome]] = []
         for term, ticket in self._by_index.pop(entry.index, ()):
             is_it = term == entry.term
-            settled.append((ticket, Outcome.COMMITTED if is_it else Outcome.CERTAINLY_NOT))
+            settled.append(
+                (ticket, ProposalOutcome.COMMITTED if is_it else ProposalOutcome.CERTAINLY_NOT)
+            )
         if entry.term > self._term:
             settled += self._give_up_before(entry.term)
         if entry.key and entry.key in self._by_key:
             # An invalid change of membership is committed as an empty entry.
             is_refused = entry.kind is EntryKind.NORMAL and not entry.data
-            outcome = Outcome.CERTAINLY_NOT if is_refused else Outcome.COMMITTED
+            outcome = ProposalOutcome.CERTAINLY_NOT if is_refused else ProposalOutcome.COMMITTED
             settled.append((self._by_key.pop(entry.key), outcome))
         return settled
 
-    def on_snapshot(self, meta: SnapshotMeta) -> list[tuple[Ticket, Outcome]]:
+    def on_snapshot(self, meta: SnapshotMeta) -> list[tuple[Ticket, ProposalOutcome]]:
         """Process a snapshot that replaced entries which this member never saw committed."""
-        settled: list[tuple[Ticket, Outcome]] = []
+        settled: list[tuple[Ticket, ProposalOutcome]] = []
         for index in sorted(index for index in self._by_index if index <= meta.index):
             for term, ticket in self._by_index.pop(index):
-                outcome = Outcome.UNKNOWN
+                outcome = ProposalOutcome.UNKNOWN
                 if index == meta.index:
                     is_it = term == meta.term
-                    outcome = Outcome.COMMITTED if is_it else Outcome.CERTAINLY_NOT
+                    outcome = ProposalOutcome.COMMITTED if is_it else ProposalOutcome.CERTAINLY_NOT
                 settled.append((ticket, outcome))
         settled += self._give_up_before(meta.term)
-        settled += [(ticket, Outcome.UNKNOWN) for ticket in self._by_key.values()]
+        settled += [(ticket, ProposalOutcome.UNKNOWN) for ticket in self._by_key.values()]
         self._by_key.clear()
         return settled
 
-    def abandon(self, ticket: Ticket) -> list[tuple[Ticket, Outcome]]:
+    def abandon(self, ticket: Ticket) -> list[tuple[Ticket, ProposalOutcome]]:
         """Stop tracking a proposal; its outcome is unknown unless it has ended."""
         for index, waiting in self._by_index.items():
             kept = [(term, other) for term, other in waiting if other != ticket]
             if len(kept) < len(waiting):
                 self._by_index[index] = kept
-                return [(ticket, Outcome.UNKNOWN)]
+                return [(ticket, ProposalOutcome.UNKNOWN)]
         for key, other in self._by_key.items():
             if other == ticket:
                 del self._by_key[key]
-                return [(ticket, Outcome.UNKNOWN)]
+                return [(ticket, ProposalOutcome.UNKNOWN)]
         return []
 
-    def abandon_all(self) -> list[tuple[Ticket, Outcome]]:
+    def abandon_all(self) -> list[tuple[Ticket, ProposalOutcome]]:
         """Stop tracking all proposals; the outcome of pending ones is unknown."""
         tickets = [ticket for waiting in self._by_index.values() for _, ticket in waiting]
         tickets += self._by_key.values()
         self._by_index.clear()
         self._by_key.clear()
-        return [(ticket, Outcome.UNKNOWN) for ticket in tickets]
+        return [(ticket, ProposalOutcome.UNKNOWN) for ticket in tickets]
 
-    def _give_up_before(self, term: int) -> list[tuple[Ticket, Outcome]]:
+    def _give_up_before(self, term: int) -> list[tuple[Ticket, ProposalOutcome]]:
         """End the proposals of terms older than that of a committed entry before them.
 
         Terms never fall along a log, so no log with the committed entry can contain these
         proposals.
         """
         self._term = max(self._term, term)
-        settled: list[tuple[Ticket, Outcome]] = []
+        settled: list[tuple[Ticket, ProposalOutcome]] = []
         for index, waiting in list(self._by_index.items()):
             settled += [
-                (ticket, Outcome.CERTAINLY_NOT) for old, ticket in waiting if old < self._term
+                (ticket, ProposalOutcome.CERTAINLY_NOT)
+                for old, ticket in waiting
+                if old < self._term
             ]
             kept = [(old, ticket) for old, ticket in waiting if old >= self._term]
             if kept:

@@ -17,11 +17,11 @@ from manager.core.raft.messages import (
     entries_size,
 )
 from manager.core.raft.replication import broadcast_append
-from manager.core.raft.state import State, payload_size
-from manager.core.raft.status import Role
+from manager.core.raft.state import RaftState, payload_size
+from manager.core.raft.status import RaftRole
 
 
-def propose(state: State, proposed: tuple[Entry, ...]) -> None:
+def propose(state: RaftState, proposed: tuple[Entry, ...]) -> None:
     """Append proposals and replicate them. Errors: ProposalDropped, ProposalTooLarge.
 
     An invalid change of membership becomes an empty entry, which tells a remote proposer that it
@@ -37,7 +37,7 @@ def propose(state: State, proposed: tuple[Entry, ...]) -> None:
     broadcast_append(state)
 
 
-def check_size(state: State, proposed: tuple[Entry, ...]) -> None:
+def check_size(state: RaftState, proposed: tuple[Entry, ...]) -> None:
     """Refuse an entry above the size limit. Errors: ProposalTooLarge."""
     limit = state.config.max_entry_bytes
     for entry in proposed:
@@ -45,7 +45,7 @@ def check_size(state: State, proposed: tuple[Entry, ...]) -> None:
             raise ProposalTooLarge(len(entry.data), limit)
 
 
-def check_change(state: State, change: ConfChange) -> None:
+def check_change(state: RaftState, change: ConfChange) -> None:
     """Refuse a change of membership that is invalid now. Errors: ChangeRefused."""
     if state.pending_change > state.log.applied:
         raise ChangeRefused(
@@ -58,7 +58,7 @@ def check_change(state: State, change: ConfChange) -> None:
     members.change(now, change)
 
 
-def append(state: State, proposed: list[Entry]) -> bool:
+def append(state: RaftState, proposed: list[Entry]) -> bool:
     """Append entries in this term; return False if too much data is uncommitted."""
     size = payload_size(proposed)
     total = state.uncommitted_bytes + size
@@ -88,18 +88,18 @@ def append(state: State, proposed: list[Entry]) -> bool:
     return True
 
 
-def on_applied(state: State, entries: tuple[Entry, ...]) -> None:
+def on_applied(state: RaftState, entries: tuple[Entry, ...]) -> None:
     """Release the uncommitted bytes of applied entries."""
     if entries:
         applied_to(state, entries[-1].index, entries_size(entries))
         state.uncommitted_bytes = max(0, state.uncommitted_bytes - payload_size(entries))
 
 
-def applied_to(state: State, index: int, size_bytes: int) -> None:
+def applied_to(state: RaftState, index: int, size_bytes: int) -> None:
     """Raise the applied index; end a joint configuration that ends by itself."""
     state.log.applied_to(max(index, state.log.applied), size_bytes)
     if (
-        state.role is Role.LEADER
+        state.role is RaftRole.LEADER
         and state.membership.members.auto_leave
         and state.log.applied >= state.pending_change
     ):
@@ -110,7 +110,7 @@ def applied_to(state: State, index: int, size_bytes: int) -> None:
             return
 
 
-def _admitted(state: State, proposed: tuple[Entry, ...]) -> list[Entry]:
+def _admitted(state: RaftState, proposed: tuple[Entry, ...]) -> list[Entry]:
     """Return the entries for the log, with refused changes replaced by empty entries."""
     admitted: list[Entry] = []
     has_change = False
@@ -124,7 +124,7 @@ def _admitted(state: State, proposed: tuple[Entry, ...]) -> list[Entry]:
     return admitted
 
 
-def _is_fit(state: State, entry: Entry) -> bool:
+def _is_fit(state: RaftState, entry: Entry) -> bool:
     try:
         check_change(state, decode_change(entry.data))
     except (ChangeRefused, msgspec.DecodeError):

@@ -5,10 +5,10 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Collection, Mapping
 
-EVERYTHING = 2**64 - 1
+MAX_INDEX = 2**64 - 1
 
 
-class Verdict(enum.Enum):
+class VoteResult(enum.Enum):
     """The result of a vote."""
 
     PENDING = "pending"
@@ -22,7 +22,7 @@ def committed_index(voters: Collection[int], matched: Callable[[int], int]) -> i
     `matched` returns the index that a voter is known to have, 0 if unknown.
     """
     if not voters:
-        return EVERYTHING
+        return MAX_INDEX
     indexes = sorted(map(matched, voters))
     return indexes[(len(indexes) - 1) // 2]
 
@@ -34,23 +34,23 @@ def joint_committed_index(
     return min(committed_index(voters, matched), committed_index(outgoing, matched))
 
 
-def verdict(voters: Collection[int], votes: Mapping[int, bool]) -> Verdict:
+def vote_result(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResult:
     """Return the result among `voters`; voters missing from `votes` have not answered."""
     if not voters:
-        return Verdict.WON
+        return VoteResult.WON
     quorum = len(voters) // 2 + 1
     granted = sum(votes.get(voter, False) for voter in voters)
     missing = sum(voter not in votes for voter in voters)
     if granted >= quorum:
-        return Verdict.WON
-    return Verdict.PENDING if granted + missing >= quorum else Verdict.LOST
+        return VoteResult.WON
+    return VoteResult.PENDING if granted + missing >= quorum else VoteResult.LOST
 
 
-def joint_verdict(
+def joint_vote_result(
     voters: Collection[int], outgoing: Collection[int], votes: Mapping[int, bool]
-) -> Verdict:
+) -> VoteResult:
     """Return the result of a vote that needs majorities of both sets."""
-    verdicts = {verdict(voters, votes), verdict(outgoing, votes)}
-    if Verdict.LOST in verdicts:
-        return Verdict.LOST
-    return Verdict.PENDING if Verdict.PENDING in verdicts else Verdict.WON
+    verdicts = {vote_result(voters, votes), vote_result(outgoing, votes)}
+    if VoteResult.LOST in verdicts:
+        return VoteResult.LOST
+    return VoteResult.PENDING if VoteResult.PENDING in verdicts else VoteResult.WON

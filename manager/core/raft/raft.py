@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from manager.core.raft import candidate, follower, leader, members, proposing, reads, terms
 from manager.core.raft.check import check_message, check_start
-from manager.core.raft.config import Config
+from manager.core.raft.config import MemberConfig
 from manager.core.raft.follower import become_follower
 from manager.core.raft.log import RaftLog
 from manager.core.raft.members import from_conf_state
@@ -20,11 +20,11 @@ from manager.core.raft.messages import (
     encode_change,
 )
 from manager.core.raft.ready import Ready
-from manager.core.raft.ready_tracker import Outlet
-from manager.core.raft.state import State
-from manager.core.raft.status import Role, Status
+from manager.core.raft.ready_tracker import ReadyTracker
+from manager.core.raft.state import RaftState
+from manager.core.raft.status import MemberStatus, RaftRole
 from manager.core.raft.storage import Storage
-from manager.core.raft.terms import admit
+from manager.core.raft.terms import check_term
 
 
 class Raft:
@@ -35,7 +35,7 @@ class Raft:
     stop: its further messages could be wrong.
     """
 
-    def __init__(self, config: Config, storage: Storage) -> None:
+    def __init__(self, config: MemberConfig, storage: Storage) -> None:
         """Start as a follower with the stored state.
 
         Errors:  LogCorrupt when hard state, log and snapshot contradict one another.
@@ -43,7 +43,7 @@ class Raft:
         hard_state = check_start(config, storage)
         meta = storage.snapshot().meta
         self._config = config
-        self._state = State(
+        self._state = RaftState(
             config,
             RaftLog(
                 storage,
@@ -55,15 +55,15 @@ class Raft:
         )
         self._state.switch_members(from_conf_state(storage.initial_state()[1]))
         become_follower(self._state, self._state.term, NONE)
-        self._outlet = Outlet(self._state)
+        self._outlet = ReadyTracker(self._state)
 
     def tick(self) -> None:
         """Advance time by one tick, the unit of elections, heartbeats and the quorum check."""
         state = self._state
-        if state.role is Role.LEADER:
+        if state.role is RaftRole.LEADER:
             leader.tick(state)
         elif follower.tick(state):
-            candidate.stand(state)
+            candidate.campaign(state)
 
     def step(self, message: Message) -> None:
         """Process a message from a peer, or a response from a storage worker.
@@ -73,12 +73,12 @@ class Raft:
                  that a peer forwarded).
         """
         check_message(self._state, message)
-        if admit(self._state, message):
+        if check_term(self._state, message):
             self._dispatch(message)
 
     def campaign(self) -> None:
         """Start an election now, if this member may."""
-        candidate.stand(self._state)
+        candidate.campaign(self._state)
 
     def propose(self, data: bytes, key: bytes = b"") -> EntryId | None:
         """Propose a command; return its entry's id, or None if it was forwarded to the leader.
@@ -94,7 +94,7 @@ class Raft:
         Errors:  also ChangeRefused, if this member leads and the change is invalid. An invalid
                  change that was forwarded is committed as an empty entry with its key.
         """
-        if self._state.role is Role.LEADER and self._config.validates_changes:
+        if self._state.role is RaftRole.LEADER and self._config.validates_changes:
             proposing.check_change(self._state, change)
         return self._propose(Entry(kind=EntryKind.CHANGE, data=encode_change(change), key=key))
 
@@ -108,15 +108,15 @@ class Raft:
         request = Message(
             kind=MessageKind.READ_INDEX, to=state.leader, sender=state.id, context=context
         )
-        if state.role is Role.LEADER:
-            reads.ask(state, request)
+        if state.role is RaftRole.LEADER:
+            reads.handle_read_index(state, request)
         else:
             follower.forward(state, request)
 
     def transfer_leader(self, to: int) -> None:
         """Hand leadership to a voter; given up after one election time. Dropped without leader."""
         state = self._state
-        if state.role is Role.LEADER:
+        if state.role is RaftRole.LEADER:
             leader.transfer(state, to)
         elif state.leader != NONE:
             state.send(
@@ -135,14 +135,14 @@ class Raft:
 
     def report_unreachable(self, peer: int) -> None:
         """Report that a message to a peer could not be sent."""
-        if self._state.role is Role.LEADER:
+        if self._state.role is RaftRole.LEADER:
             leader.on_unreachable(self._state, peer)
         elif peer == self._state.leader:
             follower.on_leader_unreachable(self._state)
 
     def report_snapshot(self, peer: int, is_ok: bool) -> None:
         """Report whether a snapshot was sent; until then the peer gets no more entries."""
-        if self._state.role is Role.LEADER:
+        if self._state.role is RaftRole.LEADER:
             leader.on_snapshot_sent(self._state, peer, is_ok=is_ok)
 
     def has_ready(self) -> bool:
@@ -159,7 +159,7 @@ class Raft:
     def advance(self) -> None:
         """Report that all work of the last `ready` is stored, sent and applied."""
         for message in self._outlet.advance():
-            if admit(self._state, message):
+            if check_term(self._state, message):
                 self._dispatch(message)
 
     def apply_conf_change(self, change: ConfChange) -> ConfState:
@@ -170,15 +170,15 @@ class Raft:
         """
         state = self._state
         state.switch_members(members.change(state.membership.members, change))
-        if state.role is Role.LEADER:
+        if state.role is RaftRole.LEADER:
             leader.on_members_changed(state)
         return state.membership.members.conf_state()
 
-    def status(self) -> Status:
+    def status(self) -> MemberStatus:
         """Return this member's status."""
         state = self._state
-        is_leader = state.role is Role.LEADER
-        return Status(
+        is_leader = state.role is RaftRole.LEADER
+        return MemberStatus(
             id=state.id,
             soft_state=state.soft_state(),
             hard_state=state.hard_state(),
@@ -192,7 +192,7 @@ class Raft:
 
     def _propose(self, entry: Entry) -> EntryId | None:
         state = self._state
-        if state.role is not Role.LEADER:
+        if state.role is not RaftRole.LEADER:
             proposing.check_size(state, (entry,))
             self._dispatch(
                 Message(kind=MessageKind.PROPOSE, to=state.id, sender=state.id, entries=(entry,))
@@ -206,17 +206,17 @@ class Raft:
         state = self._state
         match message.kind:
             case MessageKind.VOTE | MessageKind.PRE_VOTE:
-                candidate.answer(state, message)
+                candidate.handle_vote_request(state, message)
             case MessageKind.STORAGE_APPEND_REPLY:
                 terms.on_stored(state, message)
             case MessageKind.STORAGE_APPLY_REPLY:
                 proposing.on_applied(state, message.entries)
-            case _ if state.role is Role.LEADER:
+            case _ if state.role is RaftRole.LEADER:
                 leader.step(state, message)
-            case MessageKind.TIMEOUT_NOW if state.role is Role.FOLLOWER:
+            case MessageKind.TIMEOUT_NOW if state.role is RaftRole.FOLLOWER:
                 # A transfer needs no pre-votes: the old leader vouches for its successor.
-                candidate.stand(state, is_transfer=True)
-            case _ if state.role is Role.FOLLOWER:
+                candidate.campaign(state, is_transfer=True)
+            case _ if state.role is RaftRole.FOLLOWER:
                 follower.step(state, message)
             case _:
                 candidate.step(state, message)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from manager.core.raft.config import ReadMode
 from manager.core.raft.messages import NONE, Message, MessageKind
-from manager.core.raft.quorum import Verdict
+from manager.core.raft.quorum import VoteResult
 from manager.core.raft.ready import ReadState
 from manager.core.raft.replication import broadcast_heartbeat
-from manager.core.raft.state import State
+from manager.core.raft.state import RaftState
 
 
-def ask(state: State, request: Message) -> None:
+def handle_read_index(state: RaftState, request: Message) -> None:
     """Accept a read on the leader; answer it once leadership is confirmed."""
     if not state.has_committed_in_term():
         # Before this term's first commit, the commit index may be behind an earlier leader's.
@@ -21,31 +21,31 @@ def ask(state: State, request: Message) -> None:
         broadcast_heartbeat(state, state.reads.add(request, state.log.committed, state.id))
 
 
-def release_early(state: State) -> None:
+def release_pending(state: RaftState) -> None:
     """Accept the reads that arrived before this term's first commit."""
     if state.reads.early and state.has_committed_in_term():
         early, state.reads.early = state.reads.early, []
         for request in early:
-            ask(state, request)
+            handle_read_index(state, request)
 
 
-def confirm(state: State, sender: int, context: bytes) -> None:
+def confirm(state: RaftState, sender: int, context: bytes) -> None:
     """Record that a member still follows; answer the reads that a quorum has confirmed."""
     read = state.reads.acknowledge(context, sender)
-    if read and state.membership.verdict(read.acks) is Verdict.WON:
+    if read and state.membership.verdict(read.acks) is VoteResult.WON:
         for confirmed in state.reads.release(context):
             _answer(state, confirmed.request, confirmed.index)
 
 
-def _decides_alone(state: State) -> bool:
+def _decides_alone(state: RaftState) -> bool:
     return state.membership.is_singleton() and state.id in state.membership.members.voters
 
 
-def _has_lease(state: State) -> bool:
+def _has_lease(state: RaftState) -> bool:
     return state.config.read_mode is ReadMode.LEASE and not state.has_handed_over
 
 
-def _answer(state: State, request: Message, index: int) -> None:
+def _answer(state: RaftState, request: Message, index: int) -> None:
     if request.sender in {NONE, state.id}:
         state.read_states.append(ReadState(index=index, context=request.context))
         return

@@ -10,16 +10,16 @@ from manager.core.raft.messages import (
     MessageKind,
 )
 from manager.core.raft.ready import Ready
-from manager.core.raft.state import State
+from manager.core.raft.state import RaftState
 from manager.core.raft.status import SoftState
 
 
-class Outlet:
+class ReadyTracker:
     """Tracks the work handed to the driver, and what follows once it is done."""
 
     __slots__ = ("_after", "_hard_state", "_soft_state", "_state")
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: RaftState) -> None:
         self._state = state
         self._soft_state: SoftState = state.soft_state()
         self._hard_state: HardState = state.hard_state()

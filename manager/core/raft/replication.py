@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from manager.core.raft.errors import SnapshotUnavailable
-from manager.core.raft.members import everyone
+from manager.core.raft.members import all_members
 from manager.core.raft.messages import Entry, Message, MessageKind, entries_size
 from manager.core.raft.progress import Progress
-from manager.core.raft.state import State
+from manager.core.raft.state import RaftState
 from manager.core.raft.status import ProgressKind
 
 
-def broadcast_append(state: State) -> None:
+def broadcast_append(state: RaftState) -> None:
     """Send all members the entries that they lack, or at least the commit index."""
     for id_ in state.membership.ids:
         if id_ != state.id:
             send_append(state, id_)
 
 
-def send_append(state: State, to: int, *, is_empty_allowed: bool = True) -> bool:
+def send_append(state: RaftState, to: int, *, is_empty_allowed: bool = True) -> bool:
     """Send a member an append or a snapshot; return whether anything was sent.
 
     is_empty_allowed: also send an append without entries, for the commit index or as a probe.
@@ -51,20 +51,20 @@ def send_append(state: State, to: int, *, is_empty_allowed: bool = True) -> bool
     return True
 
 
-def send_all_appends(state: State, to: int) -> None:
+def send_all_appends(state: RaftState, to: int) -> None:
     """Send a member appends until it has everything or its window is full."""
     while send_append(state, to, is_empty_allowed=False):
         pass
 
 
-def broadcast_heartbeat(state: State, context: bytes) -> None:
+def broadcast_heartbeat(state: RaftState, context: bytes) -> None:
     """Send all members a heartbeat; `context` confirms a read."""
     for id_ in state.membership.ids:
         if id_ != state.id:
             _send_heartbeat(state, id_, context)
 
 
-def maybe_commit(state: State) -> bool:
+def maybe_commit(state: RaftState) -> bool:
     """Commit this term's entries that a quorum has (raft §5.4.2); return whether there were any."""
     index = state.membership.committed()
     if index <= state.log.committed or not state.log.matches(state.term, index):
@@ -73,14 +73,14 @@ def maybe_commit(state: State) -> bool:
     return True
 
 
-def _entries_for(state: State, peer: Progress) -> list[Entry]:
+def _entries_for(state: RaftState, peer: Progress) -> list[Entry]:
     if peer.kind is ProgressKind.REPLICATE and peer.inflights.is_full():
         # An empty append is still sent: if the whole window was lost, its answer frees the window.
         return []
     return state.log.entries(peer.next, state.config.max_message_bytes)
 
 
-def _send_snapshot(state: State, to: int, peer: Progress) -> bool:
+def _send_snapshot(state: RaftState, to: int, peer: Progress) -> bool:
     if not peer.is_active:
         return False
     try:
@@ -88,7 +88,7 @@ def _send_snapshot(state: State, to: int, peer: Progress) -> bool:
     except SnapshotUnavailable:
         return False
     assert snapshot.meta.index, "entries were compacted without a snapshot"
-    if to not in everyone(snapshot.meta.conf):
+    if to not in all_members(snapshot.meta.conf):
         # The member would ignore a snapshot from before it was added: wait for a later one.
         return False
     peer.become_snapshot(snapshot.meta.index)
@@ -104,7 +104,7 @@ def _send_snapshot(state: State, to: int, peer: Progress) -> bool:
     return True
 
 
-def _send_heartbeat(state: State, to: int, context: bytes) -> None:
+def _send_heartbeat(state: RaftState, to: int, context: bytes) -> None:
     # The member's log may differ beyond `match`, so do not report more than that as committed.
     peer = state.membership.peers[to]
     commit = min(peer.match, state.log.committed)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from manager.core.raft.members import from_conf_state
 from manager.core.raft.messages import Snapshot
-from manager.core.raft.state import State
-from manager.core.raft.status import Role
+from manager.core.raft.state import RaftState
+from manager.core.raft.status import RaftRole
 
 
-def restore(state: State, snapshot: Snapshot) -> bool:
+def restore(state: RaftState, snapshot: Snapshot) -> bool:
     """Continue from a snapshot; return False if it is ignored.
 
     Snapshots are ignored if they are outdated, do not include this member, or arrive while
@@ -16,11 +16,11 @@ def restore(state: State, snapshot: Snapshot) -> bool:
     of the snapshot's. The leader sends another one.
     """
     meta = snapshot.meta
-    assert state.role is Role.FOLLOWER
+    assert state.role is RaftRole.FOLLOWER
     if meta.index <= state.log.committed or state.log.applied < state.log.applying:
         return False
     members = from_conf_state(meta.conf)
-    if state.id not in members.everyone():
+    if state.id not in members.all_members():
         return False
     if state.log.matches(meta.term, meta.index):
         # The log already has these entries; only the commit index may be new.

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from manager.core.raft.config import Config
+from manager.core.raft.config import MemberConfig
 from manager.core.raft.log import RaftLog
-from manager.core.raft.members import Members
-from manager.core.raft.membership import Membership
+from manager.core.raft.members import Configuration
+from manager.core.raft.membership import ProgressTracker
 from manager.core.raft.messages import NONE, Entry, HardState, Message
 from manager.core.raft.read_queue import ReadQueue
 from manager.core.raft.ready import ReadState
-from manager.core.raft.status import Role, SoftState
+from manager.core.raft.status import RaftRole, SoftState
 
 
-class State:
+class RaftState:
     """One member's state, and the two ways to send its messages.
 
     term, vote and log.committed are hard state: they never fall, and are stored before any message
@@ -47,17 +47,17 @@ class State:
         "when_stored",
     )
 
-    def __init__(self, config: Config, log: RaftLog, hard_state: HardState) -> None:
+    def __init__(self, config: MemberConfig, log: RaftLog, hard_state: HardState) -> None:
         self.config = config
         self.id = config.id
         self.log = log
-        self.membership = Membership(
+        self.membership = ProgressTracker(
             max_inflight_messages=config.max_inflight_messages,
             max_inflight_bytes=config.max_inflight_bytes,
         )
         self.term = hard_state.term
         self.vote = hard_state.vote
-        self.role = Role.FOLLOWER
+        self.role = RaftRole.FOLLOWER
         self.leader = NONE
         self.transferee = NONE
         self.has_handed_over = False
@@ -123,7 +123,7 @@ class State:
         """Return whether an entry of this term is committed, and so all older ones as well."""
         return self.log.matches(self.term, self.log.committed)
 
-    def switch_members(self, members: Members) -> None:
+    def switch_members(self, members: Configuration) -> None:
         """Install a membership."""
         self.membership.switch(members, self.log.last_index())
 

@@ -9,7 +9,7 @@ import msgspec
 from manager.core.raft.messages import NONE, ConfState, HardState
 
 
-class Role(enum.Enum):
+class RaftRole(enum.Enum):
     """A member's role in its term."""
 
     FOLLOWER = "follower"
@@ -30,7 +30,7 @@ class SoftState(msgspec.Struct, frozen=True, gc=False):
     """The leader and this member's role; neither is stored."""
 
     leader: int = NONE
-    role: Role = Role.FOLLOWER
+    role: RaftRole = RaftRole.FOLLOWER
 
 
 class PeerStatus(msgspec.Struct, frozen=True):
@@ -51,7 +51,7 @@ class PeerStatus(msgspec.Struct, frozen=True):
     is_inflight_full: bool
 
 
-class Status(msgspec.Struct, frozen=True):
+class MemberStatus(msgspec.Struct, frozen=True):
     """A member's view. On the leader, `peers` has every member, itself included; elsewhere none."""
 
     id: int

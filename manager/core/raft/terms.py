@@ -6,12 +6,12 @@ from manager.core.raft import follower
 from manager.core.raft.candidate import TRANSFER
 from manager.core.raft.messages import NONE, EntryId, Message, MessageKind, Snapshot
 from manager.core.raft.proposing import applied_to
-from manager.core.raft.state import State
+from manager.core.raft.state import RaftState
 
 _FROM_LEADER = frozenset({MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT})
 
 
-def admit(state: State, message: Message) -> bool:
+def check_term(state: RaftState, message: Message) -> bool:
     """Adopt a newer term; return False if the message must not be processed further.
 
     Local and forwarded messages carry no term.
@@ -35,7 +35,7 @@ def admit(state: State, message: Message) -> bool:
             return True
 
 
-def _is_in_lease(state: State, message: Message) -> bool:
+def _is_in_lease(state: RaftState, message: Message) -> bool:
     """Return whether the leader was heard from recently enough to ignore other candidates."""
     return (
         message.context != TRANSFER
@@ -45,7 +45,7 @@ def _is_in_lease(state: State, message: Message) -> bool:
     )
 
 
-def _answer_stale(state: State, message: Message) -> None:
+def _answer_stale(state: RaftState, message: Message) -> None:
     match message.kind:
         case MessageKind.APPEND | MessageKind.HEARTBEAT:
             if state.config.has_check_quorum or state.config.has_pre_vote:
@@ -78,7 +78,7 @@ def _answer_stale(state: State, message: Message) -> None:
             return
 
 
-def on_stored(state: State, message: Message) -> None:
+def on_stored(state: RaftState, message: Message) -> None:
     """Process the end of a write; ignore it if the term has changed since."""
     if message.index:
         state.log.unstable.stable_to(EntryId(term=message.log_term, index=message.index))
@@ -86,6 +86,6 @@ def on_stored(state: State, message: Message) -> None:
         _on_snapshot_stored(state, message.snapshot)
 
 
-def _on_snapshot_stored(state: State, snapshot: Snapshot) -> None:
+def _on_snapshot_stored(state: RaftState, snapshot: Snapshot) -> None:
     state.log.unstable.snapshot_stable_to(snapshot.meta.index)
     applied_to(state, snapshot.meta.index, 0)

@@ -15,11 +15,11 @@ from manager.core.objects.rollout import Analysis, Rollout, RolloutState
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
 from manager.core.orchestrator.dirty import is_dirty, is_on_new_side
-from manager.core.revisions import keep_revision, revisions_of
+from manager.core.revisions import record_revision, revisions_of
 from manager.core.rollout.history import with_result
 from manager.core.rollout.machine import Verdict, judge
 from manager.core.rollout.nodes import is_minor_side, rollout_nodes
-from manager.core.rollout.policy import Policy, Strategy, policy_of
+from manager.core.rollout.policy import RolloutPolicy, Strategy, policy_of
 from manager.core.rollout.reasons import is_halted
 from manager.core.store.additions import KINDS
 from manager.core.store.errors import NeedsNewerManagers
@@ -84,18 +84,18 @@ def change_service(tx: Transaction, before: Service, after: Service, author: str
         raise NeedsNewerManagers(SERVICES.kind)
     rollout = active_rollout(tx, after.id)
     known = revisions_of(tx, after.id)
-    keep_revision(tx, before, after, author)
+    record_revision(tx, before, after, author)
     now = revisions_of(tx, after.id)
     if not now or (known and now[-1].number == known[-1].number):
         if rollout is not None:  # the same tasks: the rollout continues
             _tell(tx, after, _correct_analysis(tx, rollout, policy))
         return
-    stable = now[-2].number if rollout is None else give_way(tx, after, rollout)
+    stable = now[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
     if policy.strategy is not Strategy.ROLLING and stable:
         _begin(tx, after, stable, now[-1].number)
 
 
-def _correct_analysis(tx: Transaction, rollout: Rollout, policy: Policy) -> Rollout:
+def _correct_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -> Rollout:
     """Give a rollout the checks of its service's present labels.
 
     The smoke test stays, because the steps depend on it.
@@ -117,7 +117,7 @@ def _correct_analysis(tx: Transaction, rollout: Rollout, policy: Policy) -> Roll
     return tx.rollouts.update(replace(rollout, analysis=after, failed_checks=failed_checks))
 
 
-def give_way(tx: Transaction, after: Service, rollout: Rollout) -> int:
+def supersede_rollout(tx: Transaction, after: Service, rollout: Rollout) -> int:
     """End a rollout because its service was changed.
 
     Returns the revision that has the traffic: the new one if it already had all of it. Returns 0 if
@@ -168,7 +168,7 @@ def _store(tx: Transaction, service: Service, rollout: Rollout) -> Rollout:
     return tx.rollouts.update(rollout) if rollout.id in tx.rollouts else tx.rollouts.create(rollout)
 
 
-def write(tx: Transaction, rollout: Rollout) -> None:
+def store_rollout(tx: Transaction, rollout: Rollout) -> None:
     """Store a rollout; at its end, stop the tasks of exactly one side."""
     service = tx.services.get(rollout.id)
     before = tx.rollouts.get(rollout.id)
@@ -186,7 +186,7 @@ def apply_verdict(tx: Transaction, rollout: Rollout, verdict: Verdict) -> None:
     if present and (present.since_ns, present.analysis) == (rollout.since_ns, rollout.analysis):
         after = judge(present, verdict, tx.now_ns)
         if after is not present:
-            write(tx, after)
+            store_rollout(tx, after)
 
 
 def abort(tx: Transaction, service: Service, rollout: Rollout, reason: str) -> None:
@@ -210,7 +210,7 @@ def _end(
     _stop_side(tx, service, rollout, state)
     if state is S.ABORTED:
         back = replace(stable_service(tx, service, rollout), previous_spec=None)
-        keep_revision(tx, service, back, "aborted rollout")
+        record_revision(tx, service, back, "aborted rollout")
         service = back
         reason = "; ".join([reason, *describe_older_versions(tx, back.spec.TaskTemplate)])
     _tell(tx, service, _store(tx, service, _ended(tx, rollout, state, reason)))
@@ -224,7 +224,7 @@ def _ended(tx: Transaction, rollout: Rollout, state: RolloutState, reason: str) 
 def _stop_side(tx: Transaction, service: Service, rollout: Rollout, state: RolloutState) -> None:
     """Stop the tasks that remain from a rollout, whatever the service's spec is by then."""
     canary = as_revision(service, _revision(tx, service, rollout.canary))
-    new, old = sides(tx, canary)
+    new, old = split_sides(tx, canary)
     tasks = old if state is S.COMPLETED else new
     if rollout.is_global:
         # The orchestrator replaces the other tasks in turn, so that no node is left without one.
@@ -243,7 +243,7 @@ def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
     return not is_paused and is_dirty(stable, task, node)
 
 
-def sides(view: View | Transaction, service: Service) -> tuple[list[Task], list[Task]]:
+def split_sides(view: View | Transaction, service: Service) -> tuple[list[Task], list[Task]]:
     """Return the service's tasks with its present spec, and the others."""
     new: list[Task] = []
     old: list[Task] = []

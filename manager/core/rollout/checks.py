@@ -161,6 +161,6 @@ def _name_pattern(tasks: Collection[Task]) -> str:
     return f"{task.service_name}[.]{slot}[.](?:{ids})[0-9a-z]*"
 
 
-def holds(check: Check, left: float, right: float) -> bool:
+def evaluate_check(check: Check, left: float, right: float) -> bool:
     """Tell whether a comparison is true."""
     return _HOLDS[check.comparison](left, right)

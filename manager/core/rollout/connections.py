@@ -38,7 +38,7 @@ class ConnectionReports:
         self.verdicts: dict[str, Verdict] = {}
         self.tallies: dict[tuple[str, int], ConnectionTally] = {}
 
-    def take(self, node_id: str, counts: ConnectionCounts | None) -> None:
+    def record(self, node_id: str, counts: ConnectionCounts | None) -> None:
         """Replace a node's counts, by task and port.
 
         None comes from a node that cannot count, such as one with an older release.
@@ -50,7 +50,7 @@ class ConnectionReports:
             self.silent.discard(node_id)
             self.nodes[node_id] = counts
 
-    def of(self, tasks: Collection[str]) -> dict[Key, ConnectionCount]:
+    def counts_for(self, tasks: Collection[str]) -> dict[Key, ConnectionCount]:
         """Return the counts for these tasks."""
         return {
             (node_id, task_id, port): count
@@ -60,7 +60,7 @@ class ConnectionReports:
         }
 
 
-class Sides(Struct, frozen=True, kw_only=True):
+class TaskSides(Struct, frozen=True, kw_only=True):
     """The tasks of a service in a rollout, by id.
 
     Young ones may not have opened their ports yet.
@@ -81,12 +81,12 @@ class ConnectionTally:
         self._share_ns = 0
         self._seen: dict[Key, ConnectionCount] = {}
 
-    def add(self, reports: ConnectionReports, sides: Sides, share: int, now_ns: int) -> None:
+    def add(self, reports: ConnectionReports, sides: TaskSides, share: int, now_ns: int) -> None:
         """Add the connections that nodes have reported since the last call."""
         if share != self.share:
             self.share, self._share_ns = share, now_ns
             self.step_new = self.step_old = 0
-        counts = reports.of(sides.new | sides.young | sides.old)
+        counts = reports.counts_for(sides.new | sides.young | sides.old)
         fresh = _fresh(counts, self._seen)
         self._seen |= counts
         new = _sum(count for key, count in fresh.items() if key[1] not in sides.old)
@@ -98,7 +98,7 @@ class ConnectionTally:
             self.step_old += old.begun
 
 
-class Trial:
+class ConnectionStats:
     """Connections to the new tasks during one state of a rollout.
 
     A turn lasts for the analysis' interval, and until there are enough connections. Only
@@ -115,7 +115,7 @@ class Trial:
         self._recent = ConnectionCount()
 
     def judge(
-        self, analysis: Analysis, reports: ConnectionReports, sides: Sides, now_ns: int
+        self, analysis: Analysis, reports: ConnectionReports, sides: TaskSides, now_ns: int
     ) -> Verdict:
         """Return the verdict on connections to the new tasks.
 
@@ -124,7 +124,7 @@ class Trial:
         """
         limit = analysis.connections
         assert limit is not None
-        now = reports.of(sides.new | sides.young)
+        now = reports.counts_for(sides.new | sides.young)
         unjudged = {
             key: count
             for key, count in now.items()
@@ -133,7 +133,7 @@ class Trial:
         self._nodes = {*reports.nodes}
         self._before |= unjudged
         self._base |= unjudged
-        closed = _closed_ports(reports.of(sides.old))
+        closed = _closed_ports(reports.counts_for(sides.old))
         counted = {key: count for key, count in now.items() if key[2] not in closed}
         recent = _fresh(counted, self._before)
         self._recent = total = _sum(recent.values())
@@ -197,4 +197,4 @@ def _words(limit: ConnectionLimit, total: ConnectionCount, counts: _Counts) -> s
 def _lack(limit: ConnectionLimit, count: ConnectionCount, silent: int) -> Verdict:
     words = f"only {count.begun} connections to the new tasks were counted, not {limit.least}"
     nodes = f" (nodes that count none: {silent})" if silent else ""
-    return Verdict(lack=f"max-failed-connections: {words}{nodes}")
+    return Verdict(inconclusive=f"max-failed-connections: {words}{nodes}")

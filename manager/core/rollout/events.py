@@ -5,18 +5,18 @@ from __future__ import annotations
 from manager.core.object_events import ObjectEvent
 from manager.core.objects.rollout import Rollout, RolloutState
 from manager.core.rollout.reasons import is_halted
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 
 
-def to_rollout_event(view: View, event: Event) -> ObjectEvent | None:
+def to_rollout_event(view: View, event: StoreEvent) -> ObjectEvent | None:
     """Return the event for a change of a rollout; None if its state and step are unchanged.
 
     Its type is that of services, so that their listeners receive it.
     """
     rollout, old = event.object, event.old
     service = view.services.get(rollout.id)
-    if service is None or (old is not None and not has_moved(old, rollout)):
+    if service is None or (old is not None and not has_progressed(old, rollout)):
         return None
     attributes = {
         "name": service.spec.Name,
@@ -29,7 +29,7 @@ def to_rollout_event(view: View, event: Event) -> ObjectEvent | None:
     return ObjectEvent("service", f"rollout_{rollout.state}", rollout.id, told)
 
 
-def has_moved(before: Rollout, after: Rollout) -> bool:
+def has_progressed(before: Rollout, after: Rollout) -> bool:
     """Return whether a change of a rollout is worth an event and a notification."""
     return _place(before) != _place(after)
 

@@ -39,7 +39,7 @@ def with_result(tx: Transaction, ended: Rollout) -> Rollout:
     return replace(ended, history=[*ended.history, result][-MAX_RESULTS:])
 
 
-def store_numbers(
+def store_metrics(
     tx: Transaction, ended: Rollout, sides: list[RolloutSide], checks: list[RolloutCheck]
 ) -> None:
     """Add the final numbers to the result of a rollout, which another one may have followed."""

@@ -36,13 +36,13 @@ class Verdict(Struct, frozen=True, kw_only=True):
     """
 
     failure: str = ""
-    lack: str = ""
+    inconclusive: str = ""
     is_early: bool = False
     is_untested: bool = False
     tolerated: tuple[str, ...] = ()
 
 
-class Facts(Struct, frozen=True, kw_only=True):
+class TaskCounts(Struct, frozen=True, kw_only=True):
     """The state of a service's tasks: the wanted number, and how many new ones can take traffic.
 
     For a global service, both numbers count nodes.
@@ -56,7 +56,7 @@ class Facts(Struct, frozen=True, kw_only=True):
     requests: Verdict = Verdict()
 
 
-class Verb(StrEnum):
+class RolloutCommand(StrEnum):
     """A user's command to a rollout."""
 
     PROMOTE = "promote"
@@ -70,14 +70,14 @@ class Verb(StrEnum):
     ABORT = "abort"
 
 
-class NoSuchMove(Conflict):
+class InvalidTransition(Conflict):
     """The command does not fit the rollout's state."""
 
-    def __init__(self, verb: Verb, state: RolloutState) -> None:
+    def __init__(self, verb: RolloutCommand, state: RolloutState) -> None:
         super().__init__(f"cannot {verb} a rollout that is {state}")
 
 
-def needed(rollout: Rollout, replicas: int) -> int:
+def desired_canaries(rollout: Rollout, replicas: int) -> int:
     """Return how many new tasks the rollout needs in its state."""
     share = _WHOLE if rollout.state is S.BAKING else rollout.steps[rollout.step].share
     if share >= _WHOLE or rollout.canaries == FULL:
@@ -90,7 +90,7 @@ def needed(rollout: Rollout, replicas: int) -> int:
     return min(count, replicas - 1 if keeps_old else replicas)
 
 
-def advance(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
+def advance(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Return the rollout's next state, and when to check again; 0 to wait for a change."""
     if not is_watched(rollout) and rollout.state is not S.STARTING:
         return rollout, 0
@@ -100,7 +100,7 @@ def advance(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
         return _resume_for_requests(rollout, facts.requests, now_ns)
     if rollout.state is S.BAKING:
         return _bake(rollout, facts, now_ns)
-    if not needed(rollout, facts.replicas) or reasons.has_no_place(rollout):
+    if not desired_canaries(rollout, facts.replicas) or reasons.awaits_capacity(rollout):
         return _await_replicas(rollout, facts, now_ns)
     return (_start if rollout.state is S.STARTING else _hold)(rollout, facts, now_ns)
 
@@ -109,7 +109,7 @@ def _resume_for_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tup
     """End a pause for too few requests once they have arrived, if the rollout resumes itself."""
     if not reasons.lacks_requests(rollout) or not _resumes(rollout):
         return rollout, 0
-    if verdict.lack or verdict.is_early:
+    if verdict.inconclusive or verdict.is_early:
         return rollout, now_ns + _REQUESTS_POLL_NS
     return _enter(rollout, S.STARTING, now_ns), now_ns
 
@@ -118,11 +118,11 @@ def _resumes(rollout: Rollout) -> bool:
     return rollout.analysis is not None and rollout.analysis.resumes
 
 
-def _await_replicas(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
+def _await_replicas(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Wait while there are no tasks: steps without them would pass a version that never ran."""
-    if needed(rollout, facts.replicas):
+    if desired_canaries(rollout, facts.replicas):
         return _enter(rollout, S.STARTING, now_ns), now_ns  # the deadline counts from now
-    if reasons.has_no_place(rollout):
+    if reasons.awaits_capacity(rollout):
         return rollout, 0
     reason = reasons.NO_NODES if rollout.is_global else reasons.NO_REPLICAS
     return _enter(rollout, S.STARTING, now_ns, reason=reason), 0
@@ -152,8 +152,8 @@ def needs_smoke_test(rollout: Rollout) -> bool:
     return has_test and rollout.step == 0 and not is_passed
 
 
-def _start(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
-    if facts.ready >= needed(rollout, facts.replicas):
+def _start(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+    if facts.ready >= desired_canaries(rollout, facts.replicas):
         step = rollout.steps[rollout.step]
         reason = reasons.SMOKE_TEST if needs_smoke_test(rollout) and not step.hold_ns else ""
         holding = _enter(rollout, S.HOLDING, now_ns, share=step.share, reason=reason)
@@ -161,13 +161,12 @@ def _start(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
     due_ns = rollout.since_ns + rollout.deadline_ns
     if now_ns < due_ns:
         return _follow_nodes(rollout, facts), due_ns
-    reason = (
-        f"only {facts.ready} of {needed(rollout, facts.replicas)} new tasks became ready in time"
-    )
+    desired = desired_canaries(rollout, facts.replicas)
+    reason = f"only {facts.ready} of {desired} new tasks became ready in time"
     return _fail(rollout, reason, now_ns), 0
 
 
-def _follow_nodes(rollout: Rollout, facts: Facts) -> Rollout:
+def _follow_nodes(rollout: Rollout, facts: TaskCounts) -> Rollout:
     """Raise a global service's share with its new nodes, or the last old one would get it all."""
     share = min(_WHOLE * facts.ready // facts.replicas, rollout.steps[rollout.step].share)
     return replace(rollout, share=share) if rollout.is_global and share > rollout.share else rollout
@@ -190,14 +189,14 @@ def judge(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
         return _judge_paused(rollout, verdict, now_ns)
     if now_ns < _end_ns(rollout) or verdict.is_early:
         return rollout
-    if verdict.lack and (verdict.is_untested or not _is_at_gate(rollout)):
-        return _enter(rollout, S.PAUSED, now_ns, reason=verdict.lack)
+    if verdict.inconclusive and (verdict.is_untested or not _is_at_gate(rollout)):
+        return _enter(rollout, S.PAUSED, now_ns, reason=verdict.inconclusive)
     return replace(rollout, checked_ns=now_ns)
 
 
 def _judge_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     if reasons.is_planned_pause(rollout):
-        reason = reasons.with_note(rollout, verdict.lack)
+        reason = reasons.with_note(rollout, verdict.inconclusive)
         return rollout if reason == rollout.reason else replace(rollout, reason=reason)
     resumes = _resumes(rollout) and not reasons.lacks_requests(rollout)
     # The step is held again, as after `resume`: nothing is known about the time without data.
@@ -222,7 +221,7 @@ def _lacks_check(rollout: Rollout) -> bool:
     return is_required and rollout.checked_ns < _end_ns(rollout)
 
 
-def _bake(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
+def _bake(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     due_ns = _end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
@@ -233,8 +232,8 @@ def _bake(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
     return _enter(rollout, S.COMPLETED, now_ns), 0
 
 
-def _hold(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
-    if facts.ready == 0 < needed(rollout, facts.replicas):
+def _hold(rollout: Rollout, facts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
+    if facts.ready == 0 < desired_canaries(rollout, facts.replicas):
         return _enter(rollout, S.STARTING, now_ns), now_ns  # the step starts again
     step = rollout.steps[rollout.step]
     if step.share >= _WHOLE:
@@ -250,7 +249,7 @@ def _hold(rollout: Rollout, facts: Facts, now_ns: int) -> tuple[Rollout, int]:
     return _await_requests(rollout, facts.requests, now_ns) or (after, 0)
 
 
-def is_time_over(rollout: Rollout, now_ns: int) -> bool:
+def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
     """Return whether a timed step, or the time for which old tasks are kept, is over."""
     if reasons.lacks_requests(rollout):
         return True
@@ -265,11 +264,11 @@ def _await_requests(rollout: Rollout, verdict: Verdict, now_ns: int) -> tuple[Ro
         return _fail(rollout, verdict.failure, now_ns), 0
     if verdict.is_early:
         return rollout, now_ns + _REQUESTS_POLL_NS
-    if verdict.lack and now_ns >= _end_ns(rollout) + rollout.deadline_ns:
-        reason = f"{reasons.TOO_FEW_REQUESTS} {verdict.lack}"
+    if verdict.inconclusive and now_ns >= _end_ns(rollout) + rollout.deadline_ns:
+        reason = f"{reasons.TOO_FEW_REQUESTS} {verdict.inconclusive}"
         return _enter(rollout, S.PAUSED, now_ns, reason=reason), 0
-    if verdict.lack:
-        reason = f"{reasons.REQUESTS} {verdict.lack}"
+    if verdict.inconclusive:
+        reason = f"{reasons.REQUESTS} {verdict.inconclusive}"
         waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
         return waiting, now_ns + _REQUESTS_POLL_NS
     if rollout.reason.startswith(reasons.REQUESTS) and _lacks_check(rollout):
@@ -290,25 +289,27 @@ def _gate_reason(rollout: Rollout) -> str:
     return f"{reasons.GATE}; its checks have no result yet" if has_checks else reasons.GATE
 
 
-def say(rollout: Rollout, verb: Verb, now_ns: int) -> Rollout:
-    """Return the rollout after a user's command. Errors: NoSuchMove."""
+def apply_command(rollout: Rollout, verb: RolloutCommand, now_ns: int) -> Rollout:
+    """Return the rollout after a user's command. Errors: InvalidTransition."""
     state, last = rollout.state, len(rollout.steps) - 1
     match verb:
-        case Verb.ABORT if not rollout.is_over:
+        case RolloutCommand.ABORT if not rollout.is_over:
             return _enter(rollout, S.ABORTED, now_ns, share=0, reason="aborted by hand")
-        case Verb.PAUSE if state in (S.STARTING, S.HOLDING):
-            return _enter(rollout, S.PAUSED, now_ns, reason=reasons.BY_HAND)
-        case Verb.RESUME if state is S.PAUSED:
+        case RolloutCommand.PAUSE if state in (S.STARTING, S.HOLDING):
+            return _enter(rollout, S.PAUSED, now_ns, reason=reasons.MANUAL_PAUSE)
+        case RolloutCommand.RESUME if state is S.PAUSED:
             return replace(_enter(rollout, S.STARTING, now_ns), watched_ns=now_ns, failed_checks={})
-        case Verb.PROMOTE | Verb.PROMOTE_FULL if state in (S.HOLDING, S.PAUSED):
-            step = last if verb is Verb.PROMOTE_FULL else min(rollout.step + 1, last)
+        case RolloutCommand.PROMOTE | RolloutCommand.PROMOTE_FULL if state in (S.HOLDING, S.PAUSED):
+            step = last if verb is RolloutCommand.PROMOTE_FULL else min(rollout.step + 1, last)
             return replace(_next(rollout, step, now_ns), watched_ns=now_ns)
-        case Verb.COMPLETE if state is S.BAKING or (state is S.PAUSED and rollout.share == _WHOLE):
+        case RolloutCommand.COMPLETE if state is S.BAKING or (
+            state is S.PAUSED and rollout.share == _WHOLE
+        ):
             return _enter(rollout, S.COMPLETED, now_ns)
-        case Verb.COMPLETE if reasons.has_no_place(rollout):
+        case RolloutCommand.COMPLETE if reasons.awaits_capacity(rollout):
             return _enter(rollout, S.COMPLETED, now_ns)
         case _:
-            raise NoSuchMove(verb, state)
+            raise InvalidTransition(verb, state)
 
 
 def _next(rollout: Rollout, step: int, now_ns: int) -> Rollout:

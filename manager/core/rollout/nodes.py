@@ -14,7 +14,7 @@ from manager.core.objects.task import Task
 from manager.core.orchestrator.new_task import new_task
 from manager.core.orchestrator.view import ServiceView, is_up
 from manager.core.scheduler.node_info import NodeInfo
-from manager.core.scheduler.pipeline import Pipeline
+from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import requirements_of
 
 
@@ -23,7 +23,7 @@ def rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:
 
     A node counts until it is down, so that reconnecting to a new leader changes no step's size.
     """
-    pipeline = Pipeline(requirements_of(sample_task(service)))
+    pipeline = FilterPipeline(requirements_of(sample_task(service)))
     suitable = [
         node
         for node in nodes

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.core.objects.rollout import Check, Rollout
-from manager.core.rollout.checks import holds
+from manager.core.rollout.checks import evaluate_check
 from manager.core.rollout.machine import Verdict
 from manager.core.rollout.results import CheckResult, CheckState
 
@@ -18,7 +18,7 @@ _SMOKE: Final = "smoke"
 _GOOD: Final = Verdict()
 
 
-class Outcome(Struct, frozen=True):
+class CheckOutcome(Struct, frozen=True):
     """One run of a Prometheus check or of the webhook."""
 
     verdict: Verdict
@@ -38,9 +38,9 @@ def result_names(rollout: Rollout) -> set[str]:
     return {*map(result_name, analysis.checks), *([WEBHOOK] if analysis.webhook else [])}
 
 
-def compared(check: Check, left: float, right: float) -> Outcome:
+def comparison_outcome(check: Check, left: float, right: float) -> CheckOutcome:
     """Return the outcome of a check whose two queries have values."""
-    is_true = holds(check, left, right)
+    is_true = evaluate_check(check, left, right)
     message = f"{left:g} {'' if is_true else 'is not '}{check.comparison} {right:g}"
     result = CheckResult(
         name=result_name(check),
@@ -49,29 +49,30 @@ def compared(check: Check, left: float, right: float) -> Outcome:
         values={"left": left, "right": right},
     )
     failure = "" if is_true else f"check {check.name} failed: {message}"
-    return Outcome(Verdict(failure=failure), result)
+    return CheckOutcome(Verdict(failure=failure), result)
 
 
-def answered(refusal: str) -> Outcome:
+def webhook_outcome(refusal: str) -> CheckOutcome:
     """Return the outcome of a webhook's answer; `refusal` is "" if it approves."""
     if not refusal:
-        return Outcome(
+        return CheckOutcome(
             _GOOD, CheckResult(name=WEBHOOK, state=CheckState.PASSING, message="approved")
         )
     result = CheckResult(name=WEBHOOK, state=CheckState.FAILING, message=refusal)
-    return Outcome(Verdict(failure=f"the webhook refused: {refusal}"), result)
+    return CheckOutcome(Verdict(failure=f"the webhook refused: {refusal}"), result)
 
 
-def unknown(name: str, reason: str) -> Outcome:
+def inconclusive_outcome(name: str, reason: str) -> CheckOutcome:
     """Return the outcome of a check that got no data."""
-    return Outcome(
-        Verdict(lack=reason), CheckResult(name=name, state=CheckState.PENDING, message=reason)
+    return CheckOutcome(
+        Verdict(inconclusive=reason),
+        CheckResult(name=name, state=CheckState.PENDING, message=reason),
     )
 
 
-def skipped(name: str, reason: str) -> Outcome:
+def skipped_outcome(name: str, reason: str) -> CheckOutcome:
     """Return the outcome of a check that cannot have data at this share."""
-    return Outcome(
+    return CheckOutcome(
         _GOOD, CheckResult(name=name, state=CheckState.PENDING, message=f"skipped: {reason}")
     )
 
@@ -83,10 +84,10 @@ def smoke_result(job: str, verdict: Verdict | None) -> CheckResult:
     if verdict == _GOOD:
         return CheckResult(name=_SMOKE, state=CheckState.PASSING, message=f"{job} completed")
     state = CheckState.FAILING if verdict.failure else CheckState.PENDING
-    return CheckResult(name=_SMOKE, state=state, message=verdict.failure or verdict.lack)
+    return CheckResult(name=_SMOKE, state=state, message=verdict.failure or verdict.inconclusive)
 
 
-def tolerate(outcome: Outcome, rollout: Rollout) -> Outcome:
+def tolerate(outcome: CheckOutcome, rollout: Rollout) -> CheckOutcome:
     """Apply `max-failed-checks`: after a tolerated failure, the step lasts until the next check."""
     limit = 0 if rollout.analysis is None else rollout.analysis.max_failed_checks
     verdict, result = outcome.verdict, outcome.result
@@ -99,8 +100,10 @@ def tolerate(outcome: Outcome, rollout: Rollout) -> Outcome:
     if verdict.failure and failures > limit:
         verdict = Verdict(failure=verdict.failure + note)
     elif verdict.failure:
-        verdict = Verdict(lack=verdict.failure + note, is_early=True, tolerated=(result.name,))
-    return Outcome(verdict, result)
+        verdict = Verdict(
+            inconclusive=verdict.failure + note, is_early=True, tolerated=(result.name,)
+        )
+    return CheckOutcome(verdict, result)
 
 
 def combine(verdicts: Sequence[Verdict]) -> Verdict:

@@ -56,7 +56,7 @@ class Strategy(StrEnum):
     BLUE_GREEN = "blue-green"
 
 
-class Policy(Struct, frozen=True, kw_only=True):
+class RolloutPolicy(Struct, frozen=True, kw_only=True):
     """The settings from the labels; fields as in `Rollout`."""
 
     strategy: Strategy = Strategy.ROLLING
@@ -122,7 +122,7 @@ def is_staged_global(spec: ServiceSpec) -> bool:
     return spec.Mode.Global is not None and strategy.lower() != Strategy.ROLLING
 
 
-def policy_of(spec: ServiceSpec) -> Policy:
+def policy_of(spec: ServiceSpec) -> RolloutPolicy:
     """Return a service's rollout policy.
 
     Errors:  InvalidSpec, with the name of an invalid label.
@@ -142,7 +142,7 @@ def policy_of(spec: ServiceSpec) -> Policy:
             raise _refused(
                 next(iter([*read, *checks])), "it needs skep.rollout.strategy, canary or blue-green"
             )
-        return Policy()
+        return RolloutPolicy()
     mode = spec.Mode
     if mode.ReplicatedJob or mode.GlobalJob:
         raise _refused("strategy", f"{strategy} needs a replicated or global service, not a job")
@@ -155,7 +155,9 @@ def policy_of(spec: ServiceSpec) -> Policy:
         read[_CONNECTIONS] = replace(read[_CONNECTIONS], is_required=False)
     analysis = _analysis(read, checks)
     changes: dict[str, Any] = {names.get(key, key): value for key, value in read.items()}
-    found = Policy(**{**_DEFAULTS[strategy], **changes, "strategy": strategy}, analysis=analysis)
+    found = RolloutPolicy(
+        **{**_DEFAULTS[strategy], **changes, "strategy": strategy}, analysis=analysis
+    )
     if analysis is not None and analysis.smoke and found.steps[0].share:
         return replace(found, steps=(_UNSEEN, *found.steps))
     return found

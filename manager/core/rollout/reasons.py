@@ -7,7 +7,7 @@ from typing import Final
 from manager.core.objects.rollout import Rollout, RolloutState
 
 GATE: Final = "waits to be promoted"
-BY_HAND: Final = "paused by hand"
+MANUAL_PAUSE: Final = "paused by hand"
 NO_REPLICAS: Final = "the service has no replicas"
 REQUESTS: Final = "waits until this step has had"
 TOO_FEW_REQUESTS: Final = "the deadline passed before this step had"
@@ -19,15 +19,15 @@ _MAX_LENGTH: Final = 500
 
 def is_planned_pause(rollout: Rollout) -> bool:
     """Return whether a rollout is paused at a gate or by a user."""
-    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith((GATE, BY_HAND))
+    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith((GATE, MANUAL_PAUSE))
 
 
-def is_paused_by_hand(rollout: Rollout) -> bool:
+def is_paused_manually(rollout: Rollout) -> bool:
     """Return whether a user has paused a rollout."""
-    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(BY_HAND)
+    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(MANUAL_PAUSE)
 
 
-def has_no_place(rollout: Rollout) -> bool:
+def awaits_capacity(rollout: Rollout) -> bool:
     """Return whether a rollout waits for replicas, or for nodes, on which to try its step."""
     return rollout.reason in (NO_REPLICAS, NO_NODES)
 
@@ -44,7 +44,7 @@ def lacks_requests(rollout: Rollout) -> bool:
 
 def with_note(rollout: Rollout, note: str) -> str:
     """Return the reason of a planned pause, followed by a note about its checks."""
-    reason = GATE if rollout.reason.startswith(GATE) else BY_HAND
+    reason = GATE if rollout.reason.startswith(GATE) else MANUAL_PAUSE
     return to_line(f"{reason}; {note}") if note else reason
 
 

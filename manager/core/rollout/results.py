@@ -33,7 +33,7 @@ class CheckResult(Struct, frozen=True, kw_only=True):
     values: dict[str, float] = field(default_factory=dict)
 
 
-class CheckBoard:
+class CheckResultCache:
     """The results of each service's latest rollout, for one term of leadership."""
 
     def __init__(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.errors import Conflict
-from manager.core.dependencies import Condition, find_named, is_met
+from manager.core.dependencies import Condition, find_service, is_met
 from manager.core.objects.rollout import Rollout, RolloutState, SmokeTest
 from manager.core.objects.service import JobRun, Service
 from manager.core.rollout.failures import died_with_node, failed_tasks
@@ -27,13 +27,13 @@ def check_passed(tx: Transaction, rollout: Rollout) -> None:
     if rollout.analysis is None or not needs_smoke_test(rollout):
         return
     name = rollout.analysis.smoke
-    verdict = outcome(tx, rollout, name)
+    verdict = judge_smoke_test(tx, rollout, name)
     if verdict != Verdict():
-        is_started = is_begun(rollout) or rollout.state is RolloutState.HOLDING
+        is_started = has_started(rollout) or rollout.state is RolloutState.HOLDING
         raise SmokeTestIncomplete(name, is_running=verdict is None and is_started)
 
 
-def begin(tx: Transaction, rollout: Rollout, name: str) -> None:
+def start_smoke_test(tx: Transaction, rollout: Rollout, name: str) -> None:
     """Start the job for this attempt of the rollout."""
     present, job = tx.rollouts.get(rollout.id), _job(tx, rollout, name)
     if present is None or present.meta != rollout.meta or job is None or job.job is None:
@@ -43,17 +43,17 @@ def begin(tx: Transaction, rollout: Rollout, name: str) -> None:
     tx.rollouts.update(replace(rollout, smoke=SmokeTest(iteration, rollout.watched_ns)))
 
 
-def is_begun(rollout: Rollout) -> bool:
+def has_started(rollout: Rollout) -> bool:
     """Tell whether the job was started for this attempt: each user command starts a new one."""
     return rollout.smoke is not None and rollout.smoke.watched_ns == rollout.watched_ns
 
 
-def outcome(view: View | Transaction, rollout: Rollout, name: str) -> Verdict | None:
+def judge_smoke_test(view: View | Transaction, rollout: Rollout, name: str) -> Verdict | None:
     """Return the verdict of the job; None while it runs."""
     job = _job(view, rollout, name)
     if job is None or job.job is None:
         return _untested(f"there is no job {name}")
-    if not is_begun(rollout):
+    if not has_started(rollout):
         return None
     assert rollout.smoke is not None
     if job.job.iteration != rollout.smoke.iteration:
@@ -75,8 +75,8 @@ def _judge_run(view: View | Transaction, job: Service, iteration: int) -> Verdic
 
 
 def _untested(reason: str) -> Verdict:
-    return Verdict(lack=f"smoke test: {reason}", is_untested=True)
+    return Verdict(inconclusive=f"smoke test: {reason}", is_untested=True)
 
 
 def _job(view: View | Transaction, rollout: Rollout, name: str) -> Service | None:
-    return find_named(view, view.services.need(rollout.id).spec, name)
+    return find_service(view, view.services.need(rollout.id).spec, name)

@@ -8,7 +8,7 @@ from typing import Final
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.rollout.changes import active_rollout, sides
+from manager.core.rollout.changes import active_rollout, split_sides
 from manager.core.rollout.shares import side_weights
 from manager.core.store.query import View
 
@@ -22,7 +22,7 @@ def weights_of(view: View, service: Service, targets: Collection[Task]) -> Mappi
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return {task.id: 1 for task in targets}
-    new = {task.id for task in sides(view, service)[0]}
+    new = {task.id for task in split_sides(view, service)[0]}
     canaries = sum(task.id in new for task in targets)
     stables = len(targets) - canaries
     new_weight, old_weight = side_weights(share_in_effect(rollout, stables), canaries, stables)
@@ -50,7 +50,7 @@ def side_of(view: View, service: Service, side: str) -> tuple[str, list[Task]]:
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return "", []
-    new, old = sides(view, service)
+    new, old = split_sides(view, service)
     return f"{service.spec.Name}-{_word(rollout, side)}", new if side == _NEW else old
 
 

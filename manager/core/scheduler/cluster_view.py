@@ -8,9 +8,9 @@ from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.layout import Layout
 from manager.core.scheduler.node_info import NodeInfo
-from manager.core.scheduler.pipeline import Pipeline
+from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements, ServiceVersion
-from manager.core.scheduler.spread import Known
+from manager.core.scheduler.spread import ServiceNode
 
 _LAYOUT_LIMIT = 64
 """The number of layouts kept; each refers to all its nodes."""
@@ -99,7 +99,7 @@ class ClusterView:
             info.note_failure(version, now_ns)
             self._by_failure.setdefault(version, {})[info.order] = info
 
-    def known(self, needs: Requirements, now_ns: int) -> list[Known]:
+    def known(self, needs: Requirements, now_ns: int) -> list[ServiceNode]:
         """Return the nodes that have tasks of the service, or that failed it recently."""
         version = (needs.service_id, needs.spec_version)
         nodes = self._by_service.get(needs.service_id, {}) | self._by_failure.get(version, {})
@@ -108,7 +108,7 @@ class ClusterView:
             tasks = info.by_service.get(needs.service_id, 0)
             failures = info.recent_failures(version, now_ns)
             if self._infos.get(info.node.id) is info and (tasks or failures):
-                found.append(Known(info, tasks, failures))
+                found.append(ServiceNode(info, tasks, failures))
             else:
                 self._by_service.get(needs.service_id, {}).pop(order, None)
         self._drop_old_failures(version)
@@ -121,7 +121,7 @@ class ClusterView:
         if layout is None:
             if len(self._layouts) >= _LAYOUT_LIMIT:
                 self._layouts.clear()
-            candidates = Pipeline(needs).lasting(self._infos.values())
+            candidates = FilterPipeline(needs).lasting(self._infos.values())
             layout = self._layouts[key] = Layout(candidates, needs.preferences)
         elif key in self._stale:
             layout.refresh()

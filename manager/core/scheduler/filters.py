@@ -14,7 +14,7 @@ from api.wire_version import version_read
 from manager.core.scheduler.constraint import is_met
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.requirements import Requirements
-from manager.core.scheduler.resources import NOTHING
+from manager.core.scheduler.resources import NO_RESERVATION
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm"}
 
@@ -38,7 +38,7 @@ class Filter:
         return self.reason.format(nodes=f"{nodes} node{'' if nodes == 1 else 's'}")
 
 
-class Ready(Filter):
+class ReadyFilter(Filter):
     """The node is up and accepts new tasks."""
 
     is_lasting = True
@@ -48,7 +48,7 @@ class Ready(Filter):
         super().__init__(_is_ready, is_asked=True)
 
 
-class ReadsTask(Filter):
+class VersionFilter(Filter):
     """The node's release can read everything in the task."""
 
     is_lasting = True
@@ -61,7 +61,7 @@ class ReadsTask(Filter):
         )
 
 
-class Resources(Filter):
+class ResourceFilter(Filter):
     """The node has enough free CPUs, memory and generic resources."""
 
     is_lasting = False
@@ -69,10 +69,10 @@ class Resources(Filter):
 
     def __init__(self, needs: Requirements) -> None:
         demand = needs.demand
-        super().__init__(lambda info: info.free.has(demand), is_asked=demand != NOTHING)
+        super().__init__(lambda info: info.free.has(demand), is_asked=demand != NO_RESERVATION)
 
 
-class Plugins(Filter):
+class PluginFilter(Filter):
     """The node has the volume and log drivers. A node that reports no log driver has them all."""
 
     is_lasting = True
@@ -86,7 +86,7 @@ class Plugins(Filter):
         )
 
 
-class Constraints(Filter):
+class ConstraintFilter(Filter):
     """The node meets the placement constraints."""
 
     is_lasting = True
@@ -97,7 +97,7 @@ class Constraints(Filter):
         super().__init__(lambda info: is_met(constraints, info.node), is_asked=bool(constraints))
 
 
-class Platforms(Filter):
+class PlatformFilter(Filter):
     """The image supports the node's platform; an empty part of a platform matches any."""
 
     is_lasting = True
@@ -111,7 +111,7 @@ class Platforms(Filter):
         )
 
 
-class HostPorts(Filter):
+class HostPortFilter(Filter):
     """No other task uses the host's ports."""
 
     is_lasting = False
@@ -122,7 +122,7 @@ class HostPorts(Filter):
         super().__init__(lambda info: ports.isdisjoint(info.ports), is_asked=bool(ports))
 
 
-class MaxReplicas(Filter):
+class MaxReplicasFilter(Filter):
     """The node has fewer tasks of the service than its maximum."""
 
     is_lasting = False
@@ -135,7 +135,7 @@ class MaxReplicas(Filter):
         )
 
 
-class ClusterVolumes(Filter):
+class VolumesFilter(Filter):
     """Volumes of storage plugins (CSI) are not supported, so no node has any."""
 
     is_lasting = True

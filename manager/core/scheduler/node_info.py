@@ -7,7 +7,7 @@ from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.requirements import Port, Requirements, ServiceVersion
-from manager.core.scheduler.resources import Free
+from manager.core.scheduler.resources import AvailableResources
 
 FAILURE_WINDOW_NS = 5 * 60 * 10**9
 MAX_FAILURES = 5
@@ -47,7 +47,7 @@ class NodeInfo:
     def replace(self, node: Node) -> None:
         """Update the node; its tasks stay."""
         self.node = node
-        self.free = Free(node.description.Resources)
+        self.free = AvailableResources(node.description.Resources)
         self.ports: dict[Port, int] = {}
         self.plugins = frozenset(
             (plugin.Type, plugin.Name) for plugin in node.description.Engine.Plugins

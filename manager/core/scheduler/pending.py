@@ -21,7 +21,7 @@ class _Waiting:
         return bool(self.bound or self.free)
 
 
-class Pending:
+class PendingTasks:
     """Waiting tasks.
 
     After a failed search, a version counts as unplaceable until something changes.

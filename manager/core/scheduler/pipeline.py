@@ -7,35 +7,35 @@ from collections.abc import Callable, Iterable, Mapping
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.filters import (
-    ClusterVolumes,
-    Constraints,
+    ConstraintFilter,
     Filter,
-    HostPorts,
-    MaxReplicas,
-    Platforms,
-    Plugins,
-    ReadsTask,
-    Ready,
-    Resources,
+    HostPortFilter,
+    MaxReplicasFilter,
+    PlatformFilter,
+    PluginFilter,
+    ReadyFilter,
+    ResourceFilter,
+    VersionFilter,
+    VolumesFilter,
 )
 from manager.core.scheduler.node_info import NodeInfo
 from manager.core.scheduler.requirements import Requirements, requirements_of
 
 FILTERS: tuple[Callable[[Requirements], Filter], ...] = (
-    Ready,
-    ReadsTask,
-    Resources,
-    Plugins,
-    Constraints,
-    Platforms,
-    HostPorts,
-    MaxReplicas,
-    ClusterVolumes,
+    ReadyFilter,
+    VersionFilter,
+    ResourceFilter,
+    PluginFilter,
+    ConstraintFilter,
+    PlatformFilter,
+    HostPortFilter,
+    MaxReplicasFilter,
+    VolumesFilter,
 )
 """In the order of testing: a node counts under the first reason that excludes it."""
 
 
-class Pipeline:
+class FilterPipeline:
     """The filters that matter for tasks with the same needs."""
 
     def __init__(self, needs: Requirements) -> None:
@@ -77,5 +77,5 @@ class Pipeline:
 
 def fits_any(task: Task, nodes: Mapping[str, Node]) -> bool:
     """Return whether no lasting reason excludes some node for a task."""
-    pipeline = Pipeline(requirements_of(task))
+    pipeline = FilterPipeline(requirements_of(task))
     return any(pipeline.lasting([NodeInfo(node, 0)]) for node in nodes.values())

@@ -9,9 +9,9 @@ from msgspec import Struct
 from api.types.resources import GenericResource
 from manager.core.scheduler.layout import Layout
 from manager.core.scheduler.node_info import NodeInfo
-from manager.core.scheduler.pipeline import Pipeline
+from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
-from manager.core.scheduler.spread import Known, Tree
+from manager.core.scheduler.spread import DecisionTree, ServiceNode
 
 ASSIGNED = "scheduler assigned task to node"
 CONFIRMED = "scheduler confirmed task can run on preassigned node"
@@ -40,21 +40,22 @@ def place(
     task_ids: Sequence[str],
     needs: Requirements,
     layout: Layout,
-    known: Iterable[Known],
+    service_nodes: Iterable[ServiceNode],
     infos: Iterable[NodeInfo],
 ) -> list[Decision]:
     """Return a decision for each task, and record the placed ones on their nodes.
 
-    `layout` has the nodes that `Pipeline.lasting` returns, `known` those that know the service.
+    `layout` has the nodes that pass the static filters; `service_nodes` are the nodes with tasks or
+    failures of the service.
     `infos` are all nodes, to explain why a task was not placed.
     Cost: (tasks + known nodes) x log(nodes).
     """
-    tree = Tree(needs, layout, known)
+    tree = DecisionTree(needs, layout, service_nodes)
     decisions: list[Decision] = []
     for placed, task_id in enumerate(task_ids):
         info = tree.take()
         if info is None:
-            reason = Pipeline(needs).explain(infos)
+            reason = FilterPipeline(needs).explain(infos)
             decisions.extend(Unplaced(each, reason) for each in task_ids[placed:])
             break
         given = info.assign(task_id, needs)
@@ -66,7 +67,7 @@ def place(
 def confirm(task_id: str, needs: Requirements, info: NodeInfo | None) -> Decision:
     """Return the decision for a task bound to a node, as in global services."""
     infos: Iterable[NodeInfo] = () if info is None else (info,)
-    pipeline = Pipeline(needs)
+    pipeline = FilterPipeline(needs)
     if info is None or not pipeline.fits(info):
         return Unplaced(task_id, pipeline.explain(infos))
     return Assignment(

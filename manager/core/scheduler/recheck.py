@@ -8,7 +8,7 @@ from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.node_info import NodeInfo
-from manager.core.scheduler.pipeline import Pipeline
+from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import ServiceVersion, requirements_of
 
 
@@ -18,10 +18,10 @@ class Recheck:
     def __init__(self, known: Callable[[str], Node | None] = lambda _: None) -> None:
         """Create the check; `known` returns nodes in the state in which they were chosen."""
         self._known = known
-        self._pipelines: dict[ServiceVersion, Pipeline] = {}
+        self._pipelines: dict[ServiceVersion, FilterPipeline] = {}
         self._fits: dict[tuple[ServiceVersion, str], bool] = {}
 
-    def still_holds(self, task: Task | None, node: Node | None) -> bool:
+    def is_still_valid(self, task: Task | None, node: Node | None) -> bool:
         """Return whether a task still waits for a node, and the chosen node still suits it.
 
         Other tasks cannot have taken the resources: only the scheduler places tasks.
@@ -38,8 +38,8 @@ class Recheck:
             fits = self._fits[key] = bool(self._pipeline(key[0], task).lasting([NodeInfo(node, 0)]))
         return fits
 
-    def _pipeline(self, version: ServiceVersion, task: Task) -> Pipeline:
+    def _pipeline(self, version: ServiceVersion, task: Task) -> FilterPipeline:
         found = self._pipelines.get(version)
         if found is None:
-            found = self._pipelines[version] = Pipeline(requirements_of(task))
+            found = self._pipelines[version] = FilterPipeline(requirements_of(task))
         return found

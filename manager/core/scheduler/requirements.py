@@ -13,7 +13,7 @@ from api.types.tasks import Placement
 from api.wire_version import version_of
 from manager.core.objects.task import Task
 from manager.core.scheduler.constraint import Constraint, parse_constraints
-from manager.core.scheduler.resources import Demand, demand_of
+from manager.core.scheduler.resources import Reservation, reservation_of
 
 Port = tuple[str, int]
 """Protocol and number."""
@@ -38,7 +38,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
 
     service_id: str
     spec_version: int
-    demand: Demand
+    demand: Reservation
     ports: frozenset[Port]
     max_replicas: int
     constraints: tuple[Constraint, ...]
@@ -68,7 +68,7 @@ def requirements_of(task: Task) -> Requirements:
     return Requirements(
         service_id=task.service_id,
         spec_version=task.spec_version,
-        demand=demand_of(spec),
+        demand=reservation_of(spec),
         ports=host_ports(task.endpoint.Ports),
         max_replicas=placement.MaxReplicas,
         constraints=tuple(parse_constraints(placement.Constraints)),

@@ -15,7 +15,7 @@ from api.types.resources import (
 from api.types.tasks import TaskSpec
 
 
-class Demand(Struct, frozen=True):
+class Reservation(Struct, frozen=True):
     """A task's reservations; generic resources as numbers by kind, and by kind and name."""
 
     nano_cpus: int = 0
@@ -24,17 +24,17 @@ class Demand(Struct, frozen=True):
     named: tuple[tuple[str, str], ...] = ()
 
 
-NOTHING = Demand()
+NO_RESERVATION = Reservation()
 
 _NO_RESOURCES: list[GenericResource] = []
 """Shared by all tasks without generic resources; never change it."""
 
 
-def demand_of(spec: TaskSpec) -> Demand:
+def reservation_of(spec: TaskSpec) -> Reservation:
     """Return the reservations in a spec."""
     wanted = spec.Resources.Reservations if spec.Resources is not None else None
     if wanted is None:
-        return NOTHING
+        return NO_RESERVATION
     generic: dict[str, int] = {}
     named: list[tuple[str, str]] = []
     for resource in wanted.GenericResources:
@@ -44,10 +44,10 @@ def demand_of(spec: TaskSpec) -> Demand:
         kind, count = _counted(resource)
         generic[kind] = generic.get(kind, 0) + count
     counts = tuple(sorted(generic.items()))
-    return Demand(wanted.NanoCPUs, wanted.MemoryBytes, counts, tuple(sorted(named)))
+    return Reservation(wanted.NanoCPUs, wanted.MemoryBytes, counts, tuple(sorted(named)))
 
 
-class Free:
+class AvailableResources:
     """A node's free resources. They can be negative if the node shrank below its tasks' needs."""
 
     __slots__ = ("_counts", "_names", "memory_bytes", "nano_cpus")
@@ -60,7 +60,7 @@ class Free:
         for resource in total.GenericResources:
             self._put(resource)
 
-    def has(self, demand: Demand) -> bool:
+    def has(self, demand: Reservation) -> bool:
         """Return whether the demand can be met."""
         return (
             demand.nano_cpus <= self.nano_cpus
@@ -76,7 +76,7 @@ class Free:
         """Return the free number of a generic resource."""
         return self._counts.get(kind, 0) + len(self._names.get(kind, ()))
 
-    def claim(self, demand: Demand) -> list[GenericResource]:
+    def claim(self, demand: Reservation) -> list[GenericResource]:
         """Reserve a demand; return the assigned generic resources."""
         self.nano_cpus -= demand.nano_cpus
         self.memory_bytes -= demand.memory_bytes
@@ -91,14 +91,14 @@ class Free:
             given += self._choose(kind, count)
         return given
 
-    def reclaim(self, demand: Demand, given: Iterable[GenericResource]) -> None:
+    def reclaim(self, demand: Reservation, given: Iterable[GenericResource]) -> None:
         """Reserve the resources of a task that already has them."""
         self.nano_cpus -= demand.nano_cpus
         self.memory_bytes -= demand.memory_bytes
         for resource in given:
             self._take(resource)
 
-    def release(self, demand: Demand, given: Iterable[GenericResource]) -> None:
+    def release(self, demand: Reservation, given: Iterable[GenericResource]) -> None:
         """Release a task's resources."""
         self.nano_cpus += demand.nano_cpus
         self.memory_bytes += demand.memory_bytes

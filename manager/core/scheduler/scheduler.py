@@ -17,7 +17,7 @@ from api.types.tasks import TaskState
 from manager.core.objects.node import Node
 from manager.core.objects.task import Task
 from manager.core.scheduler.cluster_view import ClusterView
-from manager.core.scheduler.pending import Pending
+from manager.core.scheduler.pending import PendingTasks
 from manager.core.scheduler.place import Decision, Unplaced, confirm, place
 from manager.core.scheduler.requirements import Requirements, ServiceVersion, requirements_of
 
@@ -31,7 +31,7 @@ _REMEMBERED_SPECS = 20_000
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 
-def is_held_alike(old: Task | None, task: Task) -> bool:
+def holds_same_resources(old: Task | None, task: Task) -> bool:
     """Return whether a changed task still holds the same resources on its node.
 
     Most changes leave them alone: agents report each step of a starting task.
@@ -56,7 +56,7 @@ class Scheduler:
     def __init__(self, slot_of: Callable[[Task], Iterable[Task]] = lambda _: ()) -> None:
         self._slot_of = slot_of
         self._view = ClusterView()
-        self._pending = Pending()
+        self._pending = PendingTasks()
         self._needs: dict[ServiceVersion, Requirements] = {}
 
     @property

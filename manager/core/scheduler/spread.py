@@ -16,11 +16,11 @@ from msgspec import Struct
 
 from manager.core.scheduler.layout import Layout, Path, Pool, Shape
 from manager.core.scheduler.node_info import NodeInfo
-from manager.core.scheduler.pipeline import Pipeline
+from manager.core.scheduler.pipeline import FilterPipeline
 from manager.core.scheduler.requirements import Requirements
 
 
-class Known(Struct, frozen=True):
+class ServiceNode(Struct, frozen=True):
     """A node that has tasks of the service, or failed it so often that it is avoided.
 
     Its tasks count even if it has no room for more, except those that are `leaving` for a
@@ -33,15 +33,15 @@ class Known(Struct, frozen=True):
     leaving: int = 0
 
 
-class Tree:
+class DecisionTree:
     """The choice among nodes for tasks with equal needs. Close it, since layouts are shared."""
 
-    def __init__(self, needs: Requirements, layout: Layout, known: Iterable[Known]) -> None:
+    def __init__(self, needs: Requirements, layout: Layout, known: Iterable[ServiceNode]) -> None:
         self._needs = needs
-        self._pipeline = Pipeline(needs)
+        self._pipeline = FilterPipeline(needs)
         self._leaves: list[_Leaf] = []
         self._counts: dict[Path, int] = {}
-        self._known: dict[Path, list[Known]] = {}
+        self._known: dict[Path, list[ServiceNode]] = {}
         for each in known:
             path = layout.path_of(each.info)
             if each.info in layout:
@@ -117,7 +117,12 @@ class _Leaf:
     )
 
     def __init__(
-        self, service_id: str, pipeline: Pipeline, pool: Pool, tasks: int, known: list[Known]
+        self,
+        service_id: str,
+        pipeline: FilterPipeline,
+        pool: Pool,
+        tasks: int,
+        known: list[ServiceNode],
     ) -> None:
         self.tasks = tasks
         self._service_id = service_id

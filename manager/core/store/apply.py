@@ -7,14 +7,14 @@ from typing import Any, TypeAlias
 from msgspec import Struct
 
 from manager.core.objects.meta import Meta, StoredObject
-from manager.core.store.codec import FieldCodec, Reader, codec_of
-from manager.core.store.command import Action, Change, Command
-from manager.core.store.draft import Draft, TableDraft
+from manager.core.store.codec import FieldCodec, FieldReader, codec_of
+from manager.core.store.command import Action, Command, ObjectChange
+from manager.core.store.draft import StoreDraft, TableDraft
 from manager.core.store.errors import UnreadableState
-from manager.core.store.state import State
+from manager.core.store.state import StoreState
 
 
-class Event(Struct, frozen=True, kw_only=True, gc=False):
+class StoreEvent(Struct, frozen=True, kw_only=True, gc=False):
     """A change of one object by one command.
 
     `object` is the new state, or the last one after a removal; `old` is None after a creation.
@@ -27,15 +27,15 @@ class Event(Struct, frozen=True, kw_only=True, gc=False):
     version: int
 
 
-class Applied(Struct, frozen=True):
+class ApplyResult(Struct, frozen=True):
     """The state after a command, with one event per object. A void command changes nothing."""
 
-    state: State
-    events: tuple[Event, ...]
+    state: StoreState
+    events: tuple[StoreEvent, ...]
     is_void: bool = False
 
 
-def apply(state: State, command: Command, index: int, reader: Reader) -> Applied:
+def apply(state: StoreState, command: Command, index: int, reader: FieldReader) -> ApplyResult:
     """Apply a command at this index of the log.
 
     A command is void unless it directly follows its predecessor: its author had computed it from an
@@ -43,10 +43,10 @@ def apply(state: State, command: Command, index: int, reader: Reader) -> Applied
     Errors:  UnreadableState; the manager must then stop.
     """
     if command.sequence != state.sequence + 1:
-        return Applied(state, (), is_void=True)
-    draft = Draft(state)
+        return ApplyResult(state, (), is_void=True)
+    draft = StoreDraft(state)
     draft.schema = max(state.schema, command.schema)
-    touched: Touched = {}
+    touched: OldObjects = {}
     for change in command.changes:
         codec = codec_of(change.kind)
         table = draft.table(codec.table)
@@ -55,11 +55,11 @@ def apply(state: State, command: Command, index: int, reader: Reader) -> Applied
     return freeze(draft, touched, index)
 
 
-Touched: TypeAlias = dict[tuple[str, str], StoredObject | None]
+OldObjects: TypeAlias = dict[tuple[str, str], StoredObject | None]
 """Former values of changed objects, by kind and id."""
 
 
-def freeze(draft: Draft, touched: Touched, index: int) -> Applied:
+def freeze(draft: StoreDraft, touched: OldObjects, index: int) -> ApplyResult:
     """Return the draft as a state at `index`, and an event for each changed object."""
     events = tuple(
         event
@@ -67,16 +67,16 @@ def freeze(draft: Draft, touched: Touched, index: int) -> Applied:
         if (event := _event(kind, old, draft.table(codec_of(kind).table).get(object_id), index))
     )
     sequence = draft.base.sequence + 1
-    return Applied(draft.freeze(version=index, sequence=sequence), events)
+    return ApplyResult(draft.freeze(version=index, sequence=sequence), events)
 
 
 def _apply_change(
     table: TableDraft[Any],
     codec: FieldCodec,
-    change: Change,
+    change: ObjectChange,
     command: Command,
     index: int,
-    reader: Reader,
+    reader: FieldReader,
 ) -> StoredObject | None:
     """Apply one change; return the former object."""
     old: StoredObject | None = table.get(change.id)
@@ -96,10 +96,10 @@ def _apply_change(
 
 def _event(
     kind: str, old: StoredObject | None, new: StoredObject | None, version: int
-) -> Event | None:
+) -> StoreEvent | None:
     if new is not None:
         action = Action.CREATE if old is None else Action.UPDATE
-        return Event(kind=kind, action=action, object=new, old=old, version=version)
+        return StoreEvent(kind=kind, action=action, object=new, old=old, version=version)
     if old is None:
         return None
-    return Event(kind=kind, action=Action.REMOVE, object=old, old=old, version=version)
+    return StoreEvent(kind=kind, action=Action.REMOVE, object=old, old=old, version=version)

@@ -20,7 +20,7 @@ from manager.core.objects.meta import Meta, StoredObject
 from manager.core.store.errors import UnreadableState
 from manager.core.store.tables import TABLES, T, Table
 
-KEPT_VALUES: Final = 4096
+MAX_CACHED_VALUES: Final = 4096
 """Shared values that a codec remembers. Beyond this, equal values may be duplicated."""
 
 _ENCODER: Final = Encoder()
@@ -85,7 +85,7 @@ def codec_of(kind: str) -> FieldCodec:
     return found
 
 
-class Writer:
+class FieldWriter:
     """Encodes fields, and collects shared values.
 
     `shared` has each shared value once; objects refer to it by position.
@@ -142,7 +142,7 @@ class Writer:
         return place
 
 
-class Reader:
+class FieldReader:
     """Decodes fields, and remembers shared values so that equal ones are one object."""
 
     def __init__(self) -> None:
@@ -182,6 +182,6 @@ class Reader:
             self._kept.move_to_end(key)
             return self._kept[key]
         value = self._kept[key] = codec.decode(name, raw)
-        if len(self._kept) > KEPT_VALUES:
+        if len(self._kept) > MAX_CACHED_VALUES:
             self._kept.popitem(last=False)
         return value

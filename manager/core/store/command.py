@@ -16,7 +16,7 @@ from msgspec.msgpack import Decoder, Encoder
 
 from manager.core.objects.meta import StoredObject
 from manager.core.store.additions import schema_needed
-from manager.core.store.codec import CODECS, Writer
+from manager.core.store.codec import CODECS, FieldWriter
 from manager.core.store.errors import NeedsNewerManagers, NewerSchema, UnreadableState
 from manager.core.store.migrate import SCHEMA, migrate_fields, needs_steps
 from manager.core.store.tables import Table
@@ -30,7 +30,7 @@ class Action(IntEnum):
     REMOVE = 3
 
 
-class Change(Struct, frozen=True, array_like=True, gc=False):
+class ObjectChange(Struct, frozen=True, array_like=True, gc=False):
     """One object's change: fields as msgpack, or as positions in the command's shared values."""
 
     action: Action
@@ -48,7 +48,7 @@ class _Body(Struct, frozen=True, array_like=True):
     sequence: int
     time_ns: int
     shared: list[Raw]
-    changes: list[Change]
+    changes: list[ObjectChange]
 
 
 class Command(Struct, frozen=True):
@@ -61,7 +61,7 @@ class Command(Struct, frozen=True):
     sequence: int
     time_ns: int
     shared: list[Raw]
-    changes: list[Change]
+    changes: list[ObjectChange]
 
 
 class Envelope(Struct, frozen=True, array_like=True):
@@ -88,8 +88,8 @@ class CommandWriter:
         self._schema = schema
         self._sequence = sequence
         self._time_ns = time_ns
-        self._writer = Writer()
-        self._changes: list[Change] = []
+        self._writer = FieldWriter()
+        self._changes: list[ObjectChange] = []
         self._own_bytes = 0
 
     @property
@@ -115,7 +115,9 @@ class CommandWriter:
         del self._changes[count:]
         self._writer.back_to(place)
 
-    def add(self, table: Table[Any], old: StoredObject | None, new: StoredObject | None) -> Change:
+    def add(
+        self, table: Table[Any], old: StoredObject | None, new: StoredObject | None
+    ) -> ObjectChange:
         """Add the change from `old` to `new`: a creation without `old`, a removal without `new`."""
         change, size_bytes = self._change(table, old, new)
         self._changes.append(change)
@@ -126,17 +128,17 @@ class CommandWriter:
 
     def _change(
         self, table: Table[Any], old: StoredObject | None, new: StoredObject | None
-    ) -> tuple[Change, int]:
+    ) -> tuple[ObjectChange, int]:
         """Return the change and the size of its own fields."""
         if new is None:
             assert old is not None
-            return Change(Action.REMOVE, table.kind, old.id, {}, {}), 0
+            return ObjectChange(Action.REMOVE, table.kind, old.id, {}, {}), 0
         values = CODECS[table.kind].changes(old, new)
         if self._schema < SCHEMA and schema_needed(table, values) > self._schema:
             raise NeedsNewerManagers(table.kind)
         own, places, size_bytes = self._writer.write(table, values)
         action = Action.CREATE if old is None else Action.UPDATE
-        return Change(action, table.kind, new.id, own, places), size_bytes
+        return ObjectChange(action, table.kind, new.id, own, places), size_bytes
 
     def encode(self, schema: int) -> bytes:
         """Return the command. A `schema` above that of its content raises the state's schema."""
@@ -175,7 +177,7 @@ def _migrated(command: _Body, schema: int) -> Command:
     for change in command.changes:
         own = {**change.own, **{name: command.shared[at] for name, at in change.places.items()}}
         changes.append(
-            Change(
+            ObjectChange(
                 change.action,
                 change.kind,
                 change.id,

@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeVar, cast
 
 from immutables import Map, MapMutation
 
-from manager.core.store.state import FEW_IDS, Ids, State, TableState, ids_of
+from manager.core.store.state import MAX_TUPLE_IDS, Ids, StoreState, TableState, ids_of
 from manager.core.store.tables import T, Table
 
 V = TypeVar("V")
@@ -64,7 +64,7 @@ class _IndexDraft:
         ids = self._sets.get(key)
         if ids is None:
             self._sets.put(key, (object_id,))
-        elif isinstance(ids, tuple) and len(ids) < FEW_IDS:
+        elif isinstance(ids, tuple) and len(ids) < MAX_TUPLE_IDS:
             self._sets.put(key, _with(ids, object_id))
         else:
             self._opened(key, ids)[object_id] = None
@@ -104,7 +104,7 @@ class _IndexDraft:
 
     def _close(self, key: str) -> None:
         ids = self._open.pop(key).finish()
-        self._keep(key, ids if len(ids) > FEW_IDS else tuple(sorted(ids)))
+        self._keep(key, ids if len(ids) > MAX_TUPLE_IDS else tuple(sorted(ids)))
 
     def _keep(self, key: str, ids: Ids) -> None:
         if ids:
@@ -189,18 +189,18 @@ class TableDraft(Generic[T]):
         return TableState(self.table, self._objects.freeze(), indexes)
 
 
-class Draft:
+class StoreDraft:
     """Drafts of all tables; unused tables stay shared with the original state."""
 
     __slots__ = ("_base", "_tables", "schema")
 
-    def __init__(self, base: State) -> None:
+    def __init__(self, base: StoreState) -> None:
         self._base = base
         self.schema = base.schema
         self._tables: dict[str, TableDraft[Any]] = {}
 
     @property
-    def base(self) -> State:
+    def base(self) -> StoreState:
         """The state from which the draft was created."""
         return self._base
 
@@ -211,7 +211,7 @@ class Draft:
             found = self._tables[table.kind] = TableDraft(self._base.tables[table.kind])
         return cast("TableDraft[T]", found)
 
-    def freeze(self, *, version: int, sequence: int) -> State:
+    def freeze(self, *, version: int, sequence: int) -> StoreState:
         """Return the present state."""
         changed = {kind: draft.freeze() for kind, draft in self._tables.items()}
-        return State(version, sequence, {**self._base.tables, **changed}, self.schema)
+        return StoreState(version, sequence, {**self._base.tables, **changed}, self.schema)

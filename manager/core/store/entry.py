@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias, TypeVar
 
 from manager.core.objects.meta import Meta, StoredObject
-from manager.core.store.apply import Applied, Touched, freeze
-from manager.core.store.codec import CODECS, Reader
-from manager.core.store.command import Change as WireChange
+from manager.core.store.apply import ApplyResult, OldObjects, freeze
+from manager.core.store.codec import CODECS, FieldReader
 from manager.core.store.command import CommandWriter
-from manager.core.store.draft import Draft
+from manager.core.store.command import ObjectChange as WireChange
+from manager.core.store.draft import StoreDraft
 from manager.core.store.errors import ChangeTooLarge
-from manager.core.store.state import State
+from manager.core.store.state import StoreState
 from manager.core.store.tables import Table
 from manager.core.store.transaction import Transaction
 
@@ -26,7 +26,7 @@ Change: TypeAlias = Callable[[Transaction], R]
 """Reads and writes a transaction. It may run repeatedly, so it has no other effects."""
 
 
-class NoRoom(Exception):
+class EntryFull(Exception):
     """The change needs an entry of its own: this one has too little room left."""
 
 
@@ -45,13 +45,15 @@ class EntryBuilder:
     change, instead of stopping every manager after the commit.
     """
 
-    def __init__(self, state: State, now_ns: int, limits: EntryLimits, reader: Reader) -> None:
-        self._draft = Draft(state)
+    def __init__(
+        self, state: StoreState, now_ns: int, limits: EntryLimits, reader: FieldReader
+    ) -> None:
+        self._draft = StoreDraft(state)
         self._transaction = Transaction(self._draft, now_ns)
         self._writer = CommandWriter(state.sequence + 1, now_ns, state.schema)
         self._limits = limits
         self._reader = reader
-        self._touched: Touched = {}
+        self._touched: OldObjects = {}
         self._data = b""
 
     @property
@@ -88,7 +90,7 @@ class EntryBuilder:
         self._data = self._writer.encode(self._draft.schema)
         return self._data
 
-    def adopt(self, state: State, index: int, data: bytes) -> Applied | None:
+    def adopt(self, state: StoreState, index: int, data: bytes) -> ApplyResult | None:
         """Return the state after this entry, if `data` is the entry encoded here, else None.
 
         The draft already has that state, provided that the entry got the expected index.
@@ -98,15 +100,15 @@ class EntryBuilder:
             return None
         return freeze(draft, self._touched, index)
 
-    def _write(self) -> Touched:
+    def _write(self) -> OldObjects:
         """Encode the writes of the last change; return the former objects."""
         was_empty, limit_bytes = self.is_empty, self._limits.max_bytes
-        touched: Touched = {}
+        touched: OldObjects = {}
         for table, old, new in self._transaction.changes():
             wire = self._writer.add(table, old, new)
             if self._writer.size_bytes > limit_bytes:
                 size_bytes = self._writer.size_bytes
-                raise ChangeTooLarge(size_bytes, limit_bytes) if was_empty else NoRoom
+                raise ChangeTooLarge(size_bytes, limit_bytes) if was_empty else EntryFull
             if new is not None:
                 self._read_back(table, old, new, wire)
             touched[table.kind, wire.id] = old

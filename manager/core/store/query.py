@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import Any, Generic, Protocol, TypeVar
 
 from manager.core.objects.meta import StoredObject
-from manager.core.store.state import State
+from manager.core.store.state import StoreState
 from manager.core.store.tables import (
     ACME_ACCOUNTS,
     CERTIFICATES,
@@ -33,7 +33,7 @@ T_co = TypeVar("T_co", bound=StoredObject, covariant=True)
 _by_id = attrgetter("id")
 
 
-class Source(Protocol[T_co]):
+class RowSource(Protocol[T_co]):
     """A table's state or draft, as the source of rows."""
 
     def get(self, object_id: str) -> T_co | None:
@@ -58,7 +58,7 @@ class Rows(Generic[T]):
 
     __slots__ = ("_source", "_table")
 
-    def __init__(self, table: Table[T], source: Source[T]) -> None:
+    def __init__(self, table: Table[T], source: RowSource[T]) -> None:
         self._table = table
         self._source = source
 
@@ -163,7 +163,7 @@ class View:
     certificates = _Read(CERTIFICATES)
     acme_accounts = _Read(ACME_ACCOUNTS)
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: StoreState) -> None:
         self._state = state
 
     @property

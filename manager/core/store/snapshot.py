@@ -15,17 +15,17 @@ from msgspec import Raw, Struct
 from msgspec.msgpack import Decoder, Encoder
 
 from manager.core.objects.meta import Meta, StoredObject
-from manager.core.store.codec import CODECS, FieldCodec, Reader, Writer, codec_of
+from manager.core.store.codec import CODECS, FieldCodec, FieldReader, FieldWriter, codec_of
 from manager.core.store.command import open_envelope
-from manager.core.store.draft import Draft
+from manager.core.store.draft import StoreDraft
 from manager.core.store.errors import UnreadableState
 from manager.core.store.migrate import migrate_fields, needs_steps
-from manager.core.store.state import State, TableState, empty_state, ids_of
+from manager.core.store.state import StoreState, TableState, empty_state, ids_of
 from manager.core.store.tables import TABLES
 
 FORMAT: Final = "skep-store"
-PIECE_OBJECTS: Final = 250
-PIECE_BYTES: Final = 256 * 1024
+CHUNK_OBJECTS: Final = 250
+CHUNK_BYTES: Final = 256 * 1024
 _LENGTH_BYTES: Final = 4
 
 
@@ -40,7 +40,7 @@ class Row(Struct, frozen=True, array_like=True, gc=False):
     places: dict[str, int]
 
 
-class Head(Struct, frozen=True, tag="head", kw_only=True):
+class SnapshotHeader(Struct, frozen=True, tag="head", kw_only=True):
     """The position of the dumped state in the log."""
 
     format: str
@@ -48,7 +48,7 @@ class Head(Struct, frozen=True, tag="head", kw_only=True):
     sequence: int
 
 
-class Piece(Struct, frozen=True, tag="rows", kw_only=True):
+class RowChunk(Struct, frozen=True, tag="rows", kw_only=True):
     """Some objects of one kind."""
 
     kind: str
@@ -56,23 +56,27 @@ class Piece(Struct, frozen=True, tag="rows", kw_only=True):
     rows: list[Row]
 
 
-class Tail(Struct, frozen=True, tag="tail", kw_only=True):
+class SnapshotTrailer(Struct, frozen=True, tag="tail", kw_only=True):
     """The end of the dump; a dump without it is incomplete."""
 
     objects: int
 
 
 _ENCODER: Final = Encoder()
-_PART: Final[Decoder[Head | Piece | Tail]] = Decoder(Head | Piece | Tail)
+_PART: Final[Decoder[SnapshotHeader | RowChunk | SnapshotTrailer]] = Decoder(
+    SnapshotHeader | RowChunk | SnapshotTrailer
+)
 
 
-def dump(state: State) -> Iterator[bytes]:
+def encode_snapshot(state: StoreState) -> Iterator[bytes]:
     """Yield the dump of a state piece by piece; each takes a few milliseconds.
 
     A state never changes, so this can run in its own thread.
     """
     schema = state.schema
-    yield _framed(schema, Head(format=FORMAT, version=state.version, sequence=state.sequence))
+    yield _framed(
+        schema, SnapshotHeader(format=FORMAT, version=state.version, sequence=state.sequence)
+    )
     count = 0
     for kind, table in state.tables.items():
         pieces = _Pieces(CODECS[kind], schema)
@@ -82,7 +86,7 @@ def dump(state: State) -> Iterator[bytes]:
         if pieces.rows:
             yield pieces.take()
         count += len(table.objects)
-    yield _framed(schema, Tail(objects=count))
+    yield _framed(schema, SnapshotTrailer(objects=count))
 
 
 def _in_order(table: TableState[Any]) -> Iterator[str]:
@@ -92,7 +96,7 @@ def _in_order(table: TableState[Any]) -> Iterator[str]:
         yield from sorted(ids_of(buckets[key]))
 
 
-def load(chunks: Iterable[bytes], reader: Reader) -> State:
+def decode_snapshot(chunks: Iterable[bytes], reader: FieldReader) -> StoreState:
     """Return the state of a dump in this schema or an older one, cut into any chunks.
 
     Errors:  NewerSchema; UnreadableState for an incomplete or damaged dump.
@@ -125,7 +129,7 @@ class _Pieces:
         self._begin()
 
     def _begin(self) -> None:
-        self._writer = Writer()
+        self._writer = FieldWriter()
         self._bytes = 0
         self.rows: list[Row] = []
 
@@ -139,12 +143,12 @@ class _Pieces:
         )
         self._bytes += sum(len(bytes(raw)) for raw in own.values())
         size_bytes = self._bytes + self._writer.size_bytes
-        return len(self.rows) >= PIECE_OBJECTS or size_bytes >= PIECE_BYTES
+        return len(self.rows) >= CHUNK_OBJECTS or size_bytes >= CHUNK_BYTES
 
     def take(self) -> bytes:
         """Return the piece and start the next one."""
         kind = self._codec.table.kind
-        piece = Piece(kind=kind, shared=self._writer.shared, rows=self.rows)
+        piece = RowChunk(kind=kind, shared=self._writer.shared, rows=self.rows)
         self._begin()
         return _framed(self._schema, piece)
 
@@ -152,10 +156,10 @@ class _Pieces:
 class _Loader:
     """Builds a state from the pieces of a dump."""
 
-    def __init__(self, reader: Reader) -> None:
+    def __init__(self, reader: FieldReader) -> None:
         self._reader = reader
-        self._draft = Draft(empty_state())
-        self._head: Head | None = None
+        self._draft = StoreDraft(empty_state())
+        self._head: SnapshotHeader | None = None
         self._count = 0
         self._is_complete = False
 
@@ -165,25 +169,25 @@ class _Loader:
             part = _PART.decode(body)
         except msgspec.MsgspecError as error:
             raise UnreadableState(f"not a piece of a dump: {error}") from error
-        if isinstance(part, Head) != (self._head is None) or self._is_complete:
+        if isinstance(part, SnapshotHeader) != (self._head is None) or self._is_complete:
             raise UnreadableState("the pieces of the dump are in the wrong order")
         match part:
-            case Head():
+            case SnapshotHeader():
                 if part.format != FORMAT:
                     raise UnreadableState(f"this is a dump of {part.format!r}")
                 self._head = part
                 self._draft.schema = schema
-            case Piece():
+            case RowChunk():
                 self._add(part, schema)
-            case Tail():
+            case SnapshotTrailer():
                 self._is_complete = part.objects == self._count
 
-    def finish(self) -> State:
+    def finish(self) -> StoreState:
         if self._head is None or not self._is_complete:
             raise UnreadableState("the dump is incomplete")
         return self._draft.freeze(version=self._head.version, sequence=self._head.sequence)
 
-    def _add(self, piece: Piece, schema: int) -> None:
+    def _add(self, piece: RowChunk, schema: int) -> None:
         codec = codec_of(piece.kind)
         table = self._draft.table(TABLES[piece.kind])
         for row in piece.rows:
@@ -195,14 +199,16 @@ class _Loader:
         self._count += len(piece.rows)
 
     @staticmethod
-    def _fields(row: Row, piece: Piece, schema: int) -> tuple[Mapping[str, Raw], Mapping[str, int]]:
+    def _fields(
+        row: Row, piece: RowChunk, schema: int
+    ) -> tuple[Mapping[str, Raw], Mapping[str, int]]:
         if not needs_steps(schema):
             return row.own, row.places
         own = {**row.own, **{name: piece.shared[at] for name, at in row.places.items()}}
         return migrate_fields(schema, piece.kind, own), {}
 
 
-def _framed(schema: int, part: Head | Piece | Tail) -> bytes:
+def _framed(schema: int, part: SnapshotHeader | RowChunk | SnapshotTrailer) -> bytes:
     body: Any = [schema, Raw(_ENCODER.encode(part))]
     data = _ENCODER.encode(body)
     return len(data).to_bytes(_LENGTH_BYTES, "big") + data

@@ -12,7 +12,7 @@ from manager.core.store.tables import TABLES, T, Table
 
 FIRST_SCHEMA = 1
 
-FEW_IDS = 24
+MAX_TUPLE_IDS = 24
 """The largest set of ids kept as a tuple, which is smaller than a map and faster to copy."""
 
 Ids: TypeAlias = "tuple[str, ...] | Map[str, None]"
@@ -53,7 +53,7 @@ class TableState(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class StoreState:
     """All tables after a command.
 
     `version` is the log index of the last command with an effect. `sequence` counts these commands;
@@ -72,6 +72,6 @@ def empty_table(table: Table[T]) -> TableState[T]:
     return TableState(table, Map(), {name: Map() for name in table.indexes})
 
 
-def empty_state() -> State:
+def empty_state() -> StoreState:
     """Return the state of a new cluster."""
-    return State(0, 0, {kind: empty_table(table) for kind, table in TABLES.items()})
+    return StoreState(0, 0, {kind: empty_table(table) for kind, table in TABLES.items()})

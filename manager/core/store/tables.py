@@ -37,7 +37,7 @@ from manager.core.objects.revision import Revision
 from manager.core.objects.rollout import Rollout
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
-from manager.core.objects.task import Task, lean_status
+from manager.core.objects.task import Task, intern_status
 from manager.core.objects.volume import Volume
 from manager.core.store.errors import NoSuchObject
 from manager.gateway.core.certificate_label import certificate_source, host_names
@@ -48,7 +48,7 @@ ID_BUCKET_CHARACTERS = 2
 
 
 @dataclass(frozen=True, slots=True)
-class Index(Generic[T]):
+class TableIndex(Generic[T]):
     """An index of a table; `keys` returns any number of keys for an object.
 
     `fields` are the fields that the keys depend on: if these values are the same objects, the keys
@@ -72,7 +72,7 @@ class Table(Generic[T]):
 
     kind: str
     type: type[T]
-    indexes: Mapping[str, Index[T]]
+    indexes: Mapping[str, TableIndex[T]]
     name: Callable[[T], str] | None = None
     shared: frozenset[str] = frozenset()
     runs: frozenset[str] = frozenset()
@@ -111,10 +111,10 @@ def _bucket(item: StoredObject) -> tuple[str]:
     return (item.id[:ID_BUCKET_CHARACTERS],)
 
 
-_BUCKET: Index[Any] = Index(_bucket, ("id",))
+_BUCKET: TableIndex[Any] = TableIndex(_bucket, ("id",))
 
 
-def _attribute(name: str) -> Index[Any]:
+def _attribute(name: str) -> TableIndex[Any]:
     """Index by a text field; "" is no key."""
     get = attrgetter(name)
 
@@ -122,25 +122,25 @@ def _attribute(name: str) -> Index[Any]:
         found: str = get(item)
         return (found,) if found else ()
 
-    return Index(keys, (name,))
+    return TableIndex(keys, (name,))
 
 
-def _name(get: Callable[[T], str], field_name: str) -> Index[T]:
+def _name(get: Callable[[T], str], field_name: str) -> TableIndex[T]:
     def keys(item: T) -> tuple[str, ...]:
         name = get(item)
         return (name.lower(),) if name else ()
 
-    return Index(keys, (field_name,), is_folded=True)
+    return TableIndex(keys, (field_name,), is_folded=True)
 
 
-def _labels(get: Callable[[T], Mapping[str, str]], field_name: str) -> Index[T]:
+def _labels(get: Callable[[T], Mapping[str, str]], field_name: str) -> TableIndex[T]:
     """Index by labels, as `key` and as `key=value`."""
 
     def keys(item: T) -> list[str]:
         labels = get(item)
         return [*labels, *(f"{key}={value}" for key, value in labels.items())]
 
-    return Index(keys, (field_name,))
+    return TableIndex(keys, (field_name,))
 
 
 def _spec_name(item: Any) -> str:
@@ -163,11 +163,11 @@ def _annotated_labels(item: Any) -> Mapping[str, str]:
     return labels
 
 
-_SPECIFIED: dict[str, Index[Any]] = {
+_SPECIFIED: dict[str, TableIndex[Any]] = {
     "name": _name(_spec_name, "spec"),
     "label": _labels(_spec_labels, "spec"),
 }
-_ANNOTATED: dict[str, Index[Any]] = {
+_ANNOTATED: dict[str, TableIndex[Any]] = {
     "name": _name(_annotated_name, "annotations"),
     "label": _labels(_annotated_labels, "annotations"),
 }
@@ -212,9 +212,9 @@ NODES: Table[Node] = Table(
     {
         "name": _name(lambda node: node.description.Hostname, "description"),
         "label": _labels(_spec_labels, "spec"),
-        "role": Index(lambda node: (node.role.value,), ("role",)),
-        "wanted_role": Index(lambda node: (node.spec.Role,), ("spec",)),
-        "membership": Index(lambda node: ("manager",) if node.manager else (), ("manager",)),
+        "role": TableIndex(lambda node: (node.role.value,), ("role",)),
+        "wanted_role": TableIndex(lambda node: (node.spec.Role,), ("spec",)),
+        "membership": TableIndex(lambda node: ("manager",) if node.manager else (), ("manager",)),
     },
     missing=NoSuchNode,
 )
@@ -223,10 +223,10 @@ SERVICES: Table[Service] = Table(
     Service,
     {
         **_SPECIFIED,
-        "name": Index(_service_names, ("spec", "is_removed"), is_folded=True),
-        "runtime": Index(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
-        "host": Index(_hosts, ("spec", "is_removed")),
-        "https_host": Index(_https_hosts, ("spec", "is_removed")),
+        "name": TableIndex(_service_names, ("spec", "is_removed"), is_folded=True),
+        "runtime": TableIndex(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
+        "host": TableIndex(_hosts, ("spec", "is_removed")),
+        "https_host": TableIndex(_https_hosts, ("spec", "is_removed")),
     },
     name=_service_name,
     shared=frozenset({"spec", "previous_spec"}),  # with its revision
@@ -239,12 +239,12 @@ TASKS: Table[Task] = Table(
     {
         "service": _attribute("service_id"),
         "node": _attribute("node_id"),
-        "slot": Index(_slot, ("service_id", "slot")),
-        "network": Index(_networks_of_task, ("networks",)),
+        "slot": TableIndex(_slot, ("service_id", "slot")),
+        "network": TableIndex(_networks_of_task, ("networks",)),
     },
     shared=frozenset({"spec", "service_labels", "endpoint", "log_driver"}),
     runs=frozenset({"networks", "generic_resources", "volumes"}),
-    lean={"status": lean_status},
+    lean={"status": intern_status},
     missing=NoSuchTask,
 )
 NETWORKS: Table[Network] = Table(

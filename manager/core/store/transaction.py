@@ -14,7 +14,7 @@ from msgspec import structs
 from api.cluster_errors import NameConflict, StaleVersion
 from manager.core.objects.meta import Meta, StoredObject
 from manager.core.store.command import Difference
-from manager.core.store.draft import Draft, TableDraft
+from manager.core.store.draft import StoreDraft, TableDraft
 from manager.core.store.query import Rows
 from manager.core.store.tables import (
     ACME_ACCOUNTS,
@@ -142,7 +142,7 @@ class Transaction:
     certificates = _Edit(CERTIFICATES)
     acme_accounts = _Edit(ACME_ACCOUNTS)
 
-    def __init__(self, draft: Draft, now_ns: int) -> None:
+    def __init__(self, draft: StoreDraft, now_ns: int) -> None:
         self._draft = draft
         self._journal = _Journal(now_ns, draft.base.version + 1, draft.schema)
         self._rows: dict[str, EditableRows[Any]] = {}

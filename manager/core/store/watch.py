@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Generic, TypeAlias
 
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.tables import TABLES, T, Table
@@ -27,7 +27,7 @@ Key: TypeAlias = tuple[str, str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Match(Generic[T]):
+class WatchFilter(Generic[T]):
     """A filter for events: by table, actions, id, index keys and predicate.
 
     `keys` refers to the table's indexes. An object matches if it had the key before the change or
@@ -48,7 +48,7 @@ class Match(Generic[T]):
             self.actions == ANY_ACTION and self.id is None and not self.keys and self.where is None
         )
 
-    def accepts(self, event: Event) -> bool:
+    def accepts(self, event: StoreEvent) -> bool:
         """Return whether the filter accepts this event."""
         return (
             event.kind == self.table.kind
@@ -78,17 +78,19 @@ class Mailbox:
     so never change one.
     """
 
-    def __init__(self, matches: Sequence[Match[Any]], wake: Callable[[], None], limit: int) -> None:
+    def __init__(
+        self, matches: Sequence[WatchFilter[Any]], wake: Callable[[], None], limit: int
+    ) -> None:
         self.matches = tuple(matches)
         self._whole_kinds = frozenset(each.table.kind for each in matches if each.is_whole)
         self._is_whole = all(each.is_whole for each in matches)
         self._wake = wake
         self._limit = limit
-        self._pending: deque[list[Event]] = deque()
+        self._pending: deque[list[StoreEvent]] = deque()
         self._count = 0
         self._lost: str | None = None
 
-    def put(self, events: list[Event]) -> None:
+    def put(self, events: list[StoreEvent]) -> None:
         """Add a command's events. If the mailbox overflows, drop all; the next read reports it."""
         if self._lost is not None:
             return
@@ -107,7 +109,7 @@ class Mailbox:
         self._count = 0
         self._wake()
 
-    def take(self) -> list[Event]:
+    def take(self) -> list[StoreEvent]:
         """Return the matching events of the oldest command that has any; [] if there is none.
 
         Errors:  LaggedBehind.
@@ -123,7 +125,7 @@ class Mailbox:
                 return wanted
         return []
 
-    def _accepts(self, event: Event) -> bool:
+    def _accepts(self, event: StoreEvent) -> bool:
         if event.kind in self._whole_kinds:
             return True
         return any(match.accepts(event) for match in self.matches)
@@ -134,7 +136,7 @@ class Watchers:
 
     def __init__(self, start: int, history_events: int = HISTORY_EVENTS) -> None:
         self._floor = start
-        self._history: deque[tuple[int, Sequence[Event]]] = deque()
+        self._history: deque[tuple[int, Sequence[StoreEvent]]] = deque()
         self._history_events = history_events
         self._kept = 0
         self._broad: dict[frozenset[str], dict[Mailbox, None]] = {}
@@ -143,7 +145,7 @@ class Watchers:
 
     def add(
         self,
-        matches: Sequence[Match[Any]],
+        matches: Sequence[WatchFilter[Any]],
         wake: Callable[[], None],
         *,
         since: int | None = None,
@@ -183,7 +185,7 @@ class Watchers:
             if route is not None:
                 self._count_index(route, -1)
 
-    def publish(self, version: int, events: Sequence[Event]) -> None:
+    def publish(self, version: int, events: Sequence[StoreEvent]) -> None:
         """Deliver a command's events to the matching watchers, without waiting for them."""
         if not events:
             return
@@ -214,8 +216,8 @@ class Watchers:
             if event.kind == table.kind and event.old is not None and event.old.id == object_id
         ]
 
-    def _publish_narrow(self, events: Sequence[Event]) -> None:
-        found: dict[Mailbox, list[Event]] = {}
+    def _publish_narrow(self, events: Sequence[StoreEvent]) -> None:
+        found: dict[Mailbox, list[StoreEvent]] = {}
         for event in events:
             for route in self._routes(event):
                 for mailbox in self._narrow.get(route, ()):
@@ -225,7 +227,7 @@ class Watchers:
         for mailbox, wanted in found.items():
             mailbox.put(wanted)
 
-    def _routes(self, event: Event) -> Iterable[Key]:
+    def _routes(self, event: StoreEvent) -> Iterable[Key]:
         table = TABLES[event.kind]
         for name in self._indexes.get(event.kind, ()):
             if name == "id":
@@ -241,7 +243,7 @@ class Watchers:
         if not used[name]:
             del used[name]
 
-    def _remember(self, version: int, events: Sequence[Event]) -> None:
+    def _remember(self, version: int, events: Sequence[StoreEvent]) -> None:
         self._history.append((version, events))
         self._kept += len(events)
         while self._kept > self._history_events:
@@ -261,7 +263,7 @@ def _kinds(mailbox: Mailbox) -> frozenset[str]:
     return frozenset(match.table.kind for match in mailbox.matches)
 
 
-def _keys(table: Table[Any], name: str, event: Event) -> Sequence[str]:
+def _keys(table: Table[Any], name: str, event: StoreEvent) -> Sequence[str]:
     """Return the object's keys before and after the change."""
     keys = table.indexes[name].keys
     if event.old is None or event.old is event.object:

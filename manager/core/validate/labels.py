@@ -24,7 +24,7 @@ def _check_request_labels(spec: ServiceSpec) -> None:
 # The loops tolerate invalid values of these labels, which an older release may have stored.
 _CHECKS: Mapping[str, Callable[[ServiceSpec], object]] = {
     dependencies.LABEL: dependencies.check_dependencies,
-    cron_schedule.LABEL: cron_schedule.timetable_of,
+    cron_schedule.LABEL: cron_schedule.schedule_of,
     stop_delay.LABEL: stop_delay.parse_stop_delay,
     notify_labels.ADDRESS: lambda spec: notify_labels.check_notify_labels(spec.Labels),
     "skep.http.": check_http_labels,

@@ -16,7 +16,7 @@ from manager.core.label_values import unquote
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.gateway.core.certificate_label import CONTENT_NAME
-from manager.gateway.core.labels import refused
+from manager.gateway.core.labels import label_error
 from manager.gateway.core.pem import UnusablePem, read_certificates
 
 DIRECTORY: Final = "skep.acme.directory"
@@ -94,7 +94,7 @@ def _value(labels: Mapping[str, str], label: str) -> str:
     text = unquote(labels.get(label, ""))
     form, advice = _FORMS[label]
     if text and not form.fullmatch(text):
-        raise refused(label, advice)
+        raise label_error(label, advice)
     return text
 
 
@@ -103,9 +103,9 @@ def _roots(state: View | Transaction, name: str) -> str:
         return ""
     content = state.secrets.find(name=name) or state.configs.find(name=name)
     if content is None:
-        raise refused(CA, f"there is no secret or config {name}")
+        raise label_error(CA, f"there is no secret or config {name}")
     try:
         roots = read_certificates(content.spec.Data)
     except UnusablePem as error:
-        raise refused(CA, f"{name} {error}") from None
+        raise label_error(CA, f"{name} {error}") from None
     return "".join(root.public_bytes(Encoding.PEM).decode() for root in roots)

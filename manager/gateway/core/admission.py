@@ -16,7 +16,7 @@ from manager.core.rollout.changes import active_rollout, stable_service
 from manager.core.store.transaction import Transaction
 from manager.gateway.core import split
 from manager.gateway.core.certificate_label import parse_certificate_label
-from manager.gateway.core.labels import HOST, PORT, http_settings, parse_http_labels, refused
+from manager.gateway.core.labels import HOST, PORT, http_settings, label_error, parse_http_labels
 
 _BY_ROLLING_UPDATE = "make this change with the label skep.rollout.strategy=rolling"
 
@@ -49,7 +49,7 @@ def check_http_labels(spec: ServiceSpec) -> None:
         return
     parse_certificate_label(spec.Labels)
     if any(each.Target in NODE_LOCAL for each in attachments_of(spec)):
-        raise refused(PORT, "the gateway reaches tasks on overlay networks only")
+        raise label_error(PORT, "the gateway reaches tasks on overlay networks only")
 
 
 def check_audience_labels(spec: ServiceSpec) -> None:
@@ -57,7 +57,7 @@ def check_audience_labels(spec: ServiceSpec) -> None:
     split.parse_audience(spec.Labels)
     for label in split.LABELS:
         if label in spec.Labels and PORT not in spec.Labels:
-            raise refused(label, f"it needs {PORT}, so that the gateway sees the requests")
+            raise label_error(label, f"it needs {PORT}, so that the gateway sees the requests")
 
 
 def admit_route_change(tx: Transaction, before: ServiceSpec, after: Service) -> list[str]:
@@ -74,7 +74,7 @@ def admit_route_change(tx: Transaction, before: ServiceSpec, after: Service) -> 
     if old is None or old.port == new.port or before.TaskTemplate == after.spec.TaskTemplate:
         return []
     if rollout is not None:
-        raise refused(
+        raise label_error(
             PORT,
             f"a canary or blue-green rollout cannot change it from {old.port} to {new.port}, "
             f"because the old tasks still need it: {_BY_ROLLING_UPDATE}",
@@ -88,7 +88,7 @@ def admit_route_change(tx: Transaction, before: ServiceSpec, after: Service) -> 
 def _check_host_network(before: ServiceSpec, stable: ServiceSpec, canary: ServiceSpec) -> None:
     """Refuse host names of a rollout whose sides have no network in common."""
     if not attachments_of(stable) and (attachments_of(canary) or not is_on_ingress(before)):
-        raise refused(
+        raise label_error(
             HOST,
             "the old tasks of a canary or blue-green rollout would not be on the network over "
             f"which gateways reach the service: {_BY_ROLLING_UPDATE}",

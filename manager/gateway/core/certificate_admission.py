@@ -17,7 +17,7 @@ from manager.gateway.core.certificate_secrets import (
     load_certificate,
 )
 from manager.gateway.core.certificates import https_services, may_name
-from manager.gateway.core.labels import PORT, refused
+from manager.gateway.core.labels import PORT, label_error
 
 
 def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> list[str]:
@@ -33,7 +33,7 @@ def check_certificate(tx: Transaction, spec: ServiceSpec, stored: Service | None
     # An older release may have stored the label: such a service can still be updated.
     is_new = stored is None or certificate_source(stored.spec.Labels) != source
     if found.bundle is None and is_new:
-        raise refused(CERTIFICATE, found.problem)
+        raise label_error(CERTIFICATE, found.problem)
     return warnings + _warnings(found, tx.now_ns)
 
 

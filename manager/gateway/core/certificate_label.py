@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from api.cluster_errors import InvalidSpec
 from manager.core.label_values import unquote
-from manager.gateway.core.labels import HOST, PREFIX, http_settings, refused
+from manager.gateway.core.labels import HOST, PREFIX, http_settings, label_error
 
 CERTIFICATE: Final = f"{PREFIX}certificate"
 ACME: Final = "acme"
@@ -49,7 +49,7 @@ def parse_certificate_label(labels: Mapping[str, str]) -> CertificateSource | No
         return None
     hosts, text = host_names(labels), unquote(labels[CERTIFICATE])
     if not hosts:
-        raise refused(CERTIFICATE, f"it needs {HOST}, the names that the certificate is for")
+        raise label_error(CERTIFICATE, f"it needs {HOST}, the names that the certificate is for")
     if text.lower() == ACME:
         for host in hosts:
             _check_acme_host(host)
@@ -57,7 +57,9 @@ def parse_certificate_label(labels: Mapping[str, str]) -> CertificateSource | No
     secrets = tuple(dict.fromkeys(name.strip() for name in text.split(",")))
     if len(secrets) > 2 or not all(map(CONTENT_NAME.fullmatch, secrets)):
         # The value is not quoted: it may be a pasted key.
-        raise refused(CERTIFICATE, f"write {ACME}, the name of a secret, or two names as CERT,KEY")
+        raise label_error(
+            CERTIFICATE, f"write {ACME}, the name of a secret, or two names as CERT,KEY"
+        )
     return CertificateSource(hosts, secrets)
 
 
@@ -65,7 +67,7 @@ def _check_acme_host(host: str) -> None:
     is_wildcard = host.startswith("*.")
     if is_wildcard or host.rpartition(".")[2].isdecimal():
         kind = "wildcard" if is_wildcard else "IP address"
-        raise refused(
+        raise label_error(
             CERTIFICATE,
             f"{ACME} cannot get a certificate for the {kind} {host}: list host names, or put a "
             "certificate into a secret",

@@ -25,7 +25,7 @@ from manager.core.objects.certificate import (
 )
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
@@ -110,13 +110,13 @@ def with_certificates(view: View, route: HttpRoute) -> HttpRoute:
     )
 
 
-def affected_services(view: View, event: Event) -> Iterable[Service]:
+def affected_services(view: View, event: StoreEvent) -> Iterable[Service]:
     """Return the services whose certificates or thumbprint a change may have changed."""
     hosts = set(_affected_hosts(view, event))
     return {each.id: each for host in hosts for each in view.services.by(host=host)}.values()
 
 
-def _affected_hosts(view: View, event: Event) -> Iterator[str]:
+def _affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
     old = None if event.action is Action.REMOVE else event.old
     match event.object:
         case Certificate() as certificate if old is None or old.issued != certificate.issued:

@@ -14,7 +14,7 @@ from api.cluster_errors import InvalidSpec
 from api.types.gateway import LATENCY_BOUNDS_MS
 from api.types.services import ServiceSpec
 from manager.core.label_values import parse_duration, unquote
-from manager.gateway.core.labels import MAX_ENTRIES, PORT, refused
+from manager.gateway.core.labels import MAX_ENTRIES, PORT, label_error
 
 COMPARE: Final = "skep.rollout.compare"
 MAX_ERRORS: Final = "skep.rollout.max-errors"
@@ -57,7 +57,9 @@ def check_criteria_labels(spec: ServiceSpec) -> None:
         if label in spec.Labels:
             parse(unquote(spec.Labels[label]).lower())
             if PORT not in spec.Labels:
-                raise refused(label, f"it needs {PORT}, so that the gateway counts the requests")
+                raise label_error(
+                    label, f"it needs {PORT}, so that the gateway counts the requests"
+                )
 
 
 def criteria_of(labels: Mapping[str, str]) -> Criteria:
@@ -125,7 +127,7 @@ def _warm_up_ns(text: str) -> int:
 
 
 def _invalid(label: str, text: str, expected: str) -> InvalidSpec:
-    return refused(label, f"expected {expected}, not {text[:_SHOWN_LENGTH]!r}")
+    return label_error(label, f"expected {expected}, not {text[:_SHOWN_LENGTH]!r}")
 
 
 _PARSERS: Final[Mapping[str, tuple[str, Callable[[str], object]]]] = {

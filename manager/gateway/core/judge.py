@@ -12,9 +12,9 @@ from manager.core.rollout.results import CheckResult, CheckState
 from manager.gateway.core.comparison import ErrorComparison, LatencyComparison
 from manager.gateway.core.criteria import ERRORS, LATENCY, criteria_of
 from manager.gateway.core.histogram import count_answers
-from manager.gateway.core.limits import Limit, limits_of
+from manager.gateway.core.limits import RequestLimit, limits_of
 from manager.gateway.core.split import is_period_of, is_sticky, period_of
-from manager.gateway.core.tally import Batch, Tally
+from manager.gateway.core.tally import RequestBatch, RequestTally
 
 _WHOLE: Final = 100
 _LATENCY_BATCH_NS: Final = 10**9
@@ -28,7 +28,7 @@ class RequestJudge:
     """
 
     def __init__(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
-        self.tally = Tally()
+        self.tally = RequestTally()
         self.rollout = rollout
         self._labels = labels
         self._criteria = criteria_of(labels)
@@ -75,7 +75,7 @@ class RequestJudge:
     def end_step(self) -> Verdict:
         """Return the verdict on a step whose time is over."""
         if not self.failure() and self._counted() < self._minimum():
-            return Verdict(lack=f"{self._minimum()} requests to the new tasks")
+            return Verdict(inconclusive=f"{self._minimum()} requests to the new tasks")
         # With sticky users or a large share, a node may never see requests to the old tasks.
         while self._error_batches:
             _, unmatched = self._error_batches.popitem()
@@ -105,8 +105,8 @@ class RequestJudge:
 
     def _start_period(self) -> None:
         self._limits = limits_of(self._criteria)
-        self._error_batches: dict[str, Batch] = {}
-        self._latency_batch = Batch()
+        self._error_batches: dict[str, RequestBatch] = {}
+        self._latency_batch = RequestBatch()
         self._latency_due_ns = 0
         self._first_request_ns = None
 
@@ -123,18 +123,18 @@ class RequestJudge:
             for new in limits_of(self._criteria)
         ]
 
-    def _compare_errors(self, node_id: str, batch: Batch) -> None:
+    def _compare_errors(self, node_id: str, batch: RequestBatch) -> None:
         """Compare within each node, so that a node's own faults count against both sides."""
         if self._is_alone(batch):
             self._errors.add_alone(batch.canary, self.tally.total.stable)
             return
-        pending = self._error_batches.setdefault(node_id, Batch())
+        pending = self._error_batches.setdefault(node_id, RequestBatch())
         pending.add(batch)
         if all(side.requests or side.abandoned for side in (pending.canary, pending.stable)):
             self._errors.add(pending.canary, pending.stable)
             del self._error_batches[node_id]
 
-    def _compare_latency(self, batch: Batch, now_ns: int) -> None:
+    def _compare_latency(self, batch: RequestBatch, now_ns: int) -> None:
         """Compare all nodes together, so that the number of batches follows the time."""
         pending = self._latency_batch
         pending.add(batch)
@@ -146,21 +146,21 @@ class RequestJudge:
             self._latency.add(pending.canary, pending.stable)
         else:
             return
-        self._latency_batch, self._latency_due_ns = Batch(), now_ns + _LATENCY_BATCH_NS
+        self._latency_batch, self._latency_due_ns = RequestBatch(), now_ns + _LATENCY_BATCH_NS
 
-    def _is_alone(self, batch: Batch) -> bool:
+    def _is_alone(self, batch: RequestBatch) -> bool:
         """Return whether the new tasks get all traffic, as on a global service's only node."""
         is_replaced = self.rollout.is_single_node and not batch.stable.requests
         return is_replaced or self.rollout.share == _WHOLE
 
-    def _checks(self) -> Iterator[ErrorComparison | LatencyComparison | Limit]:
+    def _checks(self) -> Iterator[ErrorComparison | LatencyComparison | RequestLimit]:
         if ERRORS in self._criteria.compared:
             yield self._errors
         if LATENCY in self._criteria.compared:
             yield self._latency
         yield from self._limits
 
-    def _failures(self) -> list[ErrorComparison | LatencyComparison | Limit]:
+    def _failures(self) -> list[ErrorComparison | LatencyComparison | RequestLimit]:
         return [check for check in self._checks() if check.is_failing]
 
     def _minimum(self) -> int:

@@ -60,10 +60,12 @@ def parse_http_labels(labels: Mapping[str, str]) -> HttpSettings | None:
         return None
     for name, text in given.items():
         if len(text) > MAX_LABEL_LENGTH:
-            raise refused(name, f"it has {len(text)} characters; the limit is {MAX_LABEL_LENGTH}")
+            raise label_error(
+                name, f"it has {len(text)} characters; the limit is {MAX_LABEL_LENGTH}"
+            )
         given[name] = unquote(text)
     if PORT not in given:
-        raise refused(min(given), f"it needs {PORT}, the port on which the tasks speak HTTP")
+        raise label_error(min(given), f"it needs {PORT}, the port on which the tasks speak HTTP")
     return HttpSettings(
         port=_port(given[PORT]),
         protocol=_protocol(given.get(PROTOCOL, TaskProtocol.AUTO)),
@@ -73,7 +75,7 @@ def parse_http_labels(labels: Mapping[str, str]) -> HttpSettings | None:
     )
 
 
-def refused(label: str, why: str) -> InvalidSpec:
+def label_error(label: str, why: str) -> InvalidSpec:
     """Return the error for an invalid label."""
     return InvalidSpec(f"label {label}: {why}")
 
@@ -81,7 +83,7 @@ def refused(label: str, why: str) -> InvalidSpec:
 def _port(text: str) -> int:
     digits = text.lower().removesuffix("/tcp")
     if not re.fullmatch("[0-9]{1,5}", digits) or not 0 < int(digits) <= _LAST_PORT:
-        raise refused(PORT, f"{text!r} is not a port from 1 to {_LAST_PORT}")
+        raise label_error(PORT, f"{text!r} is not a port from 1 to {_LAST_PORT}")
     return int(digits)
 
 
@@ -89,7 +91,7 @@ def _protocol(text: str) -> TaskProtocol:
     try:
         return TaskProtocol(text.lower())
     except ValueError:
-        raise refused(PROTOCOL, f"expected {' or '.join(TaskProtocol)}, not {text!r}") from None
+        raise label_error(PROTOCOL, f"expected {' or '.join(TaskProtocol)}, not {text!r}") from None
 
 
 def _entries(given: Mapping[str, str], label: str) -> list[str]:
@@ -98,9 +100,9 @@ def _entries(given: Mapping[str, str], label: str) -> list[str]:
         return []
     entries = [entry for part in given[label].split(",") if (entry := part.strip())]
     if not entries:
-        raise refused(label, "it is empty: give it a value, or remove it")
+        raise label_error(label, "it is empty: give it a value, or remove it")
     if len(entries) > MAX_ENTRIES:
-        raise refused(label, f"it has {len(entries)} entries; the limit is {MAX_ENTRIES}")
+        raise label_error(label, f"it has {len(entries)} entries; the limit is {MAX_ENTRIES}")
     return entries
 
 
@@ -110,7 +112,7 @@ def _hosts(given: Mapping[str, str]) -> tuple[HostRule, ...]:
         for entry in _entries(given, label):
             rule = _host_rule(label, entry)
             if rules.setdefault((rule.name, rule.path), rule) != rule:
-                raise refused(label, f"{entry!r} is also in {HOST}")
+                raise label_error(label, f"{entry!r} is also in {HOST}")
     return tuple(rules.values())
 
 
@@ -120,7 +122,7 @@ def _host_rule(label: str, entry: str) -> HostRule:
     path = (slash + rest).removesuffix("/*").rstrip("/")
     is_plain = _PATH.fullmatch(path) and not {".", ".."} & set(path.split("/"))
     if not is_plain or len(path) > _MAX_PATH_LENGTH:
-        raise refused(
+        raise label_error(
             label,
             f"{entry!r} has an invalid path: use up to {_MAX_PATH_LENGTH} letters, digits, "
             "%XX and /._~@+=-",
@@ -131,10 +133,10 @@ def _host_rule(label: str, entry: str) -> HostRule:
 def _host_name(label: str, text: str) -> str:
     name = text.lower().removesuffix(".")
     if not name.isascii():
-        raise refused(label, f"{text!r} is not ASCII: write the name in Punycode (xn--…)")
+        raise label_error(label, f"{text!r} is not ASCII: write the name in Punycode (xn--…)")
     parts = name.removeprefix("*.").split(".")
     if len(name) > _MAX_NAME_LENGTH or not all(map(_NAME_PART.fullmatch, parts)):
-        raise refused(
+        raise label_error(
             label,
             f"{text!r} is not a host name: write shop.example.com or shop.example.com/api, "
             "without a port, and commas between several",
@@ -148,11 +150,13 @@ def _subnet(text: str) -> str:
             return str(ip_network(text, strict=False))
     except ValueError:
         pass
-    raise refused(TRUSTED_PROXIES, f"{text!r} is not an address or a subnet such as 10.1.0.0/16")
+    raise label_error(
+        TRUSTED_PROXIES, f"{text!r} is not an address or a subnet such as 10.1.0.0/16"
+    )
 
 
 def _drain(text: str) -> int:
     drain_ns = parse_duration(text)
     if drain_ns is None or drain_ns > _MAX_DRAIN_NS:
-        raise refused(DRAIN, f"{text!r} is not a duration of at most 1h: write 30s or 5m")
+        raise label_error(DRAIN, f"{text!r} is not a duration of at most 1h: write 30s or 5m")
     return drain_ns

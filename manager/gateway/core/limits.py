@@ -19,7 +19,7 @@ _WHOLE: Final = 100
 _MIN_BAD_REQUESTS: Final = 3
 
 
-class Limit:
+class RequestLimit:
     """The percentage of a step's requests that may fail, or take longer than `latency_ms`."""
 
     def __init__(self, name: str, percent: float, latency_ms: int = 0) -> None:
@@ -71,14 +71,14 @@ class Limit:
         )
 
 
-def limits_of(criteria: Criteria) -> list[Limit]:
+def limits_of(criteria: Criteria) -> list[RequestLimit]:
     """Return new limits, without any requests."""
     limits = [
-        Limit(
+        RequestLimit(
             f"max-latency.p{each.percentile:g}", round(_WHOLE - each.percentile, 3), each.limit_ms
         )
         for each in criteria.latency_limits
     ]
     if criteria.max_error_percent is not None:
-        limits.insert(0, Limit("max-errors", criteria.max_error_percent))
+        limits.insert(0, RequestLimit("max-errors", criteria.max_error_percent))
     return limits

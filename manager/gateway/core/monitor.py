@@ -13,7 +13,7 @@ from manager.core.rollout.connections import CONNECTIONS, ConnectionReports, Con
 from manager.core.rollout.history import result_of
 from manager.core.rollout.machine import Verdict, needs_smoke_test
 from manager.core.rollout.outcomes import result_names, smoke_result
-from manager.core.rollout.results import CheckBoard, CheckResult, CheckState
+from manager.core.rollout.results import CheckResult, CheckResultCache, CheckState
 from manager.core.store.query import View
 from manager.gateway.core.histogram import quantile_ms
 from manager.gateway.core.judge import RequestJudge
@@ -23,7 +23,7 @@ from manager.gateway.core.split import period_of
 _WHOLE: Final = 100
 
 
-class Numbers(NamedTuple):
+class RolloutMetrics(NamedTuple):
     """The sides and the checks of a rollout; both are empty if they are unknown."""
 
     sides: list[RolloutSide]
@@ -36,15 +36,15 @@ class RolloutMonitor:
 
     reports: GatewayReports
     connections: ConnectionReports
-    board: CheckBoard
+    board: CheckResultCache
 
-    def measure(self, view: View, rollout: Rollout) -> Numbers:
+    def measure(self, view: View, rollout: Rollout) -> RolloutMetrics:
         """Return the present numbers of a rollout, or the last ones if it has just ended."""
         if rollout.is_over:
             return self.measure_ended(rollout)
         return self._numbers(rollout, self.reports.judge_of(view, rollout))
 
-    def measure_ended(self, rollout: Rollout) -> Numbers:
+    def measure_ended(self, rollout: Rollout) -> RolloutMetrics:
         """Return the last numbers of a rollout; none if it ended before this term."""
         key = rollout.id, rollout.canary
         judge = self.reports.judges.get(key)
@@ -53,7 +53,7 @@ class RolloutMonitor:
             and key not in self.connections.tallies
             and not self.board.results(rollout)
         ):
-            return Numbers([], [])
+            return RolloutMetrics([], [])
         return self._numbers(rollout, judge)
 
     def forget(self, rollout: Rollout) -> None:
@@ -63,13 +63,13 @@ class RolloutMonitor:
         for result in self.board.results(rollout):
             self.board.discard(rollout, result.name)
 
-    def _numbers(self, rollout: Rollout, judge: RequestJudge | None) -> Numbers:
+    def _numbers(self, rollout: Rollout, judge: RequestJudge | None) -> RolloutMetrics:
         results = {result.name: result for result in _expected_results(rollout)}
         results |= {result.name: result for result in self.board.results(rollout)}
         tally = self.connections.tallies.get((rollout.id, rollout.canary))
         if judge is None:
             sides = [] if tally is None else _connection_sides(tally)
-            return Numbers(sides, [*map(_to_api, results.values())])
+            return RolloutMetrics(sides, [*map(_to_api, results.values())])
         limit = None if rollout.analysis is None else rollout.analysis.connections
         connections = results.get(CONNECTIONS)
         if (
@@ -79,17 +79,17 @@ class RolloutMonitor:
             and not limit.is_required
         ):
             del results[CONNECTIONS]  # gateways keep their connections, so there are few to count
-        return Numbers(
+        return RolloutMetrics(
             _request_sides(judge), [*map(_to_api, [*judge.results(), *results.values()])]
         )
 
 
-def numbers_of(view: View, rollout: Rollout, monitor: RolloutMonitor | None) -> Numbers:
+def metrics_of(view: View, rollout: Rollout, monitor: RolloutMonitor | None) -> RolloutMetrics:
     """Return a rollout's stored final numbers, or else the leader's; followers have no monitor."""
     result = result_of(rollout)
     if result is not None and (result.Sides or result.Checks):
-        return Numbers(result.Sides, result.Checks)
-    return Numbers([], []) if monitor is None else monitor.measure(view, rollout)
+        return RolloutMetrics(result.Sides, result.Checks)
+    return RolloutMetrics([], []) if monitor is None else monitor.measure(view, rollout)
 
 
 def _expected_results(rollout: Rollout) -> Iterator[CheckResult]:

@@ -41,7 +41,7 @@ _LONGEST_RETRY_AFTER_NS: Final = 7 * 24 * _HOUR
 _REASON_LIMIT: Final = 500
 
 
-class Step(Enum):
+class OrderStep(Enum):
     """The leader's next work on a certificate."""
 
     PLACE = auto()
@@ -67,7 +67,7 @@ class OrderProgress(Struct, frozen=True):
     retry_after_s: float = 0.0
 
 
-class RenewalAdvice(Struct, frozen=True):
+class RenewalInfo(Struct, frozen=True):
     """A time within the authority's renewal window (None without one), and when to ask again."""
 
     renew_ns: int | None = None
@@ -86,22 +86,22 @@ class AcmeError(Exception):
 
 def next_step(
     certificate: Certificate, settings: AcmeSettings, service_changed_ns: int | None
-) -> tuple[Step, int]:
+) -> tuple[OrderStep, int]:
     """Return the next step and its earliest time.
 
     service_changed_ns: the last change of a service that uses the certificate; None without one.
     """
     issued, order = certificate.issued, certificate.order
     if service_changed_ns is None:
-        return Step.DELETE, _useless_ns(certificate)
+        return OrderStep.DELETE, _useless_ns(certificate)
     retry_ns = retry_time_ns(certificate.failure, settings, service_changed_ns)
     if order is not None and order.directory == settings.directory:
-        return Step.CONTINUE, retry_ns
+        return OrderStep.CONTINUE, retry_ns
     if issued is None or issued.directory != settings.directory:
-        return Step.PLACE, retry_ns
+        return OrderStep.PLACE, retry_ns
     if issued.advice_ns < issued.renew_ns:
-        return Step.ASK_ADVICE, issued.advice_ns
-    return Step.PLACE, max(issued.renew_ns, retry_ns)
+        return OrderStep.ASK_ADVICE, issued.advice_ns
+    return OrderStep.PLACE, max(issued.renew_ns, retry_ns)
 
 
 def retry_time_ns(failure: OrderFailure | None, settings: AcmeSettings, changed_ns: int) -> int:
@@ -144,7 +144,7 @@ def with_chain(certificate: Certificate, chain: bytes, now_ns: int) -> Certifica
     return replace(certificate, issued=_renewed_at(issued, two_thirds_ns), order=None, failure=None)
 
 
-def with_advice(certificate: Certificate, advice: RenewalAdvice, now_ns: int) -> Certificate:
+def with_renewal_info(certificate: Certificate, advice: RenewalInfo, now_ns: int) -> Certificate:
     """Return the certificate with the authority's time of renewal, if it has named one."""
     issued = certificate.issued
     assert issued is not None

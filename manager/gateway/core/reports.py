@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from api.types.gateway import GatewayReport, SideCount
 from manager.core.objects.rollout import Rollout
-from manager.core.rollout.machine import Verdict, is_time_over
+from manager.core.rollout.machine import Verdict, has_step_elapsed
 from manager.core.store.query import View
 from manager.gateway.core.judge import RequestJudge
 from manager.gateway.core.labels import PORT, http_settings
@@ -62,4 +62,4 @@ class GatewayReports:
         judge = self.judge_of(view, rollout)
         if judge is None:
             return Verdict()
-        return judge.end_step() if is_time_over(rollout, now_ns) else Verdict(is_early=True)
+        return judge.end_step() if has_step_elapsed(rollout, now_ns) else Verdict(is_early=True)

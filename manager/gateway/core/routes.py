@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from api.types.gateway import HttpRoute, Split
 from manager.core.objects.network import Network
 from manager.core.objects.service import Service
-from manager.core.rollout.changes import active_rollout, sides
+from manager.core.rollout.changes import active_rollout, split_sides
 from manager.core.rollout.traffic import share_in_effect
 from manager.core.store.query import View
 from manager.gateway.core.certificates import with_certificates
@@ -45,7 +45,7 @@ def _split(view: View, service: Service, targets: Collection[str]) -> Split | No
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return None
-    new, _ = sides(view, service)
+    new, _ = split_sides(view, service)
     canaries = [task.id for task in new if task.id in targets]
     share = share_in_effect(rollout, len(targets) - len(canaries))
     return replace(split_of(rollout, service.spec.Labels, canaries), share=share)

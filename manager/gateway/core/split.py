@@ -13,7 +13,7 @@ from api.types.gateway import RequestField, Split
 from manager.core.label_values import unquote
 from manager.core.objects.rollout import Rollout
 from manager.core.rollout.machine import is_kept_for_inspection, needs_smoke_test
-from manager.gateway.core.labels import refused
+from manager.gateway.core.labels import label_error
 
 HEADER: Final = "skep.rollout.header"
 COOKIE: Final = "skep.rollout.cookie"
@@ -80,14 +80,14 @@ def split_of(rollout: Rollout, labels: Mapping[str, str], canaries: Collection[s
 def _match(label: str, text: str) -> RequestField:
     found = _MATCH.fullmatch(unquote(text))
     if found is None:
-        raise refused(
+        raise label_error(
             label,
             f"{text[:300]!r} is not NAME or NAME=VALUE: the value may have 200 characters of "
             "ASCII, on one line",
         )
     name, value = found[1], found[2] or ""
     if label == COOKIE and re.search(r'[ ;,"\\]', value):
-        raise refused(label, f"{value!r} cannot be the value of a cookie")
+        raise label_error(label, f"{value!r} cannot be the value of a cookie")
     return RequestField(name=name, value=value, is_cookie=label == COOKIE)
 
 
@@ -98,5 +98,5 @@ def _sticky(text: str) -> RequestField | None:
         return _OWN_COOKIE
     found = _STICKY.fullmatch(text)
     if found is None:
-        raise refused(STICKY, f"expected true, cookie:NAME or header:NAME, not {text[:300]!r}")
+        raise label_error(STICKY, f"expected true, cookie:NAME or header:NAME, not {text[:300]!r}")
     return RequestField(name=found[2], is_cookie=found[1].lower() == "cookie")

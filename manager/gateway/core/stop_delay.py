@@ -7,7 +7,7 @@ from typing import Final
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from manager.core.label_values import parse_duration, unquote
-from manager.gateway.core.labels import refused
+from manager.gateway.core.labels import label_error
 from manager.gateway.core.traefik_labels import traefik_labels
 
 LABEL: Final = "skep.stop-delay"
@@ -37,7 +37,7 @@ def parse_stop_delay(spec: ServiceSpec) -> int | None:
         return None
     delay_ns = parse_duration(unquote(text)) if len(text) <= _MAX_LENGTH else None
     if delay_ns is None or delay_ns > _MAX_DELAY_NS:
-        raise refused(
+        raise label_error(
             LABEL, f"{text[:_MAX_LENGTH]!r} is not a duration of at most 1h: write 20s, or 0"
         )
     return delay_ns

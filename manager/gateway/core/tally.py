@@ -18,7 +18,7 @@ _INSTANCES_KEPT: Final = 3
 _Counts = dict[tuple[str, Side, bool], RequestCount]
 
 
-class Batch(Struct):
+class RequestBatch(Struct):
     """Requests that the share sent to each side, and those that chose their side."""
 
     canary: RequestCount = _NONE
@@ -26,7 +26,7 @@ class Batch(Struct):
     chosen_canary: RequestCount = _NONE
     chosen_stable: RequestCount = _NONE
 
-    def add(self, other: Batch) -> None:
+    def add(self, other: RequestBatch) -> None:
         """Add another batch to this one."""
         for name in self.__struct_fields__:
             count = getattr(other, name)
@@ -34,21 +34,23 @@ class Batch(Struct):
                 setattr(self, name, getattr(self, name) + count)
 
 
-class Tally:
+class RequestTally:
     """The requests of one rollout, in all and by period. They outlast proxies and nodes."""
 
     def __init__(self) -> None:
-        self.total = Batch()
-        self.periods: defaultdict[str, Batch] = defaultdict(Batch)
+        self.total = RequestBatch()
+        self.periods: defaultdict[str, RequestBatch] = defaultdict(RequestBatch)
         self._reported: defaultdict[str, dict[str, _Counts]] = defaultdict(dict)
 
-    def add(self, node_id: str, instance: str, counts: Iterable[SideCount]) -> dict[str, Batch]:
+    def add(
+        self, node_id: str, instance: str, counts: Iterable[SideCount]
+    ) -> dict[str, RequestBatch]:
         """Record a node's counts; return the requests that are new, by period."""
         instances = self._reported[node_id]
         reported = instances.setdefault(instance, {})
         if len(instances) > _INSTANCES_KEPT:
             del instances[next(iter(instances))]
-        batches: defaultdict[str, Batch] = defaultdict(Batch)
+        batches: defaultdict[str, RequestBatch] = defaultdict(RequestBatch)
         for entry in counts:
             key = entry.period, entry.side, entry.is_chosen
             before = reported.get(key, _NONE)

@@ -19,7 +19,7 @@ from manager.core.allocator.vips import networks_of
 from manager.core.dispatcher.network_members import is_target_of
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.rollout.changes import active_rollout, sides
+from manager.core.rollout.changes import active_rollout, split_sides
 from manager.core.store.query import View
 from manager.gateway.core.labels import HttpSettings, http_settings
 from manager.gateway.core.split import split_of
@@ -93,7 +93,7 @@ def _split(view: View, service: Service, targets: Iterable[str]) -> Split | None
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return None
-    new = {task.id for task in sides(view, service)[0]}
+    new = {task.id for task in split_sides(view, service)[0]}
     return split_of(rollout, service.spec.Labels, new.intersection(targets))
 
 

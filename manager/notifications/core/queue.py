@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from manager.core.objects.rollout import Notification, Rollout
 from manager.core.objects.service import Service
 from manager.core.revisions import revisions_of
-from manager.core.rollout.events import has_moved
+from manager.core.rollout.events import has_progressed
 from manager.core.rollout.reasons import is_halted, to_line
 from manager.core.store.additions import FIELDS
 from manager.core.store.transaction import Transaction
@@ -24,7 +24,7 @@ def with_notification(tx: Transaction, service: Service, rollout: Rollout) -> Ro
     if stored is not None:
         error = stored.notify_error if stored.canary == rollout.canary else ""
         rollout = replace(rollout, notifications=stored.notifications, notify_error=error)
-        if not has_moved(stored, rollout):
+        if not has_progressed(stored, rollout):
             return rollout
     if receiver_labels(tx, service) is None or tx.schema < FIELDS[Rollout]["notifications"]:
         return rollout

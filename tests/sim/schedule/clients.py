@@ -13,7 +13,7 @@ from manager.core.raft.messages import (
     ConfState,
     Transition,
 )
-from manager.core.raft.status import Role
+from manager.core.raft.status import RaftRole
 from tests.sim.schedule.member import Member
 from tests.sim.schedule.oracle import Oracle
 from tests.sim.schedule.plan import Chances
@@ -42,7 +42,7 @@ class Clients:
             self._change(self._chance.choice(up))
         if self._happens(self._chances.transfer):
             for member in up:
-                if member.raft is not None and member.role is Role.LEADER:
+                if member.raft is not None and member.role is RaftRole.LEADER:
                     member.raft.transfer_leader(self._chance.choice(up).number)
 
     def propose(self, member: Member, data: bytes) -> bytes | None:

@@ -7,7 +7,7 @@ from random import Random
 import msgspec
 
 from manager.core.raft.messages import ConfState, Message, MessageKind, Snapshot, SnapshotMeta
-from manager.core.raft.status import Role
+from manager.core.raft.status import RaftRole
 from tests.sim.schedule.clients import Clients
 from tests.sim.schedule.disk import Disk
 from tests.sim.schedule.faults import Faults
@@ -113,7 +113,7 @@ class Cluster:
             sender.report_unreachable(message.to)
 
     def _leader(self) -> Member | None:
-        leading = [m for m in self._members.values() if m.is_up and m.role is Role.LEADER]
+        leading = [m for m in self._members.values() if m.is_up and m.role is RaftRole.LEADER]
         return max(leading, key=lambda m: m.machine.state.index, default=None)
 
     def _taking_part(self) -> list[Member]:

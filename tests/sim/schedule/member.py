@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from random import Random
 
-from manager.core.raft.config import Config
+from manager.core.raft.config import MemberConfig
 from manager.core.raft.errors import MessageRefused, ProposalDropped
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import (
@@ -24,7 +24,7 @@ from manager.core.raft.messages import (
 )
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
-from manager.core.raft.status import Role
+from manager.core.raft.status import RaftRole
 from tests.sim.schedule.disk import Disk, DiskFailed, Dump, Write, apply_write, copy_log
 from tests.sim.schedule.machine import Machine
 from tests.sim.schedule.oracle import Oracle
@@ -57,7 +57,7 @@ class Member:
         self.disk = disk
         self.machine = Machine()
         self.habits = habits
-        self.role = Role.FOLLOWER
+        self.role = RaftRole.FOLLOWER
         self.own_keys: set[bytes] = set()
         self.reads: dict[bytes, int] = {}
         self._oracle = oracle
@@ -94,8 +94,8 @@ class Member:
         snapshot = self._stable.snapshot()
         self.machine = Machine()
         self.machine.restore(snapshot.data, conf)
-        self.role = Role.FOLLOWER
-        config = Config(
+        self.role = RaftRole.FOLLOWER
+        config = MemberConfig(
             id=self.number,
             random_below=self._chance.randrange,
             applied=snapshot.meta.index,
@@ -128,7 +128,7 @@ class Member:
             return
         self.raft.tick()
         voters = self.machine.conf.voters
-        if self.role is Role.LEADER and voters and self.number not in voters:
+        if self.role is RaftRole.LEADER and voters and self.number not in voters:
             self.raft.transfer_leader(self._chance.choice(voters))
 
     def deliver(self, message: Message) -> None:
@@ -264,7 +264,7 @@ class Member:
         self._oracle.committed(self.number, self._term, ready.committed)
         if ready.soft_state is not None:
             self.role = ready.soft_state.role
-        if self.role is Role.LEADER:
+        if self.role is RaftRole.LEADER:
             self._oracle.leads(self.number, self._term, self._view)
         for read in ready.read_states:
             self._oracle.read(self.reads.pop(read.context, 0), read.index)

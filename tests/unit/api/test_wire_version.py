@@ -11,7 +11,7 @@ from api.wire_version import as_plugins, version_of, version_read
 from manager.cluster.nodes import render
 from manager.core.dispatcher.assign import NodeAssignments
 from manager.core.orchestrator.enforcer import UNREADABLE, enforce
-from manager.core.store.draft import Draft
+from manager.core.store.draft import StoreDraft
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
@@ -73,7 +73,7 @@ def test_a_node_that_was_taken_back_loses_what_it_cannot_read() -> None:
 
 def test_a_node_is_never_told_of_a_task_that_it_cannot_read() -> None:
     """An agent of the first release stops listening at the first thing that it cannot read."""
-    draft = Draft(empty_state())
+    draft = StoreDraft(empty_state())
     tx = Transaction(draft, 1)
     for service, spec in (("new", NEWER), ("plain", PLAIN)):
         for each in tasks(service, 1, spec=spec, node_id="old"):

@@ -37,7 +37,7 @@ from manager.cluster.services.update import roll_back_service, update_service, w
 from manager.core.objects.network import Network
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.changes import change_service
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.traffic import weights_of
 from manager.core.store.transaction import Transaction
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -186,7 +186,7 @@ async def test_rotation_during_a_canary_reaches_both_sides_and_survives_the_abor
 
         assert {task.spec.ContainerSpec.Image for task in running if weights[task.id]} == {"a"}
         assert cluster.store.view().rollouts.need(service_id) == before
-        await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
         await wait_for_tasks(cluster, service_id, {("a", b"two"): 2})
 
 
@@ -194,9 +194,9 @@ async def test_retry_of_a_rollout_keeps_a_later_rotation() -> None:
     async with service_cluster() as cluster:
         service_id = await start(cluster, Labels=CANARY)
         await rotate(cluster, b"two")
-        await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
         await rotate(cluster, b"three")
-        await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
 
         status = await retry_rollout(cluster.cluster.env, service_id, "")
 
@@ -332,7 +332,7 @@ async def test_retry_cannot_take_a_network_from_the_stable_side() -> None:
         await cluster.store.update(lambda tx: add_network(tx, Network(id="net", spec=overlay)))
         service_id = await cluster.create(replace(spec(replicas(1)), Labels=CANARY))
         await change_container(cluster, service_id, Image="b")
-        await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
         attached = spec(replicas(1), Networks=[NetworkAttachmentConfig(Target="net")])
         await cluster.change(service_id, attached)
         await cluster.change(service_id, replace(attached, Labels=CANARY))

@@ -13,7 +13,7 @@ from api.formats import CLUSTER_SCHEMA
 from api.types.secrets import SecretSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskSpec
-from manager.core.features import FEATURES, Feature, Write, missing_feature
+from manager.core.features import FEATURES, Feature, WriteRequest, find_missing_feature
 from manager.wiring import _ROUTES
 
 CANARY = ServiceSpec(Name="web", Labels={"skep.rollout.strategy": "canary"})
@@ -35,34 +35,42 @@ OWN_LABELS = {"skep.replaced-at", "skep.version-of"}
 @pytest.mark.parametrize(
     ("write", "expected"),
     [
-        (Write("/services/create", CANARY), "rollouts"),
-        (Write(UPDATE, CANARY, ServiceSpec()), "rollouts"),
-        (Write(UPDATE, replace(CANARY, TaskTemplate=TaskSpec(ForceUpdate=1)), CANARY), "rollouts"),
-        (Write(UPDATE, replace(CANARY, Labels={**CANARY.Labels, "team": "a"}), CANARY), None),
-        (Write(UPDATE, ServiceSpec(), CANARY), None),
-        (Write("/services/create", ServiceSpec(Labels={"skep.rollouts": "x"})), None),
-        (Write("/services/web/rollout/promote"), "rollouts"),
-        (Write("/secrets/key/update", replace(ROTATING, Data=b""), ROTATING), None),
+        (WriteRequest("/services/create", CANARY), "rollouts"),
+        (WriteRequest(UPDATE, CANARY, ServiceSpec()), "rollouts"),
         (
-            Write("/secrets/key/update", replace(ROTATING, Data=b"new"), ROTATING),
+            WriteRequest(UPDATE, replace(CANARY, TaskTemplate=TaskSpec(ForceUpdate=1)), CANARY),
+            "rollouts",
+        ),
+        (
+            WriteRequest(UPDATE, replace(CANARY, Labels={**CANARY.Labels, "team": "a"}), CANARY),
+            None,
+        ),
+        (WriteRequest(UPDATE, ServiceSpec(), CANARY), None),
+        (WriteRequest("/services/create", ServiceSpec(Labels={"skep.rollouts": "x"})), None),
+        (WriteRequest("/services/web/rollout/promote"), "rollouts"),
+        (WriteRequest("/secrets/key/update", replace(ROTATING, Data=b""), ROTATING), None),
+        (
+            WriteRequest("/secrets/key/update", replace(ROTATING, Data=b"new"), ROTATING),
             "new versions of secrets and configs",
         ),
-        (Write("/secrets/create", SecretSpec(Labels=CANARY.Labels)), None),
+        (WriteRequest("/secrets/create", SecretSpec(Labels=CANARY.Labels)), None),
     ],
 )
 def test_first_schema_lacks_features_that_a_request_uses(write, expected):
-    feature = missing_feature(write, 1)
+    feature = find_missing_feature(write, 1)
 
     assert (feature and feature.name) == expected
-    assert missing_feature(write, CLUSTER_SCHEMA) is None
+    assert find_missing_feature(write, CLUSTER_SCHEMA) is None
 
 
 def test_feature_is_recognized_by_its_own_test():
     forced = Feature(name="forced", schema=2, is_used=lambda s: s.TaskTemplate.ForceUpdate > 0)
     spec = ServiceSpec(TaskTemplate=TaskSpec(ForceUpdate=1))
 
-    assert missing_feature(Write("/services/create", spec), 1, [forced]) == forced
-    assert missing_feature(Write("/services/create", ServiceSpec()), 1, [forced]) is None
+    assert find_missing_feature(WriteRequest("/services/create", spec), 1, [forced]) == forced
+    assert (
+        find_missing_feature(WriteRequest("/services/create", ServiceSpec()), 1, [forced]) is None
+    )
 
 
 def test_manual_has_a_row_for_each_feature() -> None:

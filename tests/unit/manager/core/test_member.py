@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.core.member import can_spare
+from manager.core.member import can_remove_member
 from tests.fakes.membership import member
 
 
@@ -21,11 +21,11 @@ def test_a_member_is_spared_only_if_the_others_are_a_quorum(
 
     staying = [each for each in members if each is not going]
     alive = sum(bool(each.is_reachable) for each in staying)
-    assert can_spare(members, going.raft_id) == (2 * alive > len(staying))
+    assert can_remove_member(members, going.raft_id) == (2 * alive > len(staying))
 
 
 def test_learner_can_always_be_spared() -> None:
     members = [member(1, "m1"), member(2, "m2", is_learner=True, is_reachable=False)]
 
-    assert can_spare(members, 2)
-    assert not can_spare(members, 1)
+    assert can_remove_member(members, 2)
+    assert not can_remove_member(members, 1)

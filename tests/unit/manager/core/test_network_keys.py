@@ -11,11 +11,11 @@ from api.types.swarm import SwarmSpec
 from manager.core.network_keys import (
     NEVER_NS,
     ROTATION_LABEL,
-    changed,
     check_rotation,
     due_ns,
     is_encrypted,
     keys_of,
+    rotate_keys,
 )
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.network import Network
@@ -41,18 +41,18 @@ def labelled(text: str) -> SwarmSpec:
 def test_a_cluster_without_encrypted_networks_has_no_keys() -> None:
     """And loses those that it had."""
     empty = Cluster(id="c")
-    had = changed(empty, 5, secrets(1), is_needed=True)
+    had = rotate_keys(empty, 5, secrets(1), is_needed=True)
 
     assert due_ns(empty, is_needed=False) == NEVER_NS
     assert due_ns(had, is_needed=False) == 0
-    assert clocks(changed(had, 6, secrets(4), is_needed=False)) == []
+    assert clocks(rotate_keys(had, 6, secrets(4), is_needed=False)) == []
 
 
 def test_the_first_encrypted_network_brings_three_keys() -> None:
     """So that a node can receive by the next one from the beginning."""
     cluster = Cluster(id="c")
 
-    made = changed(cluster, 5, secrets(1), is_needed=True)
+    made = rotate_keys(cluster, 5, secrets(1), is_needed=True)
 
     assert due_ns(cluster, is_needed=True) == 0
     assert clocks(made) == [3, 2, 1]
@@ -61,9 +61,9 @@ def test_the_first_encrypted_network_brings_three_keys() -> None:
 
 def test_a_rotation_brings_one_key_and_drops_the_oldest() -> None:
     """What was the next is the current one, which all nodes receive by already."""
-    made = changed(Cluster(id="c"), 5, secrets(1), is_needed=True)
+    made = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
 
-    rotated = changed(made, 12 * HOUR_NS, secrets(7), is_needed=True)
+    rotated = rotate_keys(made, 12 * HOUR_NS, secrets(7), is_needed=True)
 
     assert due_ns(made, is_needed=True) == 5 + 12 * HOUR_NS
     assert clocks(rotated) == [4, 3, 2]
@@ -73,7 +73,7 @@ def test_a_rotation_brings_one_key_and_drops_the_oldest() -> None:
 
 def test_keys_that_a_node_has_used_up_change_before_their_time() -> None:
     """But not before all nodes may have the next one."""
-    made = changed(Cluster(id="c"), 5, secrets(1), is_needed=True)
+    made = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
 
     assert due_ns(made, is_needed=True, is_worn=True) == 5 + 60 * 10**9
     assert due_ns(Cluster(id="c"), is_needed=False, is_worn=True) == NEVER_NS
@@ -81,16 +81,16 @@ def test_keys_that_a_node_has_used_up_change_before_their_time() -> None:
 
 def test_a_clock_is_never_given_twice() -> None:
     """Not even when the keys were gone in between."""
-    had = changed(Cluster(id="c"), 5, secrets(1), is_needed=True)
-    gone = changed(had, 6, secrets(4), is_needed=False)
+    had = rotate_keys(Cluster(id="c"), 5, secrets(1), is_needed=True)
+    gone = rotate_keys(had, 6, secrets(4), is_needed=False)
 
-    assert clocks(changed(gone, 7, secrets(7), is_needed=True)) == [6, 5, 4]
+    assert clocks(rotate_keys(gone, 7, secrets(7), is_needed=True)) == [6, 5, 4]
 
 
 def test_the_time_between_rotations_is_a_label_of_the_swarm() -> None:
     """What is no time, or too short for nodes to follow, is refused."""
     cluster = Cluster(id="c", spec=labelled("90s"))
-    made = changed(cluster, 0, secrets(1), is_needed=True)
+    made = rotate_keys(cluster, 0, secrets(1), is_needed=True)
 
     assert due_ns(made, is_needed=True) == 90 * 10**9
     check_rotation(labelled("6h"))
@@ -101,7 +101,7 @@ def test_the_time_between_rotations_is_a_label_of_the_swarm() -> None:
 
 def test_keys_are_not_shown() -> None:
     """An object may get into a log line."""
-    made = changed(Cluster(id="c"), 5, [b"s3cret" * 6] * 3, is_needed=True)
+    made = rotate_keys(Cluster(id="c"), 5, [b"s3cret" * 6] * 3, is_needed=True)
 
     assert "s3cret" not in repr(made.network_keys)
 

@@ -16,7 +16,7 @@ from manager.core.object_events import ObjectEvent, to_object_event
 from manager.core.objects.node import Node
 from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 
 NODE = Node(
@@ -35,7 +35,7 @@ SERVICE = Service(id="s", spec=SPEC)
 
 def told(kind: str, action: Action, new: Any, old: Any = None) -> ObjectEvent | None:
     """Return what is told of a change."""
-    return to_object_event(Event(kind=kind, action=action, object=new, old=old, version=1))
+    return to_object_event(StoreEvent(kind=kind, action=action, object=new, old=old, version=1))
 
 
 def update(kind: str, new: Any, old: Any) -> dict[str, str] | None:

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from api.types.container_spec import ContainerSpec
 from api.types.services import ReplicatedService, ServiceMode
 from api.types.tasks import TaskSpec
-from manager.core.revisions import KEPT, forget_revisions, keep_revision, revisions_of
+from manager.core.revisions import MAX_REVISIONS, delete_revisions, record_revision, revisions_of
 from manager.core.store.query import View
-from manager.core.store.state import State
+from manager.core.store.state import StoreState
 from manager.core.store.transaction import Transaction
 from tests.unit.manager.core.store.builders import after, service, task
 
@@ -17,7 +17,7 @@ WEB = service("s1", "web")
 NEW = after(lambda tx: tx.raise_schema(2))
 
 
-def images(state: State) -> list[str]:
+def images(state: StoreState) -> list[str]:
     found = revisions_of(View(state), "s1")
     return [each.spec.TaskTemplate.ContainerSpec.Image for each in found]
 
@@ -28,11 +28,11 @@ def update(tx: Transaction, image: str, **spec) -> None:
     changed = replace(before.spec, TaskTemplate=template, **spec)
     version = before.spec_version + 1
     new = tx.services.update(replace(before, spec=changed, spec_version=version))
-    keep_revision(tx, before, new, "ann@host")
+    record_revision(tx, before, new, "ann@host")
 
 
 def create(tx: Transaction) -> None:
-    keep_revision(tx, None, tx.services.create(WEB), "ann@host")
+    record_revision(tx, None, tx.services.create(WEB), "ann@host")
 
 
 def test_what_makes_new_tasks_is_a_revision_and_scaling_is_none() -> None:
@@ -57,10 +57,12 @@ def test_a_service_from_before_begins_with_what_it_was() -> None:
 def test_the_last_ten_are_kept_and_those_that_tasks_are_of() -> None:
     state = after(create, lambda tx: tx.tasks.create(task("t1", WEB)), state=NEW)
 
-    for number in range(2 * KEPT):
+    for number in range(2 * MAX_REVISIONS):
         state = after(lambda tx, n=number: update(tx, f"web:{n}"), state=state, index=number + 2)
 
-    assert ["busybox", *(f"web:{n}" for n in range(KEPT, 2 * KEPT))] == images(state)
+    assert ["busybox", *(f"web:{n}" for n in range(MAX_REVISIONS, 2 * MAX_REVISIONS))] == images(
+        state
+    )
 
 
 def test_nothing_is_kept_while_an_older_manager_could_not_read_it() -> None:
@@ -70,6 +72,6 @@ def test_nothing_is_kept_while_an_older_manager_could_not_read_it() -> None:
 def test_the_history_goes_with_its_service() -> None:
     state = after(create, state=NEW)
 
-    state = after(lambda tx: forget_revisions(tx, "s1"), state=state, index=2)
+    state = after(lambda tx: delete_revisions(tx, "s1"), state=state, index=2)
 
     assert [] == images(state)

@@ -5,9 +5,16 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.types.nodes import NodeRole
-from manager.core.member import Member
+from manager.core.member import RaftMember
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
-from manager.core.roles import HandOver, RemoveMember, Rewrite, dismissed, plan, settled
+from manager.core.roles import (
+    RemoveMember,
+    TransferLeadership,
+    UpdateNode,
+    demote,
+    plan,
+    reconcile_role,
+)
 from tests.fakes.membership import member
 from tests.fakes.small_cluster import manager_node, worker_node
 
@@ -16,7 +23,7 @@ def _wanting(node: Node, role: str) -> Node:
     return replace(node, spec=replace(node.spec, Role=role))
 
 
-def _three() -> tuple[list[Node], list[Member]]:
+def _three() -> tuple[list[Node], list[RaftMember]]:
     return [manager_node(n) for n in (1, 2, 3)], [member(n, f"m{n}") for n in (1, 2, 3)]
 
 
@@ -31,20 +38,20 @@ def test_promoted_node_is_a_manager_at_once() -> None:
     node = _wanting(worker_node(1), "manager")
     nodes, members = _three()
 
-    assert [Rewrite("w1")] == plan([*nodes, node], members, "m1")
-    assert NodeRole.MANAGER is settled(node, None).role
+    assert [UpdateNode("w1")] == plan([*nodes, node], members, "m1")
+    assert NodeRole.MANAGER is reconcile_role(node, None).role
 
 
 def test_node_promoted_again_takes_a_workers_certificate_first() -> None:
     """Without that it would go on with the log of a member that was removed."""
     held = NodeCertificate(role=NodeRole.MANAGER, state=IssuanceState.ISSUED)
-    demoted = dismissed(replace(_wanting(manager_node(2), "worker"), certificate=held))
+    demoted = demote(replace(_wanting(manager_node(2), "worker"), certificate=held))
 
     promoted = _wanting(demoted, "manager")
 
-    assert NodeRole.WORKER is settled(promoted, None).role
+    assert NodeRole.WORKER is reconcile_role(promoted, None).role
     renewed = replace(promoted, certificate=replace(held, role=NodeRole.WORKER))
-    assert NodeRole.MANAGER is settled(renewed, None).role
+    assert NodeRole.MANAGER is reconcile_role(renewed, None).role
 
 
 def test_demoted_manager_leaves_raft_before_its_role_changes() -> None:
@@ -52,9 +59,9 @@ def test_demoted_manager_leaves_raft_before_its_role_changes() -> None:
     nodes[1] = _wanting(nodes[1], "worker")
 
     assert [RemoveMember(2, "m2")] == plan(nodes, members, "m1")
-    assert NodeRole.MANAGER is settled(nodes[1], members[1]).role
-    assert [Rewrite("m2")] == plan(nodes, [members[0], members[2]], "m1")
-    after = settled(nodes[1], None)
+    assert NodeRole.MANAGER is reconcile_role(nodes[1], members[1]).role
+    assert [UpdateNode("m2")] == plan(nodes, [members[0], members[2]], "m1")
+    after = reconcile_role(nodes[1], None)
     assert (NodeRole.WORKER, None) == (after.role, after.manager)
 
 
@@ -62,7 +69,7 @@ def test_leader_hands_over_before_it_goes() -> None:
     nodes, members = _three()
     nodes[0] = _wanting(nodes[0], "worker")
 
-    assert [HandOver()] == plan(nodes, members, "m1")
+    assert [TransferLeadership()] == plan(nodes, members, "m1")
 
 
 def test_one_member_goes_at_a_time_and_others_before_the_leader() -> None:
@@ -95,4 +102,4 @@ def test_first_manager_stays_before_there_are_nodes() -> None:
 def test_members_place_is_noted_on_its_node() -> None:
     node = replace(manager_node(1), manager=None)
 
-    assert [Rewrite("m1")] == plan([node], [member(1, "m1")], "m1")
+    assert [UpdateNode("m1")] == plan([node], [member(1, "m1")], "m1")

@@ -14,7 +14,14 @@ from api.types.services import ServiceSpec
 from manager.core.objects.rollout import Rollout, RolloutState, Step
 from manager.core.objects.task import Task
 from manager.core.rollout.checks import with_tasks
-from manager.core.rollout.machine import Facts, NoSuchMove, Verb, advance, needed, say
+from manager.core.rollout.machine import (
+    InvalidTransition,
+    RolloutCommand,
+    TaskCounts,
+    advance,
+    apply_command,
+    desired_canaries,
+)
 from manager.core.rollout.policy import FULL, policy_of, validate_labels
 from manager.core.rollout.shares import side_weights
 
@@ -89,12 +96,12 @@ BEGUN = Rollout(id="s1", steps=STEPS, bake_ns=60 * SECOND, deadline_ns=600 * SEC
 def test_new_tasks_are_as_many_as_the_share_and_at_least_one() -> None:
     steps = [replace(BEGUN, step=number) for number in range(3)]
 
-    assert [1, 2, 4] == [needed(each, 4) for each in steps]
-    assert 4 == needed(replace(BEGUN, canaries=FULL), 4)
+    assert [1, 2, 4] == [desired_canaries(each, 4) for each in steps]
+    assert 4 == desired_canaries(replace(BEGUN, canaries=FULL), 4)
 
 
 def test_a_canary_that_is_never_ready_is_given_up() -> None:
-    late, _ = advance(BEGUN, Facts(replicas=4, ready=0), 600 * SECOND)
+    late, _ = advance(BEGUN, TaskCounts(replicas=4, ready=0), 600 * SECOND)
 
     assert (S.ABORTED, "only 0 of 1 new tasks became ready in time") == (late.state, late.reason)
 
@@ -102,9 +109,9 @@ def test_a_canary_that_is_never_ready_is_given_up() -> None:
 @given(
     st.lists(
         st.one_of(
-            st.sampled_from(Verb),
+            st.sampled_from(RolloutCommand),
             st.builds(
-                Facts,
+                TaskCounts,
                 replicas=st.integers(0, 5),
                 ready=st.integers(0, 5),
                 failure=st.sampled_from(["", "", "", "a task failed"]),
@@ -114,25 +121,28 @@ def test_a_canary_that_is_never_ready_is_given_up() -> None:
     )
 )
 def test_whatever_happens_traffic_goes_to_new_tasks_only_while_they_are_there(
-    events: list[Verb | Facts],
+    events: list[RolloutCommand | TaskCounts],
 ) -> None:
     """And it always comes to an end, once the tasks are ready and somebody opens the gates."""
     rollout, now_ns = BEGUN, 0
     for event in events:
         now_ns += 20 * SECOND
-        if isinstance(event, Verb):
-            with suppress(NoSuchMove):
-                rollout = say(rollout, event, now_ns)
+        if isinstance(event, RolloutCommand):
+            with suppress(InvalidTransition):
+                rollout = apply_command(rollout, event, now_ns)
         else:
             before = rollout.share
             rollout, _ = advance(rollout, event, now_ns)
             if rollout.share > before:
-                assert event.ready >= needed(rollout, event.replicas) or rollout.state is S.BAKING
+                assert (
+                    event.ready >= desired_canaries(rollout, event.replicas)
+                    or rollout.state is S.BAKING
+                )
     for _ in range(20):
         now_ns += 600 * SECOND
-        rollout, _ = advance(rollout, Facts(replicas=4, ready=4), now_ns)
+        rollout, _ = advance(rollout, TaskCounts(replicas=4, ready=4), now_ns)
         if rollout.state is S.PAUSED:
-            rollout = say(rollout, Verb.PROMOTE, now_ns)
+            rollout = apply_command(rollout, RolloutCommand.PROMOTE, now_ns)
 
     assert rollout.is_over
 

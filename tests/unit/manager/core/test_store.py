@@ -12,11 +12,11 @@ from msgspec.structs import replace
 from api.errors import SkepError
 from api.types.tasks import TaskState
 from manager.core.store.apply import apply
-from manager.core.store.codec import Reader
+from manager.core.store.codec import FieldReader
 from manager.core.store.command import decode_command
 from manager.core.store.entry import EntryBuilder, EntryLimits
 from manager.core.store.query import View
-from manager.core.store.snapshot import dump, load
+from manager.core.store.snapshot import decode_snapshot, encode_snapshot
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
 from tests.examples import scaled
@@ -37,14 +37,14 @@ class StoreModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.state = self.other = empty_state()
-        self.reader, self.other_reader = Reader(), Reader()
+        self.reader, self.other_reader = FieldReader(), FieldReader()
         self.index = 0
         self.pending: dict[tuple[str, str], Any] = {}
         self.begin()
 
     def begin(self) -> None:
         self.model = dict(self.pending)
-        self.builder = EntryBuilder(self.state, NOW_NS + self.index, EntryLimits(), Reader())
+        self.builder = EntryBuilder(self.state, NOW_NS + self.index, EntryLimits(), FieldReader())
 
     @rule(object_id=IDS, name=NAMES)
     def create_service(self, object_id: str, name: str) -> None:
@@ -139,8 +139,8 @@ class StoreModel(RuleBasedStateMachine):
 
     @rule()
     def restore_the_other(self) -> None:
-        self.other_reader = Reader()
-        self.other = load(list(dump(self.other)), self.other_reader)
+        self.other_reader = FieldReader()
+        self.other = decode_snapshot(list(encode_snapshot(self.other)), self.other_reader)
 
     @invariant()
     def committed_objects_are_those_of_the_model(self) -> None:
@@ -164,7 +164,7 @@ class StoreModel(RuleBasedStateMachine):
 
     @invariant()
     def managers_have_the_same_bytes(self) -> None:
-        assert list(dump(self.state)) == list(dump(self.other))
+        assert list(encode_snapshot(self.state)) == list(encode_snapshot(self.other))
 
 
 StoreModel.TestCase.settings = settings(max_examples=scaled(60), stateful_step_count=40)

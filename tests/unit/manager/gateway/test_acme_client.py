@@ -17,7 +17,7 @@ from cryptography import x509
 from manager.gateway.acme_client import AcmeClient
 from manager.gateway.acme_session import connect_acme, new_account
 from manager.gateway.core.acme_settings import CA, DIRECTORY, EMAIL, AcmeSettings
-from manager.gateway.core.orders import AcmeError, RenewalAdvice
+from manager.gateway.core.orders import AcmeError, RenewalInfo
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.web_certificates import make_certificate
 from tests.integration.cluster.pebble import needs_pebble, pebble_on_loopback
@@ -142,7 +142,7 @@ def test_renewal_information_is_read():
     with client_of((200, {"Retry-After": "99"}, json.dumps({"suggestedWindow": window}))) as client:
         advice = client.advise(make_certificate(HOST).pem)
 
-    assert advice == RenewalAdvice(advice.renew_ns, 99)
+    assert advice == RenewalInfo(advice.renew_ns, 99)
     assert datetime.fromtimestamp(advice.renew_ns / 1e9, UTC).date().isoformat() == "2030-01-01"
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from api.types.services import ServiceSpec
 from manager.cluster.services.rollout import control_rollout, retry_rollout
 from manager.core.objects.rollout import RolloutState
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from tests.fakes.gateway_traffic import BROKEN, GOOD, FakeGateway, Version
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.loops.test_rollouts import images, rollout, rollout_spec
@@ -96,7 +96,7 @@ async def test_a_step_without_requests_pauses_at_the_deadline_and_can_be_promote
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)
 
         assert cluster.service(service_id).update_status.State == "paused"
-        await control_rollout(cluster.cluster.env, service_id, Verb.PROMOTE)
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.PROMOTE)
         await cluster.settle(lambda: rollout(cluster, service_id).share == 100)
 
 
@@ -136,7 +136,7 @@ async def test_a_second_attempt_is_not_judged_by_the_first(on_fail: str) -> None
             await cluster.settle(lambda: rollout(cluster, service_id).reason.startswith("errors"))
 
         if on_fail == "pause":
-            await control_rollout(cluster.cluster.env, service_id, Verb.RESUME)
+            await control_rollout(cluster.cluster.env, service_id, RolloutCommand.RESUME)
         else:
             await retry_rollout(cluster.cluster.env, service_id, "ada")
 

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from manager.cluster.services.remove import remove_service
-from manager.gateway.core.orders import AcmeError, OrderStatus, RenewalAdvice
+from manager.gateway.core.orders import AcmeError, OrderStatus, RenewalInfo
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.web_certificates import make_certificate
 
@@ -96,7 +96,7 @@ async def test_old_certificate_serves_on_while_the_authority_is_down(cluster):
 async def test_advice_of_the_authority_brings_a_renewal_forward(cluster):
     first = await issue(cluster)
 
-    cluster.authority.advice = RenewalAdvice(cluster.services.now_ns())
+    cluster.authority.advice = RenewalInfo(cluster.services.now_ns())
     cluster.services.advance(DAY_S)
 
     await cluster.until(lambda: cluster.served() != first)

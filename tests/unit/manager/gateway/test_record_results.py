@@ -18,7 +18,7 @@ from manager.cluster.services.rollout import (
 from manager.cluster.services.update import roll_back_service
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.history import MAX_RESULTS
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from tests.fakes.gateway_traffic import BROKEN, FakeGateway
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.gateway.test_analyse_requests import http_spec, start_http_rollout, traffic
@@ -114,7 +114,7 @@ async def test_a_rollout_that_a_user_ends_keeps_its_numbers(end: str) -> None:
         sides = status(cluster).Sides
 
         if end == "abort":
-            await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+            await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
         elif end == "rollback":
             version = cluster.service(service_id).meta.version_index
             await roll_back_service(cluster.cluster.env, service_id, version)
@@ -132,7 +132,7 @@ async def test_history_keeps_the_latest_results() -> None:
         revisions = []
         for _ in range(MAX_RESULTS + 2):
             revisions.append(rollout(cluster, service_id).canary)
-            await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+            await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
             await retry_rollout(cluster.cluster.env, service_id, "ada")
 
         assert [result.NewRevision for result in stored_results(cluster)] == revisions[:1:-1]
@@ -165,7 +165,7 @@ async def test_metrics_have_the_state_the_sides_the_checks_and_the_outcomes() ->
     async with service_cluster() as cluster:
         service_id = await advance_to_gate(cluster)
         canary = status(cluster).Sides[1]
-        await control_rollout(cluster.cluster.env, service_id, Verb.ABORT)
+        await control_rollout(cluster.cluster.env, service_id, RolloutCommand.ABORT)
 
         gauges = rollout_gauges(cluster.store.view(), cluster.cluster.env.rollout_monitor())
 

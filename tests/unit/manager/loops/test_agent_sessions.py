@@ -11,15 +11,15 @@ from msgspec.structs import replace
 
 from api.cluster_errors import NoSuchNode
 from api.types.nodes import NodeDescription, NodeRole
-from manager.core.dispatcher.node_status import Arrival
-from manager.core.dispatcher.session_info import Notice
+from manager.core.dispatcher.node_status import Registration
+from manager.core.dispatcher.session_info import SessionInfo
 from manager.core.objects.node import IssuanceState, ManagerMember, Node
 from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.ports.outcomes import NotLeader
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until
 
-ARRIVAL = Arrival(description=NodeDescription(Hostname="fresh"), address="10.0.1.9")
+ARRIVAL = Registration(description=NodeDescription(Hostname="fresh"), address="10.0.1.9")
 
 
 class Hub:
@@ -64,14 +64,14 @@ class Hearing:
     """What one session was told so far."""
 
     def __init__(self, sessions: AgentSessions, node_id: str, session_id: str) -> None:
-        self.heard: list[Notice] = []
+        self.heard: list[SessionInfo] = []
         self.task = asyncio.create_task(self._listen(sessions, node_id, session_id))
 
     async def _listen(self, sessions: AgentSessions, node_id: str, session_id: str) -> None:
         async for notice in sessions.watch_session(node_id, session_id):
             self.heard.append(notice)
 
-    async def count(self, number: int) -> Notice:
+    async def count(self, number: int) -> SessionInfo:
         await until(lambda: len(self.heard) >= number or self.task.done())
         return self.heard[number - 1]
 
@@ -270,8 +270,8 @@ async def test_session_hears_all_at_first_and_then_what_changes() -> None:
         hearing = Hearing(found.sessions, "w1", session)
         first = await hearing.count(1)
         assert (NodeRole.WORKER, "active", False) == (first.role, first.availability, first.renew)
-        assert ["10.0.0.1:2377"] == [peer.address for peer in first.common.managers]
-        assert "BEGIN CERTIFICATE" in first.common.roots
+        assert ["10.0.0.1:2377"] == [peer.address for peer in first.cluster.managers]
+        assert "BEGIN CERTIFICATE" in first.cluster.roots
 
         await found.cluster.change_node("w1", lambda node: replace(node, role=NodeRole.MANAGER))
 
@@ -300,7 +300,7 @@ async def test_all_sessions_hear_of_a_new_manager() -> None:
         place = ManagerMember(raft_id=9, address="10.0.0.9:2377")
         await found.cluster.change_node("w2", lambda node: replace(node, manager=place))
 
-        managers = (await hearing.count(2)).common.managers
+        managers = (await hearing.count(2)).cluster.managers
         assert ["10.0.0.1:2377", "10.0.0.9:2377"] == [peer.address for peer in managers]
 
 

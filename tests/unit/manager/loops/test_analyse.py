@@ -8,7 +8,7 @@ from api.cluster_errors import InvalidSpec
 from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
 from manager.core.objects.rollout import RolloutState
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.policy import policy_of
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.test_secret_labels import add_secret
@@ -79,7 +79,7 @@ async def test_tolerated_failures_survive_a_new_leader_and_end_with_their_step()
         await cluster.settle(lambda: rollout(cluster, service_id).failed_checks == {"webhook": 1})
         await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await send_command(cluster, service_id, Verb.PROMOTE)
+        await send_command(cluster, service_id, RolloutCommand.PROMOTE)
         assert rollout(cluster, service_id).failed_checks == {}
         cluster.metrics_provider.refusals = 1
         await cluster.settle(lambda: rollout(cluster, service_id).failed_checks == {"webhook": 1})
@@ -107,7 +107,7 @@ async def test_corrected_query_applies_to_the_same_rollout_after_resume() -> Non
         await cluster.settle(lambda: cluster.metrics_provider.asked.count("errors") > 2)
         assert rollout(cluster, service_id).state is R.PAUSED
 
-        await send_command(cluster, service_id, Verb.RESUME)
+        await send_command(cluster, service_id, RolloutCommand.RESUME)
         await wait_for_state(cluster, service_id, R.COMPLETED)
         assert rollout(cluster, service_id).canary == revision
 

@@ -31,7 +31,7 @@ async def traffic(cluster: ServiceCluster, *, refused_by: str = "") -> AsyncIter
                     refuses = task.spec.ContainerSpec.Image == refused_by
                     after = Count(count.begun + 5, count.refused + 5 * refuses)
                     counts[task.id, 80] = after
-            cluster.sessions.connections.take("w1", dict(counts))
+            cluster.sessions.connections.record("w1", dict(counts))
 
     connecting = asyncio.ensure_future(connect())
     try:

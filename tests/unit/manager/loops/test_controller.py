@@ -8,11 +8,11 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from manager.core.objects.node import Node
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.query import View
 from manager.core.store.tables import NODES
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.loops.controller import NEVER, run_controller
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until, worker_node
@@ -32,7 +32,7 @@ class Listener:
     def resync(self, view: View) -> None:
         self.looks += 1
 
-    def on_event(self, event: Event) -> None:
+    def on_event(self, event: StoreEvent) -> None:
         self.taken.append(event.object.id)
 
     async def reconcile(self) -> float:
@@ -44,7 +44,9 @@ class Listener:
 @asynccontextmanager
 async def following(listener: Listener, clock: FakeClock) -> AsyncIterator[SmallCluster]:
     async with small_cluster() as cluster:
-        loop = asyncio.create_task(run_controller(listener, cluster.store, clock, Match(NODES)))
+        loop = asyncio.create_task(
+            run_controller(listener, cluster.store, clock, WatchFilter(NODES))
+        )
         await until(lambda: listener.looks == 1)
         try:
             yield cluster

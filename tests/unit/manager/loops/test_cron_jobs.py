@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
 from api.types.tasks import TaskState
-from manager.core.cron_schedule import Timetable, due_ns, has_new_spelling, timetable_of
+from manager.core.cron_schedule import CronSchedule, due_ns, has_new_spelling, schedule_of
 from manager.core.objects.service import JobRun
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import job, replicas, spec
@@ -73,7 +73,7 @@ async def test_a_run_is_passed_over_while_the_one_before_goes_on() -> None:
 
 def test_moments_are_those_of_the_time_zone_whose_clocks_change() -> None:
     """2:30 does not exist that night: the run comes when it would have been."""
-    table = timetable_of(timed(at="30 2 * * *", timezone="Europe/Berlin"))
+    table = schedule_of(timed(at="30 2 * * *", timezone="Europe/Berlin"))
 
     first = due_ns(table, JobRun(started_ns=MARCH), MARCH)
 
@@ -83,8 +83,8 @@ def test_moments_are_those_of_the_time_zone_whose_clocks_change() -> None:
 def test_a_run_that_was_missed_comes_late_or_not_at_all() -> None:
     run, now_ns = JobRun(started_ns=MARCH), MARCH + 600 * MINUTE
 
-    late = due_ns(timetable_of(timed(at="0 * * * *")), run, now_ns)
-    skipped = due_ns(timetable_of(timed(at="0 * * * *", missed="skip")), run, now_ns)
+    late = due_ns(schedule_of(timed(at="0 * * * *")), run, now_ns)
+    skipped = due_ns(schedule_of(timed(at="0 * * * *", missed="skip")), run, now_ns)
 
     assert late <= now_ns < skipped
 
@@ -105,30 +105,30 @@ def test_a_run_that_was_missed_comes_late_or_not_at_all() -> None:
 )
 def test_what_cannot_be_obeyed_is_refused(wanted: ServiceSpec, why: str) -> None:
     with pytest.raises(InvalidSpec, match=why):
-        timetable_of(wanted)
+        schedule_of(wanted)
 
 
 @pytest.mark.parametrize(
     ("labels", "expected"),
     [
-        ({"at": "@daily"}, Timetable(cron="0 0 * * *")),
-        ({"at": "@Hourly"}, Timetable(cron="0 * * * *")),
-        ({"at": '"0 3 * * *"'}, Timetable(cron="0 3 * * *")),
-        ({"at": "0 3 * * sat-sun"}, Timetable(cron="0 3 * * 6,0")),
-        ({"at": "0 22-2/2 ? nov-feb 5-1"}, Timetable(cron="0 22,0,2 * 11,12,1,2 5,6,0,1")),
-        ({"at": "0, 30 3 * January Monday-Friday"}, Timetable(cron="0,30 3 * JAN MON-FRI")),
-        ({"at": "0 3 * * *", "timezone": "utc"}, Timetable(cron="0 3 * * *")),
+        ({"at": "@daily"}, CronSchedule(cron="0 0 * * *")),
+        ({"at": "@Hourly"}, CronSchedule(cron="0 * * * *")),
+        ({"at": '"0 3 * * *"'}, CronSchedule(cron="0 3 * * *")),
+        ({"at": "0 3 * * sat-sun"}, CronSchedule(cron="0 3 * * 6,0")),
+        ({"at": "0 22-2/2 ? nov-feb 5-1"}, CronSchedule(cron="0 22,0,2 * 11,12,1,2 5,6,0,1")),
+        ({"at": "0, 30 3 * January Monday-Friday"}, CronSchedule(cron="0,30 3 * JAN MON-FRI")),
+        ({"at": "0 3 * * *", "timezone": "utc"}, CronSchedule(cron="0 3 * * *")),
         (
             {"at": "0 3 * * *", "timezone": "'us/eastern'"},
-            Timetable(cron="0 3 * * *", zone="US/Eastern"),
+            CronSchedule(cron="0 3 * * *", zone="US/Eastern"),
         ),
-        ({"at": "0 3 * * *", "missed": "Skip"}, Timetable(cron="0 3 * * *", runs_missed=False)),
+        ({"at": "0 3 * * *", "missed": "Skip"}, CronSchedule(cron="0 3 * * *", runs_missed=False)),
     ],
 )
 def test_new_spelling_is_understood_and_needs_new_managers(
-    labels: dict[str, str], expected: Timetable
+    labels: dict[str, str], expected: CronSchedule
 ) -> None:
-    assert timetable_of(timed(**labels)) == expected
+    assert schedule_of(timed(**labels)) == expected
     assert has_new_spelling(timed(**labels))
 
 
@@ -149,7 +149,7 @@ def test_time_zones_do_not_depend_on_the_host() -> None:
 def test_job_does_not_run_again_in_the_repeated_hour() -> None:
     second_0210_ns = 1_792_890_600 * 10**9
 
-    due = Timetable(cron="30 2 * * *", zone="Europe/Berlin").next_ns(second_0210_ns)
+    due = CronSchedule(cron="30 2 * * *", zone="Europe/Berlin").next_ns(second_0210_ns)
 
     assert due - second_0210_ns == (24 * 60 + 20) * MINUTE
 
@@ -170,7 +170,7 @@ def test_next_run_is_always_later(cron: str, change: tuple[str, int], offset_s: 
     zone, change_s = change
     now_ns = (change_s + offset_s) * 10**9
 
-    assert Timetable(cron=cron, zone=zone).next_ns(now_ns) > now_ns
+    assert CronSchedule(cron=cron, zone=zone).next_ns(now_ns) > now_ns
 
 
 _CRON_WORDS = st.sampled_from(["*", "?", "-", "/", ",", "#", "L", "W", "0", "5", "31", "sun", "²"])
@@ -185,4 +185,4 @@ def test_any_schedule_is_read_or_refused(fields: list[str], position: int) -> No
     expression[position : position + len(fields)] = fields
 
     with suppress(InvalidSpec):
-        timetable_of(timed(at=" ".join(expression))).next_ns(MARCH)
+        schedule_of(timed(at=" ".join(expression))).next_ns(MARCH)

@@ -11,7 +11,7 @@ import pytest
 from api.errors import SkepError, Unavailable
 from api.types.logs import LogOptions, LogPosition
 from api.types.tasks import TaskState, TaskStatus
-from manager.core.logs.selection import Selection
+from manager.core.logs.selection import LogSelector
 from manager.core.objects.task import Task
 from manager.loops import log_broker
 from manager.loops.agent_sessions import AgentSessions
@@ -21,7 +21,7 @@ from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster, until
 from tests.unit.manager.loops.test_agent_sessions import ARRIVAL
 
-WEB = Selection(service_ids=frozenset({"web"}))
+WEB = LogSelector(service_ids=frozenset({"web"}))
 FOLLOW = LogOptions(follow=True)
 
 
@@ -68,7 +68,7 @@ class Desk:
 
         await self.broker.take_sent(node_id, pieces())
 
-    def read(self, selection: Selection, options: LogOptions) -> Reader:
+    def read(self, selection: LogSelector, options: LogOptions) -> Reader:
         reader = Reader(self.broker, selection, options)
         self.parts.append(reader.task)
         return reader
@@ -81,12 +81,12 @@ class Desk:
 class Reader:
     """Reads to the end."""
 
-    def __init__(self, broker: LogBroker, selection: Selection, options: LogOptions) -> None:
+    def __init__(self, broker: LogBroker, selection: LogSelector, options: LogOptions) -> None:
         self.text = b""
         self.positions: dict[str, LogPosition] = {}
         self.task = asyncio.create_task(self._run(broker, selection, options))
 
-    async def _run(self, broker: LogBroker, selection: Selection, options: LogOptions) -> None:
+    async def _run(self, broker: LogBroker, selection: LogSelector, options: LogOptions) -> None:
         async for passage in broker.read(selection, options):
             self.text += passage.data
             self.positions.update(passage.positions)
@@ -210,7 +210,7 @@ async def test_node_that_is_back_before_it_was_missed_is_asked_again_too() -> No
 async def test_what_a_node_broke_off_is_told_at_the_end() -> None:
     async with desk() as found:
         await found.connect("w1")
-        reader = found.read(Selection(task_ids=frozenset({"t1"})), LogOptions())
+        reader = found.read(LogSelector(task_ids=frozenset({"t1"})), LogOptions())
         order = await found.order("w1")
 
         async def broken() -> AsyncIterator[PublishedLogs]:
@@ -257,7 +257,7 @@ async def test_reader_that_stalls_is_dropped_with_a_word(monkeypatch: pytest.Mon
 async def test_other_nodes_cannot_write_into_a_reading() -> None:
     async with desk() as found:
         await found.connect("w1")
-        found.read(Selection(task_ids=frozenset({"t1"})), FOLLOW)
+        found.read(LogSelector(task_ids=frozenset({"t1"})), FOLLOW)
         reading_id = (await found.order("w1")).reading_id
 
         with pytest.raises(NobodyReads):

@@ -33,7 +33,7 @@ from manager.cluster.networks.inspect import inspect_network
 from manager.cluster.services.inspect import inspect_service
 from manager.cluster.tasks.render import to_api as task_to_api
 from manager.core.dispatcher.network_members import is_target
-from manager.core.dispatcher.node_status import inherited
+from manager.core.dispatcher.node_status import mark_unknown
 from manager.core.objects.network import Network
 from manager.core.objects.task import Task
 from manager.loops.network_keys import NetworkKeyLoop
@@ -373,7 +373,7 @@ async def test_settled_waits_for_nodes_that_have_not_come_to_a_new_leader_yet() 
         for each, session_id in sessions.items():
             it.loop.confirm(each, session_id, it.ears[each].sequence)
         before = it.cluster.store.view().nodes.need("w2")
-        await it.cluster.cluster.change_node("w2", inherited)
+        await it.cluster.cluster.change_node("w2", mark_unknown)
 
         waiting = asyncio.ensure_future(it.loop.wait_settled("w1", sessions["w1"], 1000.0))
         for _ in range(20):

@@ -12,7 +12,7 @@ from api.types.tasks import RestartPolicy, TaskState
 from manager.cluster.services.rollout import NothingToRetry, control_rollout, retry_rollout
 from manager.cluster.services.update import roll_back_service
 from manager.core.objects.rollout import Rollout, RolloutState
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 
@@ -118,7 +118,7 @@ async def test_an_aborted_rollout_is_tried_again_from_its_first_step() -> None:
         with pytest.raises(NothingToRetry):
             await retry_rollout(env, service_id, "somebody")
 
-        await control_rollout(env, service_id, Verb.ABORT)
+        await control_rollout(env, service_id, RolloutCommand.ABORT)
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
         await retry_rollout(env, service_id, "somebody")
         await cluster.settle(lambda: rollout(cluster, service_id).state is RolloutState.PAUSED)

@@ -5,14 +5,14 @@ from __future__ import annotations
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout.events import to_rollout_event
 from manager.core.store.tables import ROLLOUTS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from tests.fakes.service_cluster import service_cluster
 from tests.unit.manager.loops.test_rollouts import rollout, start_rollout
 
 
 async def test_every_state_and_step_is_told_once() -> None:
     async with service_cluster() as cluster:
-        with cluster.store.watch(Match(ROLLOUTS)) as changes:
+        with cluster.store.watch(WatchFilter(ROLLOUTS)) as changes:
             service_id = await start_rollout(
                 cluster, strategy="canary", steps="25:1s,100", bake="1s"
             )

@@ -17,7 +17,7 @@ from manager.cluster.services.rollout import control_rollout
 from manager.cluster.services.update import roll_back_service
 from manager.core.objects.node import Node
 from manager.core.objects.rollout import RolloutState
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.core.orchestrator.world import replicas, spec
 from tests.unit.manager.loops.test_rollouts import (
@@ -38,7 +38,9 @@ async def wait_for_state(cluster: ServiceCluster, service_id: str, state: Rollou
     await cluster.settle(lambda: rollout(cluster, service_id).state is state)
 
 
-async def send_command(cluster: ServiceCluster, service_id: str, verb: Verb, step: int = 0) -> None:
+async def send_command(
+    cluster: ServiceCluster, service_id: str, verb: RolloutCommand, step: int = 0
+) -> None:
     await control_rollout(cluster.cluster.env, service_id, verb, step=step)
 
 
@@ -167,10 +169,10 @@ async def test_of_two_who_promote_the_same_step_one_does() -> None:
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await send_command(cluster, service_id, Verb.PROMOTE, step=1)
+        await send_command(cluster, service_id, RolloutCommand.PROMOTE, step=1)
         await wait_for_state(cluster, service_id, R.PAUSED)
         with pytest.raises(Conflict, match="the rollout is at step 2, not 1"):
-            await send_command(cluster, service_id, Verb.PROMOTE, step=1)
+            await send_command(cluster, service_id, RolloutCommand.PROMOTE, step=1)
 
         assert {"old": 4, "new": 2} == images(cluster, service_id)
 
@@ -179,13 +181,13 @@ async def test_promoting_once_too_often_keeps_the_way_back() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, strategy="blue-green", steps="0:pause,100")
         await wait_for_state(cluster, service_id, R.PAUSED)
-        await send_command(cluster, service_id, Verb.PROMOTE)
+        await send_command(cluster, service_id, RolloutCommand.PROMOTE)
         await wait_for_state(cluster, service_id, R.BAKING)
 
         with pytest.raises(Conflict, match="cannot promote a rollout that is baking"):
-            await send_command(cluster, service_id, Verb.PROMOTE)
+            await send_command(cluster, service_id, RolloutCommand.PROMOTE)
         assert {"old": 4, "new": 4} == images(cluster, service_id)
-        await send_command(cluster, service_id, Verb.COMPLETE)
+        await send_command(cluster, service_id, RolloutCommand.COMPLETE)
         await cluster.settle(lambda: images(cluster, service_id) == {"new": 4})
 
 
@@ -219,7 +221,7 @@ async def test_tasks_that_failed_are_kept_without_traffic_until_somebody_goes_on
         for agent in cluster.agents.values():
             agent.outcome = lambda _: S.RUNNING
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4, "new": 1})
-        await send_command(cluster, service_id, Verb.RESUME)
+        await send_command(cluster, service_id, RolloutCommand.RESUME)
 
         await cluster.settle(lambda: rollout(cluster, service_id).share == 25)
 
@@ -247,7 +249,7 @@ async def test_changes_that_come_together_leave_one_side() -> None:
 
         await asyncio.gather(
             cluster.change(service_id, rollout_spec("newer", 6, strategy="blue-green", bake="1s")),
-            send_command(cluster, service_id, Verb.ABORT),
+            send_command(cluster, service_id, RolloutCommand.ABORT),
             return_exceptions=True,
         )
         wanted = cluster.service(service_id).spec

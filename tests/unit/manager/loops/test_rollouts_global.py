@@ -18,7 +18,7 @@ from manager.cluster.services.update import update_service
 from manager.cluster.tasks.filters import TaskFilters
 from manager.core.objects.rollout import RolloutState
 from manager.core.rollout import reasons
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.traffic import weights_of
 from tests.fakes.service_cluster import ServiceCluster, SimulatedAgent, service_cluster
 from tests.fakes.small_cluster import worker_node
@@ -99,7 +99,7 @@ async def test_each_step_moves_its_share_of_nodes_and_traffic() -> None:
         for _ in range(2):
             await wait_for_state(cluster, service_id, R.PAUSED)
             steps.append((layout(cluster, service_id), traffic(cluster, service_id)))
-            await send_command(cluster, service_id, Verb.PROMOTE)
+            await send_command(cluster, service_id, RolloutCommand.PROMOTE)
         await wait_for_state(cluster, service_id, R.COMPLETED)
 
         assert steps == [("new old old old", 10), ("new new old old", 50)]
@@ -137,7 +137,7 @@ async def test_share_follows_the_nodes_and_a_pause_stops_both() -> None:
         await reach(cluster, service_id, "new - old old")
         await cluster.settle(lambda: rollout(cluster, service_id).share == 25)
 
-        await send_command(cluster, service_id, Verb.PAUSE)
+        await send_command(cluster, service_id, RolloutCommand.PAUSE)
         await let_run(cluster, "w2")
         await rest(cluster)
 
@@ -178,7 +178,7 @@ async def test_abort_at_half_stops_all_new_tasks_at_once() -> None:
         service_id = await begin(cluster, {**GATED, "steps": "50:pause"})
         await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await send_command(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, RolloutCommand.ABORT)
 
         assert "new" not in layout(cluster, service_id)
         await reach(cluster, service_id, "old old old")
@@ -194,7 +194,7 @@ async def test_abort_during_bake_restores_one_node_at_a_time() -> None:
                 S.STARTING if t.Spec.ContainerSpec.Image == "old" else S.RUNNING
             )
 
-        await send_command(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, RolloutCommand.ABORT)
         await rest(cluster)
         assert layout(cluster, service_id) == "- new new"
 
@@ -295,7 +295,7 @@ async def test_paused_node_keeps_its_task_until_it_is_active_again() -> None:
         await wait_for_state(cluster, service_id, R.PAUSED)
         await set_node(cluster, "w3", Availability="pause")
 
-        await send_command(cluster, service_id, Verb.PROMOTE_FULL)
+        await send_command(cluster, service_id, RolloutCommand.PROMOTE_FULL)
         await wait_for_state(cluster, service_id, R.COMPLETED)
         assert layout(cluster, service_id) == "new new old"
 
@@ -306,14 +306,14 @@ async def test_paused_node_keeps_its_task_until_it_is_active_again() -> None:
 @pytest.mark.parametrize(
     ("image", "verb", "at_gate", "at_end"),
     [
-        ("new", Verb.PROMOTE_FULL, "old old new", "- new new"),
-        ("new", Verb.ABORT, "old old new", "old old -"),
-        ("old", Verb.PROMOTE_FULL, "old old -", "- old old"),
-        ("old", Verb.ABORT, "old old -", "old old -"),
+        ("new", RolloutCommand.PROMOTE_FULL, "old old new", "- new new"),
+        ("new", RolloutCommand.ABORT, "old old new", "old old -"),
+        ("old", RolloutCommand.PROMOTE_FULL, "old old -", "- old old"),
+        ("old", RolloutCommand.ABORT, "old old -", "old old -"),
     ],
 )
 async def test_each_side_follows_its_own_constraints(
-    image: str, verb: Verb, at_gate: str, at_end: str
+    image: str, verb: RolloutCommand, at_gate: str, at_end: str
 ) -> None:
     labels = {**GATED, "bake": "0"}
     async with service_cluster(workers=3) as cluster:

@@ -16,7 +16,7 @@ from manager.cluster.services.update import roll_back_service, update_service
 from manager.cluster.tasks.filters import TaskFilters
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.task import Task
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.reasons import NO_REPLICAS
 from manager.core.store.transaction import Transaction
 from process.times import to_api_time
@@ -70,10 +70,10 @@ async def test_docker_command_sees_a_full_set_only_when_the_rollout_is_complete(
         service_id = await start_rollout(cluster, strategy="blue-green", steps="0:pause,100")
         await wait_for_state(cluster, service_id, R.PAUSED)
         seen = [(update_state(cluster, service_id), count_up_to_date(cluster, service_id))]
-        await send_command(cluster, service_id, Verb.PROMOTE)
+        await send_command(cluster, service_id, RolloutCommand.PROMOTE)
         await wait_for_state(cluster, service_id, R.BAKING)
         seen.append((update_state(cluster, service_id), count_up_to_date(cluster, service_id)))
-        await send_command(cluster, service_id, Verb.COMPLETE)
+        await send_command(cluster, service_id, RolloutCommand.COMPLETE)
         seen.append((update_state(cluster, service_id), count_up_to_date(cluster, service_id)))
 
         assert seen == [("updating", 3), ("updating", 3), ("completed", 4)]
@@ -106,7 +106,7 @@ async def test_status_after_an_abort_counts_old_tasks_until_another_update_outda
         env = cluster.cluster.env
         service_id = await start_rollout(cluster, **GATED)
         await wait_for_state(cluster, service_id, R.PAUSED)
-        await send_command(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, RolloutCommand.ABORT)
         status = show_rollout(env, service_id)
         assert (status.StableTasks, status.NewTasks, status.IsOutdated) == (4, 0, False)
 
@@ -123,7 +123,7 @@ async def test_abort_lets_an_interrupted_rolling_update_finish() -> None:
         await cluster.change(service_id, rollout_spec("new", **GATED))
         await wait_for_state(cluster, service_id, R.PAUSED)
 
-        await send_command(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, RolloutCommand.ABORT)
 
         await cluster.settle(lambda: images(cluster, service_id) == {"old": 4})
 
@@ -139,7 +139,7 @@ async def test_stack_image_label_follows_abort_retry_and_return() -> None:
         service_id = await cluster.create(from_stack("old"))
         await cluster.change(service_id, from_stack("new"))
 
-        await send_command(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, RolloutCommand.ABORT)
         assert cluster.service(service_id).spec.Labels[STACK_IMAGE] == "old"
         await retry_rollout(env, service_id, "")
         assert cluster.service(service_id).spec.Labels[STACK_IMAGE] == "new"
@@ -150,7 +150,7 @@ async def test_stack_image_label_follows_abort_retry_and_return() -> None:
 async def test_update_warns_that_its_version_was_aborted_before() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **GATED)
-        await send_command(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, RolloutCommand.ABORT)
 
         assert await update(cluster, service_id, rollout_spec("new", **GATED)) == [
             "this version was aborted as revision 2, and is tried again: aborted by hand"
@@ -242,7 +242,7 @@ async def test_rollout_without_replicas_can_be_completed_by_hand() -> None:
         await cluster.change(service_id, rollout_spec("new", 0, **GATED))
         await cluster.settle(lambda: rollout(cluster, service_id).reason == NO_REPLICAS)
 
-        await send_command(cluster, service_id, Verb.COMPLETE)
+        await send_command(cluster, service_id, RolloutCommand.COMPLETE)
 
         assert rollout(cluster, service_id).state is R.COMPLETED
 

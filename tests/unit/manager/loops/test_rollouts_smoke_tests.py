@@ -9,7 +9,7 @@ from api.types.services import ReplicatedJob, ServiceMode
 from api.types.tasks import TaskState
 from manager.core.objects.rollout import RolloutState
 from manager.core.objects.task import Task
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from manager.core.rollout.reasons import GATE
 from manager.core.rollout.smoke import SmokeTestIncomplete
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -77,8 +77,10 @@ async def end_test(cluster: ServiceCluster, job_id: str, state: TaskState) -> No
 
 
 @pytest.mark.parametrize("on_fail", ["abort", "pause"])
-@pytest.mark.parametrize("verb", [Verb.PROMOTE, Verb.PROMOTE_FULL])
-async def test_promotion_is_refused_until_the_test_has_completed(verb: Verb, on_fail: str) -> None:
+@pytest.mark.parametrize("verb", [RolloutCommand.PROMOTE, RolloutCommand.PROMOTE_FULL])
+async def test_promotion_is_refused_until_the_test_has_completed(
+    verb: RolloutCommand, on_fail: str
+) -> None:
     async with service_cluster() as cluster:
         service_id, job_id = await begin_slow_test(cluster, on_fail=on_fail)
         await cluster.settle(lambda: rollout(cluster, service_id).smoke is not None)
@@ -100,17 +102,17 @@ async def test_promotion_is_refused_after_the_test_has_failed() -> None:
         await wait_for_state(cluster, service_id, RolloutState.PAUSED)
 
         with pytest.raises(SmokeTestIncomplete, match="resume"):
-            await send_command(cluster, service_id, Verb.PROMOTE)
+            await send_command(cluster, service_id, RolloutCommand.PROMOTE)
 
 
 async def test_pause_before_the_test_does_not_skip_it() -> None:
     async with service_cluster() as cluster:
         fail_new(cluster, TaskState.STARTING)
         service_id, _ = await begin_slow_test(cluster)
-        await send_command(cluster, service_id, Verb.PAUSE)
+        await send_command(cluster, service_id, RolloutCommand.PAUSE)
 
         with pytest.raises(SmokeTestIncomplete, match="resume"):
-            await send_command(cluster, service_id, Verb.PROMOTE)
+            await send_command(cluster, service_id, RolloutCommand.PROMOTE)
 
 
 async def test_test_that_hangs_fails_at_the_deadline() -> None:

@@ -13,7 +13,7 @@ from manager.cluster.secrets_and_configs import remove_contents
 from manager.cluster.services.rollout import retry_rollout, show_rollout
 from manager.cluster.swarm.update import Rotations, update_swarm
 from manager.core.objects.rollout import RolloutState
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from manager.notifications.core.queue import MAX_QUEUED
 from manager.notifications.sender import MAX_ATTEMPTS
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -52,7 +52,7 @@ async def test_each_state_and_step_is_sent_in_order() -> None:
     async with service_cluster() as cluster:
         service_id = await start_rollout(cluster, **GATED, notify=RECEIVER)
         await wait_for_state(cluster, service_id, R.PAUSED)
-        await send_command(cluster, service_id, Verb.PROMOTE)
+        await send_command(cluster, service_id, RolloutCommand.PROMOTE)
         await wait_for_state(cluster, service_id, R.COMPLETED)
         await drain(cluster, service_id)
 
@@ -73,7 +73,7 @@ async def test_end_of_a_rollout_has_its_final_numbers(form: str) -> None:
     async with service_cluster() as cluster:
         service_id = await advance_to_gate(cluster, notify=RECEIVER, **{"notify.format": form})
 
-        await send_command(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, RolloutCommand.ABORT)
         await cluster.settle(lambda: not rollout(cluster, service_id).notifications)
 
         _, body = cluster.metrics_provider.notifications[-1]
@@ -92,7 +92,7 @@ async def test_new_leader_repeats_nothing_and_sends_the_end_of_a_replaced_rollou
 
         await cluster.depose()
         await cluster.change(service_id, rollout_spec("newer", **GATED, notify=RECEIVER))
-        await send_command(cluster, service_id, Verb.ABORT)
+        await send_command(cluster, service_id, RolloutCommand.ABORT)
         cluster.lead()
         await drain(cluster, service_id)
 
@@ -131,7 +131,7 @@ async def test_hanging_receiver_delays_nothing_and_its_queue_keeps_the_ends() ->
         cluster.metrics_provider.hanging.add("http://hanging")
         service_id = await start_rollout(cluster, **GATED, notify="http://hanging")
         for _ in range(MAX_QUEUED // 2 + 2):
-            await send_command(cluster, service_id, Verb.ABORT)
+            await send_command(cluster, service_id, RolloutCommand.ABORT)
             await retry_rollout(cluster.cluster.env, service_id, "")
 
         other = replace(rollout_spec("old", **GATED, notify=RECEIVER), Name="other")

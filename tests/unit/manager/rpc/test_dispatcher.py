@@ -13,7 +13,7 @@ from api.errors import InvalidArgument, Unsupported
 from api.swarm_errors import NoLeader
 from api.types.connections import ConnectionCount as Count
 from api.types.nodes import NodeDescription
-from manager.core.dispatcher.session_info import Peer
+from manager.core.dispatcher.session_info import WeightedPeer
 from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.ports.outcomes import NotLeader
 from manager.rpc import auth
@@ -142,14 +142,14 @@ async def test_heartbeats_bring_counts_of_connections_and_take_services_to_count
         answer = await dispatcher.Heartbeat(request, context())
 
         assert ["s1"] == [*answer.counted_services]
-        assert {("w1", "t", 80): Count(9, 2, 1)} == sessions.connections.of({"t"})
+        assert {("w1", "t", 80): Count(9, 2, 1)} == sessions.connections.counts_for({"t"})
         assert not sessions.connections.silent
         await dispatcher.Heartbeat(HeartbeatRequest(session_id=session), context())
-        assert ({}, {"w1"}) == (sessions.connections.of({"t"}), sessions.connections.silent)
+        assert ({}, {"w1"}) == (sessions.connections.counts_for({"t"}), sessions.connections.silent)
 
 
 async def test_other_managers_send_agents_to_the_leader() -> None:
-    leader = Peer("m7", "10.0.0.7:2377", 4)
+    leader = WeightedPeer("m7", "10.0.0.7:2377", 4)
     dispatcher = DispatcherService(lambda: None, lambda: None, lambda: leader)
 
     message = await _first(_session(dispatcher, context()))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from api.errors import Unavailable
 from manager.consensus.roster import MemberAddress
-from manager.core.member import Member
+from manager.core.member import RaftMember
 from manager.startup.join import join_cluster
 from tests.fakes.clock import FakeClock
 from tests.fakes.membership import member
@@ -19,12 +19,12 @@ SEAT = MemberAddress("new", "10.0.0.9:2377")
 class Cluster:
     """Managers by address; fulfils what joining asks of the client."""
 
-    def __init__(self, *members: Member) -> None:
+    def __init__(self, *members: RaftMember) -> None:
         self.members = {each.address: each for each in members}
         self.asked: list[str] = []
         self.joined: list[str] = []
 
-    async def list(self, address: str, _: float) -> Sequence[Member]:
+    async def list(self, address: str, _: float) -> Sequence[RaftMember]:
         self.asked.append(address)
         if address not in self.members:
             raise Unavailable("gone")

@@ -17,7 +17,7 @@ from manager.core.store.entry import Change, EntryLimits
 from manager.core.store.errors import LaggedBehind, UnreadableState
 from manager.core.store.tables import SERVICES
 from manager.core.store.transaction import Transaction
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.ports.outcomes import NotDone, NotLeader, OutcomeUnknown
 from manager.store.replicated_store import ReplicatedStore
 from tests.fakes.proposer import FakeProposer
@@ -285,7 +285,7 @@ async def test_time_is_not_before_that_of_what_another_leader_committed(manager:
 
 
 async def test_watchers_hear_of_commits(manager: Manager) -> None:
-    with manager.store.watch(Match(SERVICES)) as changes:
+    with manager.store.watch(WatchFilter(SERVICES)) as changes:
         await manager.store.update(create("a"))
 
         events = await anext(changes)
@@ -298,14 +298,14 @@ async def test_a_watcher_from_a_view_on_misses_nothing(manager: Manager) -> None
     view = manager.store.view()
     await manager.store.update(create("b"))
 
-    with manager.store.watch(Match(SERVICES), since=view.version) as changes:
+    with manager.store.watch(WatchFilter(SERVICES), since=view.version) as changes:
         assert ["b"] == [event.object.id for event in await anext(changes)]
 
 
 async def test_a_restored_store_goes_on_from_the_dump(manager: Manager) -> None:
     await manager.store.update(create("a"))
     other = Manager()
-    changes = other.store.watch(Match(SERVICES))
+    changes = other.store.watch(WatchFilter(SERVICES))
 
     other.store.load(manager.store.snapshot())(manager.log.index)
     other.log.index = manager.log.index

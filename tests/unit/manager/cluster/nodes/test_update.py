@@ -10,7 +10,7 @@ from api.engineless import NO_ENGINE
 from api.errors import InvalidArgument
 from api.types.nodes import EngineDescription, NodeDescription, NodeSpec
 from manager.cluster.nodes.update import update_node
-from manager.core.dispatcher.node_status import Arrival, arrived, gone
+from manager.core.dispatcher.node_status import Registration, mark_down, mark_ready
 from tests.fakes.small_cluster import SmallCluster, small_cluster
 
 WORKER = NodeSpec(Role="worker", Availability="active")
@@ -46,7 +46,7 @@ async def test_update_on_an_older_version_is_refused() -> None:
 async def test_change_of_status_does_not_make_a_version_stale() -> None:
     async with small_cluster(workers=1) as cluster:
         before, drained = _version(cluster, "w1"), replace(WORKER, Availability="drain")
-        await cluster.change_node("w1", gone)
+        await cluster.change_node("w1", mark_down)
 
         await update_node(cluster.env, "w1", before, drained)
 
@@ -117,8 +117,8 @@ async def test_node_without_an_engine_stays_drained() -> None:
     """Tasks on it would wait for an agent that does not exist."""
     described = NodeDescription(Engine=EngineDescription(Plugins=[NO_ENGINE]))
     async with small_cluster(managers=1) as cluster:
-        arrival = Arrival(description=described, address="192.0.2.1")
-        await cluster.change_node("m1", lambda node: arrived(node, arrival))
+        arrival = Registration(description=described, address="192.0.2.1")
+        await cluster.change_node("m1", lambda node: mark_ready(node, arrival))
         spec = cluster.node("m1").spec
         assert "drain" == spec.Availability
 

@@ -20,7 +20,7 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task, TaskNetwork
 from manager.core.store.command import Action
-from manager.core.store.draft import Draft
+from manager.core.store.draft import StoreDraft
 from manager.core.store.query import View
 from manager.core.store.state import empty_state
 from manager.core.store.transaction import Transaction
@@ -67,7 +67,7 @@ def test_slots_of_jobs_are_shown_from_0() -> None:
 
 
 def view(*objects: StoredObject) -> View:
-    draft = Draft(empty_state())
+    draft = StoreDraft(empty_state())
     tx = Transaction(draft, 1)
     for each in (*OTHERS, *objects):
         rows = {Task: tx.tasks, Secret: tx.secrets, Config: tx.configs, Service: tx.services}

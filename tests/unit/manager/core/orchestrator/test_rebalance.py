@@ -6,7 +6,7 @@ from collections import Counter
 
 from api.types.services import ReplicatedService, ServiceMode
 from api.types.tasks import Placement, PlacementPreference, SpreadOver, TaskState
-from manager.core.orchestrator.move import PATIENCE_NS
+from manager.core.orchestrator.move import MOVE_TIMEOUT_NS
 from manager.core.orchestrator.rebalance import AVOID_NS
 from manager.core.orchestrator.reconcile import reconcile
 from tests.unit.manager.core.orchestrator.world import World, replicas, spec
@@ -84,7 +84,7 @@ def test_a_move_that_takes_too_long_is_given_up() -> None:
     world = uneven()
     moved = begun(world)
 
-    world.now_ns += PATIENCE_NS
+    world.now_ns += MOVE_TIMEOUT_NS
     world.orchestrate()
 
     assert S.SHUTDOWN is world.tasks[moved].desired_state

@@ -35,8 +35,8 @@ from manager.core.orchestrator.actions import (
 from manager.core.orchestrator.defaults import SECOND_NS
 from manager.core.orchestrator.reaper import reap
 from manager.core.orchestrator.reconcile import reconcile
-from manager.core.orchestrator.view import ServiceView, takes_tasks
-from manager.core.task_state import observe
+from manager.core.orchestrator.view import ServiceView, is_schedulable
+from manager.core.task_state import apply_status
 from process.times import to_api_time
 from tests.unit.manager.core.scheduler.samples import node
 
@@ -152,7 +152,7 @@ class World:
             if task.status.State is not S.NEW or task.desired_state > S.COMPLETE:
                 continue
             place = task.node_id or self._emptiest()
-            if place and (found := self.nodes.get(place)) and takes_tasks(found):
+            if place and (found := self.nodes.get(place)) and is_schedulable(found):
                 self.tasks[task.id] = replace(task, node_id=place)
                 self.see(task.id, S.PENDING)
                 self.see(task.id, S.ASSIGNED)
@@ -178,7 +178,7 @@ class World:
         """Note an observed state."""
         task = self.tasks[task_id]
         status = TaskStatus(Timestamp=to_api_time(self.now_ns), State=state)
-        self.tasks[task_id] = observe(task, status, self.now_ns)
+        self.tasks[task_id] = apply_status(task, status, self.now_ns)
 
     def reap(self) -> None:
         """Forget what is over."""
@@ -254,7 +254,7 @@ class World:
         return "" if status is None else status.Message
 
     def _emptiest(self) -> str:
-        loads = {name: 0 for name, each in self.nodes.items() if takes_tasks(each)}
+        loads = {name: 0 for name, each in self.nodes.items() if is_schedulable(each)}
         for task in self.tasks.values():
             if task.node_id in loads and task.desired_state <= S.COMPLETE:
                 loads[task.node_id] += 1

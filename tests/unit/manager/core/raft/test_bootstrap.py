@@ -5,7 +5,7 @@ from __future__ import annotations
 from manager.core.raft.bootstrap import first_entries
 from manager.core.raft.memory_log import MemoryLog
 from manager.core.raft.messages import ChangeKind, ConfChange, ConfChangeSingle, decode_change
-from manager.core.raft.status import Role
+from manager.core.raft.status import RaftRole
 from tests.fakes.raft_members import Lone, Members
 
 
@@ -24,7 +24,7 @@ def test_first_voters_know_one_another_once_they_applied_their_entries() -> None
 
     assert [b"a", b"b"] == [decode_change(entry.data).context for entry in entries]
     assert (1, 2) == lone.status().conf.voters
-    assert (Role.FOLLOWER, Role.CANDIDATE) == (role_before, lone.status().soft_state.role)
+    assert (RaftRole.FOLLOWER, RaftRole.CANDIDATE) == (role_before, lone.status().soft_state.role)
     assert 2 == lone.status().hard_state.term
 
 

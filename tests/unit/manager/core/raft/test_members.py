@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from manager.core.raft.errors import ChangeRefused
-from manager.core.raft.members import Members, change, from_conf_state
+from manager.core.raft.members import Configuration, change, from_conf_state
 from manager.core.raft.messages import (
     ChangeKind,
     ConfChange,
@@ -22,7 +22,7 @@ _STEPS = st.lists(
     st.builds(ConfChangeSingle, st.sampled_from(ChangeKind), st.integers(0, 5)), max_size=4
 ).map(tuple)
 _CHANGES = st.builds(ConfChange, _STEPS, st.sampled_from(Transition))
-_MAJORITIES_OF_ONE = Members(voters=frozenset({1}))
+_MAJORITIES_OF_ONE = Configuration(voters=frozenset({1}))
 
 
 def _majorities(voters: frozenset[int]) -> list[frozenset[int]]:
@@ -34,7 +34,7 @@ def _majorities(voters: frozenset[int]) -> list[frozenset[int]]:
     return [subset for subset in subsets if 2 * len(subset) > len(ids)]
 
 
-def _decides(members: Members, who: frozenset[int]) -> bool:
+def _decides(members: Configuration, who: frozenset[int]) -> bool:
     return all(
         2 * len(half & who) > len(half) for half in (members.voters, members.outgoing) if half
     )
@@ -77,7 +77,7 @@ def test_membership_that_makes_no_sense_is_refused(conf: ConfState) -> None:
 
 def test_demoted_voter_votes_until_the_joint_configuration_ends() -> None:
     """Its vote is part of the outgoing majority."""
-    before = Members(voters=frozenset({1, 2, 3}))
+    before = Configuration(voters=frozenset({1, 2, 3}))
     demote = ConfChange(
         (ConfChangeSingle(ChangeKind.ADD_LEARNER, 3),), transition=Transition.EXPLICIT
     )
@@ -86,7 +86,7 @@ def test_demoted_voter_votes_until_the_joint_configuration_ends() -> None:
     after = change(joint, ConfChange())
 
     assert (frozenset({3}), frozenset()) == (joint.learners_next, joint.learners)
-    assert Members(voters=frozenset({1, 2}), learners=frozenset({3})) == after
+    assert Configuration(voters=frozenset({1, 2}), learners=frozenset({3})) == after
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from manager.core.raft.messages import (
     Transition,
     encode_change,
 )
-from manager.core.raft.status import Role
+from manager.core.raft.status import RaftRole
 from tests.fakes.raft_members import Lone, Members, message
 
 
@@ -214,12 +214,12 @@ def test_removed_leader_steps_down_and_proposes_nothing() -> None:
     cluster[1].propose_conf_change(_change((ChangeKind.REMOVE, 1)))
     cluster.settle()
 
-    assert Role.FOLLOWER is cluster[1].status().soft_state.role
+    assert RaftRole.FOLLOWER is cluster[1].status().soft_state.role
     assert (2, 3) == cluster[2].status().conf.voters
     with pytest.raises(ProposalDropped):
         cluster[1].propose(b"a")
     cluster[1].campaign()
-    assert Role.FOLLOWER is cluster[1].status().soft_state.role
+    assert RaftRole.FOLLOWER is cluster[1].status().soft_state.role
 
 
 def test_removed_leader_that_stays_takes_no_proposals() -> None:

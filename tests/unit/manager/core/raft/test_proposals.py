@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from manager.core.raft.messages import Entry, EntryId, EntryKind, SnapshotMeta
-from manager.core.raft.proposals import Outcome, Proposals
+from manager.core.raft.proposals import ProposalOutcome, ProposalTracker
 
 
-def _waiting(*places: tuple[int, int]) -> Proposals[str]:
-    proposals: Proposals[str] = Proposals()
+def _waiting(*places: tuple[int, int]) -> ProposalTracker[str]:
+    proposals: ProposalTracker[str] = ProposalTracker()
     for term, index in places:
         proposals.add(EntryId(term, index), f"{term}/{index}")
     return proposals
@@ -17,14 +17,16 @@ def test_entry_in_its_place_is_committed() -> None:
     """And ends exactly once."""
     proposals = _waiting((2, 5))
 
-    assert [("2/5", Outcome.COMMITTED)] == proposals.on_committed(Entry(term=2, index=5))
+    assert [("2/5", ProposalOutcome.COMMITTED)] == proposals.on_committed(Entry(term=2, index=5))
     assert [] == proposals.on_committed(Entry(term=2, index=5))
     assert 0 == len(proposals)
 
 
 def test_another_entry_in_its_place_means_certainly_not() -> None:
     """Two entries never share a place, and a place is filled once."""
-    assert [("2/5", Outcome.CERTAINLY_NOT)] == _waiting((2, 5)).on_committed(Entry(term=3, index=5))
+    assert [("2/5", ProposalOutcome.CERTAINLY_NOT)] == _waiting((2, 5)).on_committed(
+        Entry(term=3, index=5)
+    )
 
 
 def test_newer_term_before_it_means_certainly_not() -> None:
@@ -33,7 +35,10 @@ def test_newer_term_before_it_means_certainly_not() -> None:
 
     settled = proposals.on_committed(Entry(term=3, index=4))
 
-    assert [("2/5", Outcome.CERTAINLY_NOT), ("2/6", Outcome.CERTAINLY_NOT)] == settled
+    assert [
+        ("2/5", ProposalOutcome.CERTAINLY_NOT),
+        ("2/6", ProposalOutcome.CERTAINLY_NOT),
+    ] == settled
     assert 1 == len(proposals)
 
 
@@ -51,7 +56,7 @@ def test_two_proposals_may_have_waited_for_one_index() -> None:
 
     settled = proposals.on_committed(Entry(term=4, index=5))
 
-    assert [("2/5", Outcome.CERTAINLY_NOT), ("4/5", Outcome.COMMITTED)] == settled
+    assert [("2/5", ProposalOutcome.CERTAINLY_NOT), ("4/5", ProposalOutcome.COMMITTED)] == settled
 
 
 def test_snapshot_hides_what_was_committed() -> None:
@@ -62,10 +67,10 @@ def test_snapshot_hides_what_was_committed() -> None:
     settled = dict(proposals.on_snapshot(SnapshotMeta(index=5, term=3)))
 
     assert {
-        "2/4": Outcome.UNKNOWN,
-        "2/5": Outcome.CERTAINLY_NOT,
-        "2/7": Outcome.CERTAINLY_NOT,
-        "forwarded": Outcome.UNKNOWN,
+        "2/4": ProposalOutcome.UNKNOWN,
+        "2/5": ProposalOutcome.CERTAINLY_NOT,
+        "2/7": ProposalOutcome.CERTAINLY_NOT,
+        "forwarded": ProposalOutcome.UNKNOWN,
     } == settled
     assert 2 == len(proposals)
 
@@ -74,7 +79,7 @@ def test_last_entry_of_a_snapshot_is_known() -> None:
     """Its term is in the snapshot's description."""
     settled = _waiting((3, 5)).on_snapshot(SnapshotMeta(index=5, term=3))
 
-    assert [("3/5", Outcome.COMMITTED)] == settled
+    assert [("3/5", ProposalOutcome.COMMITTED)] == settled
 
 
 def test_forwarded_proposal_is_known_by_its_key() -> None:
@@ -85,7 +90,7 @@ def test_forwarded_proposal_is_known_by_its_key() -> None:
     other = proposals.on_committed(Entry(term=2, index=5, data=b"x", key=b"other"))
     own = proposals.on_committed(Entry(term=2, index=6, data=b"x", key=b"key"))
 
-    assert ([], [("forwarded", Outcome.COMMITTED)]) == (other, own)
+    assert ([], [("forwarded", ProposalOutcome.COMMITTED)]) == (other, own)
 
 
 def test_forwarded_change_that_did_not_fit_is_certainly_not() -> None:
@@ -97,8 +102,8 @@ def test_forwarded_change_that_did_not_fit_is_certainly_not() -> None:
     refused = proposals.on_committed(Entry(term=2, index=5, key=b"key"))
     taken = proposals.on_committed(Entry(term=2, index=6, kind=EntryKind.CHANGE, key=b"leave"))
 
-    assert [("refused", Outcome.CERTAINLY_NOT)] == refused
-    assert [("taken", Outcome.COMMITTED)] == taken
+    assert [("refused", ProposalOutcome.CERTAINLY_NOT)] == refused
+    assert [("taken", ProposalOutcome.COMMITTED)] == taken
 
 
 def test_abandoned_proposals_are_unknown() -> None:
@@ -106,9 +111,9 @@ def test_abandoned_proposals_are_unknown() -> None:
     proposals = _waiting((2, 5), (2, 6))
     proposals.add_forwarded(b"key", "forwarded")
 
-    assert [("2/5", Outcome.UNKNOWN)] == proposals.abandon("2/5")
+    assert [("2/5", ProposalOutcome.UNKNOWN)] == proposals.abandon("2/5")
     assert [] == proposals.abandon("2/5")
-    assert [("forwarded", Outcome.UNKNOWN)] == proposals.abandon("forwarded")
-    assert [("2/6", Outcome.UNKNOWN)] == proposals.abandon_all()
+    assert [("forwarded", ProposalOutcome.UNKNOWN)] == proposals.abandon("forwarded")
+    assert [("2/6", ProposalOutcome.UNKNOWN)] == proposals.abandon_all()
     assert 0 == len(proposals)
     assert [] == proposals.on_committed(Entry(term=2, index=5))

@@ -6,12 +6,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from manager.core.raft.quorum import (
-    EVERYTHING,
-    Verdict,
+    MAX_INDEX,
+    VoteResult,
     committed_index,
     joint_committed_index,
-    joint_verdict,
-    verdict,
+    joint_vote_result,
+    vote_result,
 )
 
 _VOTERS = st.frozensets(st.integers(1, 9), max_size=7)
@@ -30,7 +30,7 @@ def test_committed_index_is_the_highest_that_a_majority_has(
 
     actual = committed_index(voters, lambda id_: indexes.get(id_, 0))
 
-    assert (max(i for i in range(13) if has_majority(i)) if voters else EVERYTHING) == actual
+    assert (max(i for i in range(13) if has_majority(i)) if voters else MAX_INDEX) == actual
 
 
 @given(_VOTERS, _VOTES)
@@ -42,12 +42,12 @@ def test_vote_is_open_as_long_as_missing_answers_could_turn_it(
     def wins(missing: bool) -> bool:
         return sum(votes.get(id_, missing) for id_ in voters) * 2 > len(voters) or not voters
 
-    actual = verdict(voters, votes)
+    actual = vote_result(voters, votes)
 
     if wins(missing=False):
-        assert Verdict.WON is actual
+        assert VoteResult.WON is actual
     else:
-        assert (Verdict.PENDING if wins(missing=True) else Verdict.LOST) is actual
+        assert (VoteResult.PENDING if wins(missing=True) else VoteResult.LOST) is actual
 
 
 @given(_VOTERS, _VOTERS, _INDEXES, _VOTES)
@@ -62,11 +62,15 @@ def test_joint_quorum_needs_both(
     def matched(id_: int) -> int:
         return indexes.get(id_, 0)
 
-    both = {verdict(voters, votes), verdict(outgoing, votes)}
+    both = {vote_result(voters, votes), vote_result(outgoing, votes)}
 
     committed = joint_committed_index(voters, outgoing, matched)
 
     assert committed <= committed_index(voters, matched)
     assert committed <= committed_index(outgoing, matched)
-    assert (joint_verdict(voters, outgoing, votes) is Verdict.WON) == (both == {Verdict.WON})
-    assert (joint_verdict(voters, outgoing, votes) is Verdict.LOST) == (Verdict.LOST in both)
+    assert (joint_vote_result(voters, outgoing, votes) is VoteResult.WON) == (
+        both == {VoteResult.WON}
+    )
+    assert (joint_vote_result(voters, outgoing, votes) is VoteResult.LOST) == (
+        VoteResult.LOST in both
+    )

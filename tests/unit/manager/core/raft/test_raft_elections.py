@@ -19,7 +19,7 @@ from manager.core.raft.messages import (
     SnapshotMeta,
     encode_change,
 )
-from manager.core.raft.status import Role
+from manager.core.raft.status import RaftRole
 from tests.fakes.raft_members import Lone, Members, append, first_log, message
 
 _VOTE = {"log_term": 1, "index": 1}
@@ -115,7 +115,7 @@ def test_election_is_held_when_no_leader_is_heard_of() -> None:
     role_before = lone.status().soft_state.role
     lone.raft.tick()
 
-    assert (Role.FOLLOWER, Role.CANDIDATE) == (role_before, lone.status().soft_state.role)
+    assert (RaftRole.FOLLOWER, RaftRole.CANDIDATE) == (role_before, lone.status().soft_state.role)
 
 
 def test_word_of_the_leader_puts_the_election_off() -> None:
@@ -126,7 +126,7 @@ def test_word_of_the_leader_puts_the_election_off() -> None:
         lone.raft.tick()
         lone.step(message(MessageKind.HEARTBEAT, commit=1))
 
-    assert Role.FOLLOWER is lone.status().soft_state.role
+    assert RaftRole.FOLLOWER is lone.status().soft_state.role
 
 
 def test_own_vote_counts_once_it_is_stored() -> None:
@@ -139,7 +139,7 @@ def test_own_vote_counts_once_it_is_stored() -> None:
     lone.raft.advance()
 
     assert HardState(term=2, vote=1, commit=1) == ready.hard_state
-    assert (Role.CANDIDATE, Role.LEADER) == (role_before, lone.status().soft_state.role)
+    assert (RaftRole.CANDIDATE, RaftRole.LEADER) == (role_before, lone.status().soft_state.role)
 
 
 def test_lost_election_ends_candidacy() -> None:
@@ -153,7 +153,7 @@ def test_lost_election_ends_candidacy() -> None:
         message(MessageKind.VOTE_REPLY, term=2, sender=3, reject=True),
     )
 
-    assert Role.FOLLOWER is lone.status().soft_state.role
+    assert RaftRole.FOLLOWER is lone.status().soft_state.role
 
 
 def test_vote_counts_once() -> None:
@@ -179,7 +179,7 @@ def test_vote_of_a_former_term_counts_for_nothing() -> None:
 
     lone.step(message(MessageKind.VOTE_REPLY, term=2))
 
-    assert Role.CANDIDATE is lone.status().soft_state.role
+    assert RaftRole.CANDIDATE is lone.status().soft_state.role
 
 
 def test_pre_vote_raises_no_term() -> None:
@@ -223,7 +223,7 @@ def test_learner_votes_but_does_not_stand() -> None:
     cluster[3].step(message(MessageKind.VOTE, to=3, sender=1, term=2, **_VOTE))
     ready = cluster[3].ready()
 
-    assert Role.FOLLOWER is cluster[3].status().soft_state.role
+    assert RaftRole.FOLLOWER is cluster[3].status().soft_state.role
     assert [False] == [each.reject for each in ready.messages]
 
 
@@ -242,7 +242,7 @@ def test_nobody_stands_before_a_committed_change_is_applied() -> None:
     lone.raft.advance()
     lone.raft.campaign()
 
-    assert (Role.FOLLOWER, Role.CANDIDATE) == (role_before, lone.status().soft_state.role)
+    assert (RaftRole.FOLLOWER, RaftRole.CANDIDATE) == (role_before, lone.status().soft_state.role)
 
 
 def test_leader_without_a_quorum_steps_down() -> None:
@@ -295,7 +295,7 @@ def test_vote_puts_the_own_election_off() -> None:
     lone.step(message(MessageKind.VOTE, **_VOTE))
     lone.raft.tick()
 
-    assert Role.FOLLOWER is lone.status().soft_state.role
+    assert RaftRole.FOLLOWER is lone.status().soft_state.role
 
 
 def test_pre_candidate_asks_once_in_an_election_time() -> None:
@@ -321,8 +321,8 @@ def test_vote_is_no_pre_vote() -> None:
 
     lone.step(message(MessageKind.VOTE_REPLY, term=2))
 
-    assert Role.CANDIDATE is role_with_pre_votes
-    assert Role.PRE_CANDIDATE is lone.status().soft_state.role
+    assert RaftRole.CANDIDATE is role_with_pre_votes
+    assert RaftRole.PRE_CANDIDATE is lone.status().soft_state.role
 
 
 def test_refused_pre_vote_may_bring_a_newer_term() -> None:
@@ -333,7 +333,7 @@ def test_refused_pre_vote_may_bring_a_newer_term() -> None:
 
     lone.step(message(MessageKind.PRE_VOTE_REPLY, term=7, reject=True))
 
-    assert Role.FOLLOWER is lone.status().soft_state.role
+    assert RaftRole.FOLLOWER is lone.status().soft_state.role
     assert 7 == lone.status().hard_state.term
 
 

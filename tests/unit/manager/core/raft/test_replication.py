@@ -16,7 +16,7 @@ from manager.core.raft.messages import (
     Snapshot,
     SnapshotMeta,
 )
-from manager.core.raft.status import ProgressKind, Role
+from manager.core.raft.status import ProgressKind, RaftRole
 from tests.fakes.raft_members import Lone, Members, append, first_log, message
 
 
@@ -270,7 +270,7 @@ def test_leader_of_a_former_term_follows_the_new_one() -> None:
 
     lone.step(append((1, 1), 3, term=3))
 
-    assert Role.FOLLOWER is lone.status().soft_state.role
+    assert RaftRole.FOLLOWER is lone.status().soft_state.role
     assert (3, 2) == (lone.status().hard_state.term, lone.status().soft_state.leader)
 
 

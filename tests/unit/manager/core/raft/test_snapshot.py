@@ -16,7 +16,7 @@ from manager.core.raft.messages import (
     Snapshot,
     SnapshotMeta,
 )
-from manager.core.raft.status import ProgressKind, Role
+from manager.core.raft.status import ProgressKind, RaftRole
 from tests.fakes.raft_members import Lone, Members, append, message
 
 _CONF = ConfState(voters=(1, 2, 3))
@@ -199,7 +199,7 @@ def test_nobody_stands_for_election_before_the_snapshot_is_restored() -> None:
     lone.drain()
     lone.raft.campaign()
 
-    assert (Role.FOLLOWER, Role.CANDIDATE) == (role_before, lone.status().soft_state.role)
+    assert (RaftRole.FOLLOWER, RaftRole.CANDIDATE) == (role_before, lone.status().soft_state.role)
 
 
 def test_entries_may_follow_a_snapshot_before_it_is_restored() -> None:

@@ -7,13 +7,13 @@ import pytest
 from api.cluster_errors import InvalidSpec
 from api.types.connections import ConnectionCount as Count
 from manager.core.objects.rollout import Analysis, ConnectionLimit
-from manager.core.rollout.connections import ConnectionReports, Sides, Trial
+from manager.core.rollout.connections import ConnectionReports, ConnectionStats, TaskSides
 from manager.core.rollout.machine import Verdict
 from tests.unit.manager.core.test_rollout import SECOND, policy
 
 GOOD, EARLY = Verdict(), Verdict(is_early=True)
-SIDES = Sides(new=frozenset({"new"}), young=frozenset(), old=frozenset({"old"}))
-YOUNG = Sides(new=frozenset(), young=frozenset({"new"}), old=frozenset({"old"}))
+SIDES = TaskSides(new=frozenset({"new"}), young=frozenset(), old=frozenset({"old"}))
+YOUNG = TaskSides(new=frozenset(), young=frozenset({"new"}), old=frozenset({"old"}))
 
 
 class Bed:
@@ -23,12 +23,12 @@ class Bed:
         self.reports = ConnectionReports()
         limit = ConnectionLimit(5.0, least, is_required)
         self._analysis = Analysis(interval_ns=30 * SECOND, connections=limit)
-        self._trial = Trial(0)
+        self._trial = ConnectionStats(0)
         self._now_ns = 0
 
-    def look(self, sides: Sides = SIDES, *, node: str = "n1", **counts: Count) -> Verdict:
+    def look(self, sides: TaskSides = SIDES, *, node: str = "n1", **counts: Count) -> Verdict:
         """Judge after a node's report of port 80, by task."""
-        self.reports.take(node, {(task, 80): count for task, count in counts.items()})
+        self.reports.record(node, {(task, 80): count for task, count in counts.items()})
         self._now_ns += 10 * SECOND
         return self._trial.judge(self._analysis, self.reports, sides, self._now_ns)
 
@@ -125,12 +125,16 @@ def test_a_node_that_is_heard_of_late_counts_from_there() -> None:
 
 def test_a_check_that_a_user_asked_for_waits_for_connections_then_lacks_them() -> None:
     bed = Bed(is_required=True)
-    bed.reports.take("of an older release", None)
+    bed.reports.record("of an older release", None)
 
     found = [bed.look(new=Count(n)) for n in range(8)]
 
     words = "only 7 connections to the new tasks were counted, not 20 (nodes that count none: 1)"
-    assert found == [*[EARLY] * 6, found[6], Verdict(lack=f"max-failed-connections: {words}")]
+    assert found == [
+        *[EARLY] * 6,
+        found[6],
+        Verdict(inconclusive=f"max-failed-connections: {words}"),
+    ]
 
 
 def test_a_check_that_a_user_asked_for_passes_after_a_time_with_enough_connections() -> None:

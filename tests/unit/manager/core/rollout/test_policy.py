@@ -10,12 +10,18 @@ from hypothesis import strategies as st
 
 from api.cluster_errors import InvalidSpec
 from api.types.services import ServiceSpec
-from manager.core.rollout.policy import PREFIX, Policy, has_new_spelling, policy_of, validate_labels
+from manager.core.rollout.policy import (
+    PREFIX,
+    RolloutPolicy,
+    has_new_spelling,
+    policy_of,
+    validate_labels,
+)
 
 BASE = {"strategy": "canary", "prometheus": "http://metrics"}
 
 
-def read(labels: dict[str, str], *, is_stored: bool = False) -> Policy:
+def read(labels: dict[str, str], *, is_stored: bool = False) -> RolloutPolicy:
     named = {PREFIX + key: text for key, text in (BASE | labels).items()}
     validate_labels(named, named if is_stored else {})
     return policy_of(ServiceSpec(Name="web", Labels=named))
@@ -59,7 +65,7 @@ def test_unclear_duration_is_refused(text: str) -> None:
 
 
 def test_explicit_rolling_strategy_switches_other_labels_off() -> None:
-    assert read({"strategy": "rolling", "steps": "10:5m"}) == Policy()
+    assert read({"strategy": "rolling", "steps": "10:5m"}) == RolloutPolicy()
 
 
 def test_refusal_of_an_address_does_not_repeat_it() -> None:

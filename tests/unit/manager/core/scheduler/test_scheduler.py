@@ -17,7 +17,7 @@ from manager.core.objects.node import Node
 from manager.core.scheduler.node_info import FAILURE_WINDOW_NS, MAX_FAILURES
 from manager.core.scheduler.place import CONFIRMED, Assignment, Unplaced
 from manager.core.scheduler.recheck import Recheck
-from manager.core.scheduler.scheduler import Scheduler, is_held_alike
+from manager.core.scheduler.scheduler import Scheduler, holds_same_resources
 from tests.unit.manager.core.scheduler.samples import (
     GIB,
     changed,
@@ -470,14 +470,14 @@ def test_a_decision_is_looked_at_again_when_it_is_committed() -> None:
     (task,) = tasks("web", 1)
 
     holds = [
-        Recheck().still_holds(task, node("a")),
-        Recheck().still_holds(task, node("a", availability="drain")),
-        Recheck().still_holds(changed(task, TaskState.ASSIGNED), node("a")),
-        Recheck().still_holds(
+        Recheck().is_still_valid(task, node("a")),
+        Recheck().is_still_valid(task, node("a", availability="drain")),
+        Recheck().is_still_valid(changed(task, TaskState.ASSIGNED), node("a")),
+        Recheck().is_still_valid(
             changed(task, TaskState.PENDING, desired_state=TaskState.REMOVE), node("a")
         ),
-        Recheck().still_holds(None, node("a")),
-        Recheck().still_holds(task, None),
+        Recheck().is_still_valid(None, node("a")),
+        Recheck().is_still_valid(task, None),
     ]
 
     assert [True, False, False, False, False, False] == holds
@@ -497,6 +497,6 @@ def test_steps_on_the_way_up_change_nothing_of_what_a_task_holds(
 ) -> None:
     old = changed(tasks("web", 1, node_id="a")[0], before)
 
-    assert is_alike is is_held_alike(old, changed(old, after))
-    assert not is_held_alike(None, old)
-    assert not is_held_alike(old, changed(old, after, desired_state=TaskState.SHUTDOWN))
+    assert is_alike is holds_same_resources(old, changed(old, after))
+    assert not holds_same_resources(None, old)
+    assert not holds_same_resources(old, changed(old, after, desired_state=TaskState.SHUTDOWN))

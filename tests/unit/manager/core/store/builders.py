@@ -10,11 +10,11 @@ from api.types.tasks import TaskSpec
 from manager.core.objects.node import Node
 from manager.core.objects.service import Service
 from manager.core.objects.task import Task
-from manager.core.store.apply import Applied, apply
-from manager.core.store.codec import Reader
+from manager.core.store.apply import ApplyResult, apply
+from manager.core.store.codec import FieldReader
 from manager.core.store.command import decode_command
 from manager.core.store.entry import Change, EntryBuilder, EntryLimits
-from manager.core.store.state import State, empty_state
+from manager.core.store.state import StoreState, empty_state
 
 NOW_NS = 1_700_000_000_000_000_000
 
@@ -43,20 +43,20 @@ def node(object_id: str, hostname: str) -> Node:
     return Node(id=object_id, description=NodeDescription(Hostname=hostname))
 
 
-def entry(state: State, *changes: Change[object], now_ns: int = NOW_NS) -> bytes:
+def entry(state: StoreState, *changes: Change[object], now_ns: int = NOW_NS) -> bytes:
     """Return the entry of some changes on top of a state."""
-    builder = EntryBuilder(state, now_ns, EntryLimits(), Reader())
+    builder = EntryBuilder(state, now_ns, EntryLimits(), FieldReader())
     for change in changes:
         builder.run(change)
     return builder.encode()
 
 
-def applied(state: State, data: bytes, index: int) -> Applied:
+def applied(state: StoreState, data: bytes, index: int) -> ApplyResult:
     """Return what an entry makes of a state."""
-    return apply(state, decode_command(data), index, Reader())
+    return apply(state, decode_command(data), index, FieldReader())
 
 
-def after(*changes: Change[object], state: State | None = None, index: int = 1) -> State:
+def after(*changes: Change[object], state: StoreState | None = None, index: int = 1) -> StoreState:
     """Return the state after some changes."""
     base = empty_state() if state is None else state
     return applied(base, entry(base, *changes), index).state

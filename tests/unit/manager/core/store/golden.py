@@ -37,15 +37,15 @@ from manager.core.objects.secret import Secret
 from manager.core.objects.task import TaskNetwork
 from manager.core.objects.volume import Volume
 from manager.core.store.migrate import SCHEMA
-from manager.core.store.snapshot import dump
-from manager.core.store.state import State
+from manager.core.store.snapshot import encode_snapshot
+from manager.core.store.state import StoreState
 from manager.core.store.transaction import Transaction
 from tests.unit.manager.core.store.builders import after, node, service, task
 
 FOLDER = Path(__file__).parents[5] / "tests" / "data" / "store"
 
 
-def golden_state(schema: int = SCHEMA) -> State:
+def golden_state(schema: int = SCHEMA) -> StoreState:
     """Return the state that the golden dump of a schema is of."""
     raised = after(lambda tx: tx.raise_schema(schema), index=40) if schema > 1 else None
     return after(partial(_create, schema=schema), state=raised, index=41)
@@ -115,7 +115,7 @@ def _create_certificate(tx: Transaction) -> None:
 def main() -> None:
     """Write the dump of the present schema, unless there is one."""
     FOLDER.mkdir(exist_ok=True)
-    data = b"".join(dump(golden_state()))
+    data = b"".join(encode_snapshot(golden_state()))
     with (FOLDER / f"schema-{SCHEMA}.dump").open("xb") as file:
         file.write(data)
 

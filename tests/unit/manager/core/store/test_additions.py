@@ -11,11 +11,11 @@ from api.types.nodes import NodeDescription, Platform
 from manager.core.objects.service import Service
 from manager.core.store import additions, command
 from manager.core.store.additions import schema_needed
-from manager.core.store.codec import Reader
+from manager.core.store.codec import FieldReader
 from manager.core.store.entry import EntryBuilder, EntryLimits
 from manager.core.store.errors import NeedsNewerManagers, NewerSchema
 from manager.core.store.migrate import SCHEMA
-from manager.core.store.snapshot import dump, load
+from manager.core.store.snapshot import decode_snapshot, encode_snapshot
 from manager.core.store.state import empty_state
 from manager.core.store.tables import NODES, SERVICES
 from manager.core.store.transaction import Transaction
@@ -43,7 +43,7 @@ def test_a_newer_manager_writes_what_older_ones_read() -> None:
     data = entry(state, lambda tx: tx.services.remove("s1"))
 
     assert 1 == schema_of(data)
-    assert 1 == load(dump(state), Reader()).schema
+    assert 1 == decode_snapshot(encode_snapshot(state), FieldReader()).schema
 
 
 @pytest.mark.usefixtures("newer")
@@ -53,7 +53,10 @@ def test_after_the_raise_everything_is_written_in_the_new_schema() -> None:
     data = entry(raised, lambda tx: tx.services.create(replace(WEB, is_removed=True)))
 
     assert NEXT == schema_of(data)
-    assert NEXT == load(dump(applied(raised, data, 2).state), Reader()).schema
+    assert (
+        NEXT
+        == decode_snapshot(encode_snapshot(applied(raised, data, 2).state), FieldReader()).schema
+    )
 
 
 @pytest.mark.usefixtures("newer")
@@ -73,7 +76,7 @@ def test_a_raise_that_follows_another_change_is_void() -> None:
 
 @pytest.mark.usefixtures("newer")
 def test_a_raise_is_undone_with_its_change() -> None:
-    builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(), Reader())
+    builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(), FieldReader())
 
     def fail(tx: Transaction) -> None:
         tx.raise_schema(NEXT)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from api.types.tasks import TaskState
 from manager.core.store.apply import apply
-from manager.core.store.codec import Reader
+from manager.core.store.codec import FieldReader
 from manager.core.store.command import Action, decode_command
 from manager.core.store.errors import NewerSchema, UnreadableState
 from manager.core.store.migrate import SCHEMA, migrate_fields
@@ -118,7 +118,7 @@ def test_what_this_manager_does_not_know_is_refused(change: list[object], messag
     data = msgspec.msgpack.encode([SCHEMA, [1, NOW_NS, [], [change]]])
 
     with pytest.raises(UnreadableState, match=message):
-        apply(empty_state(), decode_command(data), 1, Reader())
+        apply(empty_state(), decode_command(data), 1, FieldReader())
 
 
 def test_older_fields_go_through_every_step_between() -> None:

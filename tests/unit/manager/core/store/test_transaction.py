@@ -8,13 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from api.cluster_errors import NoSuchService, ServiceExists, StaleVersion
-from manager.core.store.codec import Reader
+from manager.core.store.codec import FieldReader
 from manager.core.store.command import decode_command
-from manager.core.store.draft import Draft
-from manager.core.store.entry import EntryBuilder, EntryLimits, NoRoom
+from manager.core.store.draft import StoreDraft
+from manager.core.store.entry import EntryBuilder, EntryFull, EntryLimits
 from manager.core.store.errors import ChangeTooLarge, UnreadableState
 from manager.core.store.query import View
-from manager.core.store.state import FEW_IDS, empty_state
+from manager.core.store.state import MAX_TUPLE_IDS, empty_state
 from manager.core.store.transaction import Transaction
 from tests.unit.manager.core.store.builders import NOW_NS, after, applied, service, task
 
@@ -23,11 +23,11 @@ WEB = service("s1", "web", ("secret1",))
 
 def _transaction(*existing: str) -> Transaction:
     state = after(*(lambda tx, i=i: tx.services.create(service(i, i)) for i in existing))
-    return Transaction(Draft(state), NOW_NS)
+    return Transaction(StoreDraft(state), NOW_NS)
 
 
 def test_writes_are_read_back_by_id_and_by_every_index() -> None:
-    tx = Transaction(Draft(empty_state()), NOW_NS)
+    tx = Transaction(StoreDraft(empty_state()), NOW_NS)
     tx.services.create(WEB)
 
     tx.tasks.create(task("t1", WEB, slot=3, node_id="n1"))
@@ -101,7 +101,7 @@ def test_a_failed_change_leaves_nothing_in_the_entry() -> None:
         tx.services.create(WEB)
         tx.services.remove("nowhere")
 
-    builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(), Reader())
+    builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(), FieldReader())
 
     with pytest.raises(NoSuchService):
         builder.run(fail)
@@ -111,7 +111,7 @@ def test_a_failed_change_leaves_nothing_in_the_entry() -> None:
 
 
 def test_a_change_that_no_entry_can_hold_is_refused() -> None:
-    builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(max_bytes=300), Reader())
+    builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(max_bytes=300), FieldReader())
 
     with pytest.raises(ChangeTooLarge, match="the limit for one change is 300"):
         builder.run(lambda tx: tx.services.create(service("s", "n" * 300)))
@@ -120,10 +120,10 @@ def test_a_change_that_no_entry_can_hold_is_refused() -> None:
 
 
 def test_a_change_for_which_there_is_no_room_waits_for_the_next_entry() -> None:
-    builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(max_bytes=700), Reader())
+    builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(max_bytes=700), FieldReader())
     builder.run(lambda tx: tx.services.create(service("a", "x" * 200)))
 
-    with pytest.raises(NoRoom):
+    with pytest.raises(EntryFull):
         builder.run(lambda tx: tx.services.create(service("b", "y" * 400)))
 
     builder.run(lambda tx: tx.services.create(service("c", "z")))
@@ -132,7 +132,7 @@ def test_a_change_for_which_there_is_no_room_waits_for_the_next_entry() -> None:
 
 def test_a_value_that_cannot_be_read_back_is_the_error_of_its_change() -> None:
     """Committed, it would stop every manager, again and again."""
-    builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(), Reader())
+    builder = EntryBuilder(empty_state(), NOW_NS, EntryLimits(), FieldReader())
 
     with pytest.raises(UnreadableState, match=r"task.slot: Expected `int`, got `str`"):
         builder.run(lambda tx: tx.tasks.create(replace(task("t1", WEB), slot="one")))
@@ -143,7 +143,7 @@ def test_a_value_that_cannot_be_read_back_is_the_error_of_its_change() -> None:
 
 def test_an_entry_is_only_adopted_where_it_was_expected() -> None:
     state = empty_state()
-    builder = EntryBuilder(state, NOW_NS, EntryLimits(), Reader())
+    builder = EntryBuilder(state, NOW_NS, EntryLimits(), FieldReader())
     builder.run(lambda tx: tx.services.create(WEB))
     data = builder.encode()
 
@@ -155,7 +155,7 @@ def test_an_entry_is_only_adopted_where_it_was_expected() -> None:
 
 def test_an_object_that_is_made_anew_is_the_same_everywhere() -> None:
     state = after(lambda tx: tx.services.create(WEB))
-    builder = EntryBuilder(state, NOW_NS + 9, EntryLimits(), Reader())
+    builder = EntryBuilder(state, NOW_NS + 9, EntryLimits(), FieldReader())
 
     def anew(tx: Transaction) -> None:
         tx.services.remove("s1")
@@ -179,7 +179,7 @@ def test_a_view_does_not_change() -> None:
 
 def test_a_set_of_ids_is_the_same_whatever_size_it_once_had() -> None:
     """Few ids are kept in another form than many; states that are alike must be equal."""
-    ids = [f"t{number:03}" for number in range(FEW_IDS * 3)]
+    ids = [f"t{number:03}" for number in range(MAX_TUPLE_IDS * 3)]
 
     def create(some: list[str]) -> Callable[[Transaction], None]:
         def change(tx: Transaction) -> None:
@@ -189,7 +189,7 @@ def test_a_set_of_ids_is_the_same_whatever_size_it_once_had() -> None:
         return change
 
     def remove(tx: Transaction) -> None:
-        for each in ids[FEW_IDS:]:
+        for each in ids[MAX_TUPLE_IDS:]:
             tx.tasks.remove(each)
 
     grown = after(create(ids))
@@ -197,5 +197,5 @@ def test_a_set_of_ids_is_the_same_whatever_size_it_once_had() -> None:
 
     shrunk = after(remove, state=grown, index=2)
 
-    few = after(create(ids[FEW_IDS - 1 :: -1]))
+    few = after(create(ids[MAX_TUPLE_IDS - 1 :: -1]))
     assert shrunk.tables["task"].indexes == few.tables["task"].indexes

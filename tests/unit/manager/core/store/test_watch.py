@@ -8,13 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from api.types.tasks import TaskState
-from manager.core.store.apply import Event
+from manager.core.store.apply import StoreEvent
 from manager.core.store.command import Action
 from manager.core.store.entry import Change
 from manager.core.store.errors import LaggedBehind
 from manager.core.store.state import empty_state
 from manager.core.store.tables import SERVICES, TASKS
-from manager.core.store.watch import Mailbox, Match, Watchers
+from manager.core.store.watch import Mailbox, Watchers, WatchFilter
 from tests.unit.manager.core.store.builders import applied, entry, service, task
 
 WEB = service("s1", "web")
@@ -28,7 +28,7 @@ class Feed:
         self.watchers = Watchers(0, history_events)
         self.woken = 0
 
-    def watch(self, *matches: Match[Any], **options: int) -> Mailbox:
+    def watch(self, *matches: WatchFilter[Any], **options: int) -> Mailbox:
         return self.watchers.add(matches, self.wake, **options)
 
     def wake(self) -> None:
@@ -48,13 +48,13 @@ def move_task(object_id: str, node_id: str) -> Change[object]:
     return lambda tx: tx.tasks.update(replace(tx.tasks.need(object_id), node_id=node_id))
 
 
-def ids(events: list[Event]) -> list[str]:
+def ids(events: list[StoreEvent]) -> list[str]:
     return [event.object.id for event in events]
 
 
 def test_the_events_of_a_command_come_as_one_list() -> None:
     feed = Feed()
-    mailbox = feed.watch(Match(TASKS))
+    mailbox = feed.watch(WatchFilter(TASKS))
 
     feed.change(create_task("a"), create_task("b"), lambda tx: tx.services.create(WEB))
     feed.change(create_task("c"))
@@ -65,7 +65,7 @@ def test_the_events_of_a_command_come_as_one_list() -> None:
 
 def test_a_watcher_of_several_kinds_sees_them_in_order() -> None:
     feed = Feed()
-    mailbox = feed.watch(Match(TASKS), Match(SERVICES))
+    mailbox = feed.watch(WatchFilter(TASKS), WatchFilter(SERVICES))
 
     feed.change(create_task("a"), lambda tx: tx.services.create(WEB), create_task("b"))
 
@@ -74,7 +74,7 @@ def test_a_watcher_of_several_kinds_sees_them_in_order() -> None:
 
 def test_a_task_that_leaves_a_node_is_seen_there_a_last_time() -> None:
     feed = Feed()
-    first, second = (feed.watch(Match(TASKS, keys={"node": n})) for n in ("n1", "n2"))
+    first, second = (feed.watch(WatchFilter(TASKS, keys={"node": n})) for n in ("n1", "n2"))
 
     feed.change(create_task("a", "n1"), create_task("b", "n3"))
     feed.change(move_task("a", "n2"))
@@ -85,7 +85,7 @@ def test_a_task_that_leaves_a_node_is_seen_there_a_last_time() -> None:
 
 def test_one_object_can_be_watched() -> None:
     feed = Feed()
-    mailbox = feed.watch(Match(TASKS, id="b", actions=frozenset({Action.REMOVE})))
+    mailbox = feed.watch(WatchFilter(TASKS, id="b", actions=frozenset({Action.REMOVE})))
     feed.change(create_task("a"), create_task("b"))
 
     feed.change(lambda tx: tx.tasks.remove("a"), lambda tx: tx.tasks.remove("b"))
@@ -97,7 +97,9 @@ def test_one_object_can_be_watched() -> None:
 def test_a_predicate_sifts() -> None:
     feed = Feed()
     mailbox = feed.watch(
-        Match(TASKS, where=lambda found: found.desired_state is TaskState.NEW and found.id > "a")
+        WatchFilter(
+            TASKS, where=lambda found: found.desired_state is TaskState.NEW and found.id > "a"
+        )
     )
 
     feed.change(create_task("a"), create_task("b"))
@@ -108,7 +110,9 @@ def test_a_predicate_sifts() -> None:
 def test_two_matches_for_one_event_give_it_once() -> None:
     feed = Feed()
     mailbox = feed.watch(
-        Match(TASKS, keys={"node": "n1"}), Match(TASKS, id="a"), Match(TASKS, keys={"node": "n2"})
+        WatchFilter(TASKS, keys={"node": "n1"}),
+        WatchFilter(TASKS, id="a"),
+        WatchFilter(TASKS, keys={"node": "n2"}),
     )
     feed.change(create_task("a", "n1"))
 
@@ -122,7 +126,7 @@ def test_the_past_is_replayed_from_a_version_on() -> None:
     for name in "abc":
         feed.change(create_task(name))
 
-    mailbox = feed.watch(Match(TASKS), since=1)
+    mailbox = feed.watch(WatchFilter(TASKS), since=1)
     feed.change(create_task("d"))
 
     assert [["b"], ["c"], ["d"]] == [ids(mailbox.take()) for _ in range(3)]
@@ -133,15 +137,15 @@ def test_a_past_that_is_forgotten_is_an_error() -> None:
     for name in "abc":
         feed.change(create_task(name))
 
-    assert ["b"] == ids(feed.watch(Match(TASKS), since=1).take())
+    assert ["b"] == ids(feed.watch(WatchFilter(TASKS), since=1).take())
     with pytest.raises(LaggedBehind, match="after version 0 are no longer available"):
-        feed.watch(Match(TASKS), since=0)
+        feed.watch(WatchFilter(TASKS), since=0)
 
 
 def test_a_slow_watcher_is_told_and_the_others_are_not_held_up() -> None:
     feed = Feed()
-    slow = feed.watch(Match(TASKS), limit=2)
-    other = feed.watch(Match(TASKS))
+    slow = feed.watch(WatchFilter(TASKS), limit=2)
+    other = feed.watch(WatchFilter(TASKS))
 
     for name in "abc":
         feed.change(create_task(name))
@@ -153,7 +157,7 @@ def test_a_slow_watcher_is_told_and_the_others_are_not_held_up() -> None:
 
 def test_a_state_from_elsewhere_tells_everybody_to_look_anew() -> None:
     feed = Feed()
-    broad, narrow = feed.watch(Match(TASKS)), feed.watch(Match(TASKS, id="a"))
+    broad, narrow = feed.watch(WatchFilter(TASKS)), feed.watch(WatchFilter(TASKS, id="a"))
 
     feed.watchers.restart(9)
 
@@ -161,19 +165,19 @@ def test_a_state_from_elsewhere_tells_everybody_to_look_anew() -> None:
         with pytest.raises(LaggedBehind, match="replaced as a whole"):
             mailbox.take()
     with pytest.raises(LaggedBehind):
-        feed.watch(Match(TASKS), since=8)
+        feed.watch(WatchFilter(TASKS), since=8)
 
 
 @pytest.mark.parametrize(
     "matches",
     [
-        (Match(TASKS),),
-        (Match(TASKS, id="a"), Match(TASKS, keys={"node": "n1"})),
-        (Match(TASKS), Match(SERVICES, id="s1")),
+        (WatchFilter(TASKS),),
+        (WatchFilter(TASKS, id="a"), WatchFilter(TASKS, keys={"node": "n1"})),
+        (WatchFilter(TASKS), WatchFilter(SERVICES, id="s1")),
     ],
 )
 def test_who_is_removed_hears_no_more_and_leaves_nothing_behind(
-    matches: tuple[Match[Any], ...],
+    matches: tuple[WatchFilter[Any], ...],
 ) -> None:
     feed = Feed()
     mailbox = feed.watch(*matches)

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from api.errors import SkepError
 from api.types.services import ServiceSpec
-from manager.core.service_spec import normal
+from manager.core.service_spec import normalize_spec
 from manager.core.validate.services import REPLICA_LIMIT, check_service_spec
 
 REQUESTS = Path(__file__).parents[4] / "data" / "cluster_requests.jsonl"
@@ -355,7 +355,7 @@ def test_enums_that_docker_reads_in_any_case_are_stored_in_lower_case() -> None:
         body = container(Mounts=mounts, Isolation=spell("default"))
         return msgspec.convert({**body, "EndpointSpec": {"Ports": ports}}, ServiceSpec)
 
-    stored = normal(spec(str.upper, ""))
+    stored = normalize_spec(spec(str.upper, ""))
 
     check_service_spec(stored)
-    assert stored == normal(spec(str.lower, "bind"))
+    assert stored == normalize_spec(spec(str.lower, "bind"))

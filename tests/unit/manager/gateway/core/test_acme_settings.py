@@ -9,7 +9,7 @@ from api.types.swarm import SwarmSpec
 from manager.cluster.secret_rotation import rotate_contents
 from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import remove_contents
-from manager.core.features import Write, missing_feature
+from manager.core.features import WriteRequest, find_missing_feature
 from manager.gateway.core.acme_settings import CA, DIRECTORY, EMAIL, AcmeSettings, acme_settings
 from tests.fakes.acme import https_cluster
 from tests.fakes.web_certificates import make_certificate
@@ -57,5 +57,8 @@ async def test_ca_is_kept_until_its_label_is_cleared():
 def test_new_labels_need_schema_3():
     spec = SwarmSpec(Labels={EMAIL: "a@b.test"})
 
-    assert missing_feature(Write("/swarm/update", spec, SwarmSpec()), 2).name == "ACME settings"
-    assert missing_feature(Write("/swarm/update", spec, spec), 2) is None
+    assert (
+        find_missing_feature(WriteRequest("/swarm/update", spec, SwarmSpec()), 2).name
+        == "ACME settings"
+    )
+    assert find_missing_feature(WriteRequest("/swarm/update", spec, spec), 2) is None

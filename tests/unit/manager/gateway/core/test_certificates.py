@@ -13,7 +13,7 @@ from manager.cluster.secrets import SECRET
 from manager.cluster.secrets_and_configs import create_contents
 from manager.cluster.services.remove import remove_service
 from manager.core.store.tables import SECRETS
-from manager.core.store.watch import Match
+from manager.core.store.watch import WatchFilter
 from manager.gateway.core.certificates import affected_services
 from manager.rpc.overlay import split_update
 from pki.channels import MESSAGE_LIMIT_BYTES
@@ -41,7 +41,7 @@ async def test_nodes_get_a_rotated_certificate_for_all_services_of_its_name():
             return ids[name] in services and [c.pem for c in services[ids[name]].http.certificates]
 
         await it.cluster.settle(lambda: served("api") == served("web") == [first])
-        with it.cluster.store.watch(Match(SECRETS)) as changes:
+        with it.cluster.store.watch(WatchFilter(SECRETS)) as changes:
             await rotate_contents(env, SECRET, "one", second, "")
             view, events = it.cluster.store.view(), await anext(changes)
         await it.cluster.settle(lambda: served("api") == served("web") == [second])

@@ -214,7 +214,7 @@ def test_a_latency_limit_holds_the_step_through_the_warm_up_and_then_fails() -> 
     canary = Canary(50, max_latency="p90:200ms")
 
     assert canary.run(9, SLOW, SLOW) == ""
-    assert canary.judge.end_step() == Verdict(lack="20 requests to the new tasks")
+    assert canary.judge.end_step() == Verdict(inconclusive="20 requests to the new tasks")
     assert canary.run(2, SLOW, SLOW).startswith("max-latency.p90: ")
 
 
@@ -237,7 +237,7 @@ def test_each_step_with_traffic_needs_its_own_requests() -> None:
 
     canary.change(share=100)
 
-    assert canary.judge.end_step() == Verdict(lack="20 requests to the new tasks")
+    assert canary.judge.end_step() == Verdict(inconclusive="20 requests to the new tasks")
 
 
 def test_repeated_late_and_restarted_reports_count_each_request_once() -> None:

@@ -9,12 +9,12 @@ from manager.core.objects.certificate import Certificate, PendingOrder
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import (
     AcmeError,
-    RenewalAdvice,
-    Step,
+    OrderStep,
+    RenewalInfo,
     next_step,
-    with_advice,
     with_chain,
     with_failure,
+    with_renewal_info,
 )
 from tests.fakes.web_certificates import make_certificate
 
@@ -39,13 +39,13 @@ def failed(error: AcmeError, times: int) -> Certificate:
 @pytest.mark.parametrize(
     ("error", "times", "step", "pause_s"),
     [
-        (REFUSAL, 1, Step.PLACE, 60),
-        (REFUSAL, 4, Step.PLACE, 480),
-        (REFUSAL, 100, Step.PLACE, 6 * 3600),
-        (AcmeError("down"), 1, Step.CONTINUE, 5),
-        (AcmeError("down"), 100, Step.CONTINUE, 1800),
-        (AcmeError("limit", retry_after_s=9000), 1, Step.CONTINUE, 9000),
-        (AcmeError("limit", retry_after_s=1e12), 1, Step.CONTINUE, 7 * 24 * 3600),
+        (REFUSAL, 1, OrderStep.PLACE, 60),
+        (REFUSAL, 4, OrderStep.PLACE, 480),
+        (REFUSAL, 100, OrderStep.PLACE, 6 * 3600),
+        (AcmeError("down"), 1, OrderStep.CONTINUE, 5),
+        (AcmeError("down"), 100, OrderStep.CONTINUE, 1800),
+        (AcmeError("limit", retry_after_s=9000), 1, OrderStep.CONTINUE, 9000),
+        (AcmeError("limit", retry_after_s=1e12), 1, OrderStep.CONTINUE, 7 * 24 * 3600),
     ],
 )
 def test_failures_back_off_and_only_refusals_end_the_order(error, times, step, pause_s):
@@ -55,13 +55,16 @@ def test_failures_back_off_and_only_refusals_end_the_order(error, times, step, p
 def test_changed_service_shortens_a_back_off_but_not_retry_after():
     limited = failed(AcmeError("limit", retry_after_s=9000), 9)
 
-    assert next_step(failed(REFUSAL, 9), SETTINGS, NOW + 1) == (Step.PLACE, NOW + 60 * S)
-    assert next_step(limited, SETTINGS, NOW + 1) == (Step.CONTINUE, NOW + 9000 * S)
+    assert next_step(failed(REFUSAL, 9), SETTINGS, NOW + 1) == (OrderStep.PLACE, NOW + 60 * S)
+    assert next_step(limited, SETTINGS, NOW + 1) == (OrderStep.CONTINUE, NOW + 9000 * S)
 
 
 @pytest.mark.parametrize("certificate", [failed(REFUSAL, 9), ORDERED, ISSUED], ids=range(3))
 def test_new_directory_gets_an_order_at_once(certificate):
-    assert next_step(certificate, AcmeSettings(directory="https://b.test"), NOW) == (Step.PLACE, 0)
+    assert next_step(certificate, AcmeSettings(directory="https://b.test"), NOW) == (
+        OrderStep.PLACE,
+        0,
+    )
 
 
 @pytest.mark.parametrize(
@@ -74,7 +77,7 @@ def test_new_directory_gets_an_order_at_once(certificate):
     ],
 )
 def test_renewal_follows_advice_within_bounds(advised, expected):
-    assert with_advice(ISSUED, RenewalAdvice(advised), NOW).issued.renew_ns == expected
+    assert with_renewal_info(ISSUED, RenewalInfo(advised), NOW).issued.renew_ns == expected
 
 
 def test_chain_for_another_key_or_name_is_a_refusal():

@@ -6,7 +6,7 @@ from api.types.gateway import GatewayReport
 from api.types.gateway_status import RouteStatus
 from manager.cluster.metrics import certificate_gauge
 from manager.cluster.services.remove import remove_service
-from manager.core.dispatcher.node_status import gone
+from manager.core.dispatcher.node_status import mark_down
 from manager.gateway.core.status import gateway_status
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
 from tests.fakes.small_cluster import NOW_NS
@@ -42,7 +42,7 @@ async def test_problems_of_nodes_that_are_down_removed_or_without_gateway_are_le
         service_id = await cluster.services.create(https_spec("a.test", None))
         await cluster.until(lambda: cluster.services.cluster.node("w2").gateway_networks)
         await cluster.until(lambda: cluster.services.cluster.node("w1").gateway_networks)
-        await cluster.services.cluster.change_node("w2", gone)
+        await cluster.services.cluster.change_node("w2", mark_down)
         status = gateway_status(cluster.services.store.view(), reports, NOW_NS)
         assert status.Problems == ["node host-w1: no haproxy"]
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from api.types.tasks import READY_PORT_LABEL
 from manager.core.objects.rollout import RolloutState
-from manager.core.rollout.machine import Verb
+from manager.core.rollout.machine import RolloutCommand
 from tests.fakes.manager_app import ManagerApp
 from tests.unit.manager.loops.test_overlays import on_net, overlay_harness
 from tests.unit.manager.loops.test_rollouts_faults import send_command, wait_for_state
@@ -49,7 +49,7 @@ async def test_only_traefik_is_not_shown_the_side_without_traffic():
         assert await listed_versions(it, "Traefik 3.7.1") == [0, 0]
         assert await listed_versions(it, "Prometheus/2.53") == [0, 0, 1]
 
-        await send_command(it.cluster, service_id, Verb.PROMOTE)
+        await send_command(it.cluster, service_id, RolloutCommand.PROMOTE)
         await wait_for_state(it.cluster, service_id, RolloutState.BAKING)
 
         assert await listed_versions(it, "Traefik 2.11.2") == [1, 1]
