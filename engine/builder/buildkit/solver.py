@@ -28,7 +28,7 @@ from engine.builder.subrequests import answer
 from engine.core.images.platform import write_platform
 from protos.buildkit.control_pb2 import CacheOptions, SolveRequest
 from protos.buildkit.gateway_pb2 import RefMap, Result
-from protos.buildkit.operations_pb2 import BuildDefinition
+from protos.buildkit.operations_pb2 import Definition
 
 _CONFIG = "containerimage.config"
 
@@ -46,7 +46,7 @@ class Solver:
         build: ClientBuild,
         frontend: str,
         attributes: Mapping[str, str],
-        inputs: Mapping[str, BuildDefinition],
+        inputs: Mapping[str, Definition],
     ) -> Result:
         """Build what a Dockerfile describes, and name the result.
 
@@ -77,7 +77,7 @@ class Solver:
         return _named(build, built, is_list=asked.is_list or built.is_list)
 
     async def fetch(self, build: ClientBuild, wanted: RemoteFiles) -> Result:
-        """Fetch a Git or HTTP source for a build. Errors: as `SourceFetcher.tree`."""
+        """Fetch files that the client can read until the build ends. Errors: as `SourceFetcher`."""
         async with self._client(build) as client:
             sources = SourceFetcher(self.env, client, build.journal)
             build.lent.callback(sources.close)
