@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -10,7 +10,6 @@ import structlog
 
 from api.errors import SkepError
 from api.types.containers import ContainerConfig
-from engine.builder.dockerfile.changes import apply_changes
 from engine.containers.changes import layer_paths
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
@@ -27,14 +26,18 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class CommitRequest:
-    """The client's request. Fields of `config` override the container's, except empty ones."""
+    """The client's request. Fields of `config` override the container's, except empty ones.
+
+    `apply_changes` applies the Dockerfile instructions of `--change` to the config. The route
+    supplies it, because the Dockerfile parser belongs to a higher layer.
+    """
 
     repository: str = ""
     tag: str = ""
     author: str = ""
     comment: str = ""
     pause: bool = True
-    changes: Sequence[str] = ()
+    apply_changes: Callable[[ContainerConfig], ContainerConfig] = lambda config: config
     config: ContainerConfig | None = None
 
 
@@ -49,7 +52,7 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
         config = merge(request.config, config)
     order = CommitOrder(
         parent_id=record.image_id,
-        config=apply_changes(config, request.changes),
+        config=request.apply_changes(config),
         command=" ".join(record.config.Cmd or []),
         reference=commit_reference(request.repository, request.tag),
         author=request.author,

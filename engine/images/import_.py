@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from api.errors import InvalidArgument, Unsupported
 from api.types.containers import ContainerConfig
-from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.image_config import History, ImageConfigFile, RootFS, encode_config
 from engine.core.images.image_names import new_name
 from engine.core.images.manifest import Platform
@@ -30,7 +29,7 @@ class ImportOrder:
     repository: str = ""
     tag: str = ""
     message: str = ""
-    changes: Sequence[str] = ()
+    apply_changes: Callable[[ContainerConfig], ContainerConfig] = lambda config: config
     platform: Platform | None = None
 
 
@@ -59,7 +58,7 @@ async def import_image(
     Errors:  InvalidArgument (tar, name, changes), Internal (disk).
     """
     reference = _reference(order)
-    config = apply_changes(ContainerConfig(), order.changes)
+    config = order.apply_changes(ContainerConfig())
 
     digest, _ = await env.blobs.ingest_plain(chunks)
     document = _document(env, order, config, digest)

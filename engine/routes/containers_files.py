@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated
 
 from fastapi import APIRouter, Request
@@ -11,6 +12,7 @@ from api.http.bodies import Answer, Empty, StreamAnswer, body
 from api.http.query import Query
 from api.types.containers import ContainerConfig
 from api.types.exec import IDResponse
+from engine.builder.dockerfile.changes import apply_changes
 from engine.containers.archive import PutOptions, get_archive, path_stat, put_archive
 from engine.containers.changes import changes
 from engine.containers.commit import CommitRequest, commit
@@ -72,7 +74,7 @@ async def commit_container(
         author=query.text("author"),
         comment=query.text("comment"),
         pause=query.boolean("pause", default=not query.text("pause")),
-        changes=query.texts("changes"),
+        apply_changes=partial(apply_changes, changes=query.texts("changes")),
         config=config,
     )
     return Answer(IDResponse(Id=await commit(env, query.text("container"), asked)), status=201)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 
 import msgspec
 from fastapi import APIRouter, Request, Response
@@ -16,6 +17,7 @@ from api.progress import error_line
 from api.references import parse_normalized
 from api.types.registry import AuthConfig
 from api.versions import understood, version_of
+from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import normalized, parse_platform
 from engine.images.credentials import credentials
@@ -109,7 +111,7 @@ def _order(env: Images, query: Query) -> ImportOrder:
         repository=query.text("repo"),
         tag=query.text("tag"),
         message=query.text("message"),
-        changes=query.texts("changes"),
+        apply_changes=partial(apply_changes, changes=query.texts("changes")),
         platform=parse_platform(text, env.platform) if text else None,
     )
 

@@ -10,6 +10,7 @@ import os
 import subprocess
 import tarfile
 from collections.abc import AsyncIterator, Iterator
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -17,6 +18,7 @@ import pytest
 
 from api.errors import Conflict, Internal, InvalidArgument, NoSuchImage, SkepError
 from engine.adapters.mounts import detach
+from engine.builder.dockerfile.changes import apply_changes
 from engine.images.commit import CommitOrder, commit_image, commit_reference
 from engine.images.env import ImageUse
 from engine.images.history import history
@@ -382,7 +384,8 @@ async def test_conflicts_have_docker_s_words(images: Images) -> None:
 
 async def test_import_makes_an_image_of_a_root_file_system(images: Images) -> None:
     """With changes, a message and a name; the answer is the id."""
-    order = ImportOrder("made", "1", "by hand", ['CMD ["/x"]', "ENV A=1 B='2 3'", "EXPOSE 80"])
+    changes = ['CMD ["/x"]', "ENV A=1 B='2 3'", "EXPOSE 80"]
+    order = ImportOrder("made", "1", "by hand", partial(apply_changes, changes=changes))
     made = await import_image(images.env, pieces(gzip.compress(BASE)), order)
 
     image = images.env.store.resolve("made:1")
