@@ -13,32 +13,32 @@ from engine.containers.list import list_containers
 from engine.images.layer_sizes import layer_sizes
 from engine.images.list import list_images
 from engine.system.env import Usage, UsageKind, Version
-from engine.system.totals import of_build_cache, of_containers, of_images, of_volumes
+from engine.system.totals import sum_build_cache, sum_containers, sum_images, sum_volumes
 from engine.volumes.usage import usage as volume_usage
 from process.times import to_api_time
 
 _HEALTH_SINCE = (1, 52)
 
 
-def usages_of(
+def usage_providers(
     env: ContainersEnv, build: BuildEnv
 ) -> Mapping[UsageKind, Callable[[Version], Awaitable[Usage]]]:
     """Return a function for each kind that computes its usage."""
 
     async def images(version: Version) -> Usage:
         rows = list_images(env.images, {}, shared_size=True, version=version)
-        return of_images(rows, *layer_sizes(env.images))
+        return sum_images(rows, *layer_sizes(env.images))
 
     async def containers(version: Version) -> Usage:
         health = version >= _HEALTH_SINCE
-        rows = await list_containers(env, everything=True, size=True, health=health)
-        return of_containers(rows)
+        rows = await list_containers(env, include_stopped=True, size=True, health=health)
+        return sum_containers(rows)
 
     async def volumes(_: Version) -> Usage:
-        return of_volumes(await volume_usage(env.volumes))
+        return sum_volumes(await volume_usage(env.volumes))
 
     async def build_cache(_: Version) -> Usage:
-        return of_build_cache([_shown(each) for each in await build_usage(build)])
+        return sum_build_cache([_shown(each) for each in await build_usage(build)])
 
     return {
         "image": images,

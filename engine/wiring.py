@@ -11,9 +11,9 @@ import structlog
 from fastapi import FastAPI
 
 from engine.adapters.database import open_records
-from engine.adapters.host import HostInfo
+from engine.adapters.host import LinuxHost
 from engine.adapters.images.blobs import FileBlobStore
-from engine.adapters.kernel import KernelFacts
+from engine.adapters.kernel import LinuxKernel
 from engine.adapters.logs.log_delivery import LogServers
 from engine.adapters.logs.log_files import DiskLogFiles
 from engine.adapters.logs.log_rotator import DiskLogRotator
@@ -30,7 +30,7 @@ from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.adapters.pinned_paths import BoundPaths
 from engine.adapters.registry.registry import DeferredRegistry
 from engine.adapters.runtime.bundles import BundleDirectories
-from engine.adapters.runtime.chroot_archiver import ContainerTrees
+from engine.adapters.runtime.chroot_archiver import ChrootArchiver
 from engine.adapters.runtime.conmon import Conmon
 from engine.adapters.runtime.container_files import DiskContainerFiles
 from engine.adapters.runtime.processes import HostProcesses
@@ -65,9 +65,9 @@ from engine.overlay.driver import OverlayDriver
 from engine.overlay.env import OverlayEnv
 from engine.overlay.gateway import adopt_gateway, detach_gateway
 from engine.overlay.state import OverlayState
-from engine.ports.cluster import Cluster, NoCluster
+from engine.ports.cluster import ClusterProvider, NoCluster
 from engine.ports.gateway import NodeGateway
-from engine.ports.host import Machine
+from engine.ports.host import HostInfo
 from engine.ports.records import Records
 from engine.routes import (
     build,
@@ -88,7 +88,7 @@ from engine.routes import (
 )
 from engine.settings import LiveSettings, containers_root
 from engine.system.env import Counts, SystemEnv
-from engine.usages import usages_of
+from engine.usages import usage_providers
 from engine.volumes.env import VolumesEnv
 from engine.volumes.restore import restore as restore_volumes
 from engine.volumes.store import VolumeStore
@@ -141,7 +141,7 @@ class Engine:
         await self.resources.aclose()
 
 
-async def start(settings: LiveSettings, cluster: Cluster | None = None) -> Engine:
+async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) -> Engine:
     """Start the engine: repair its files and the kernel's state, and adopt running containers.
 
     `cluster` provides what clients see of the node's place in a cluster.
@@ -169,7 +169,9 @@ async def start(settings: LiveSettings, cluster: Cluster | None = None) -> Engin
         return replace(engine, resources=resources.pop_all())
 
 
-async def _compose(settings: LiveSettings, resources: AsyncExitStack, cluster: Cluster) -> Engine:
+async def _compose(
+    settings: LiveSettings, resources: AsyncExitStack, cluster: ClusterProvider
+) -> Engine:
     roots = settings.current
     for directory in (roots.data_root, roots.exec_root):
         directory.mkdir(mode=0o711, parents=True, exist_ok=True)
@@ -179,11 +181,11 @@ async def _compose(settings: LiveSettings, resources: AsyncExitStack, cluster: C
     resources.push_async_callback(records.close)
     clock = SystemClock()
     events = EventBus(clock)
-    host = HostInfo(settings)
+    host = LinuxHost(settings)
     store = ContainerStore(records)
     networks = _networks(settings, resources, records, events)
     overlay = _overlay(settings, resources, networks)
-    images = _images(settings, resources, records, events, clock, store, await host.machine())
+    images = _images(settings, resources, records, events, clock, store, await host.info())
     volumes = _volumes(settings, resources, records, events, clock)
     nouns = _containers(resources, store, images, volumes, networks)
     builder = create_build_env(nouns, resources, records)
@@ -194,7 +196,7 @@ async def _compose(settings: LiveSettings, resources: AsyncExitStack, cluster: C
         host=host,
         version=own_version(),
         counts=lambda: _counts(nouns),
-        usages=usages_of(nouns, builder),
+        usages=usage_providers(nouns, builder),
         cluster=cluster,
     )
     return Engine(nouns, overlay, builder, DeferredBuildServer(builder), system, resources)
@@ -207,7 +209,7 @@ def _images(
     events: EventBus,
     clock: Clock,
     containers: ContainerStore,
-    machine: Machine,
+    machine: HostInfo,
 ) -> ImagesEnv:
     roots = settings.current
     snapshotter = StepSnapshotter(roots.data_root, roots.id_maps)
@@ -350,13 +352,13 @@ def _containers(
         rootfs=rootfs,
         bundles=BundleDirectories(settings),
         files=DiskContainerFiles(roots.data_root, owner=owner),
-        facts=KernelFacts(),
+        kernel=LinuxKernel(),
         logs=logs,
         log_rotator=rotator,
         log_delivery=delivery,
         processes=HostProcesses(),
         stats=KernelStatsFiles(),
-        trees=ContainerTrees(rootfs),
+        archiver=ChrootArchiver(rootfs),
     )
 
 

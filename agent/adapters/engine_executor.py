@@ -181,7 +181,7 @@ class EngineExecutor:
         self, container_id: str, condition: Callable[[ContainerRecord], bool]
     ) -> ContainerRecord:
         """Wait until the record meets the condition; return it. Errors: NoSuchContainer."""
-        listener = self._env.events.listen()
+        listener = self._env.events.subscribe()
         try:
             while not condition(record := self._record(container_id)):
                 await listener.next()

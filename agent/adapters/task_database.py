@@ -15,7 +15,7 @@ from api.types.assignments import AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.tasks import TaskStatus
 from engine.adapters.database import DatabaseRecords, open_records
-from engine.ports.records import Change
+from engine.ports.records import RecordChange
 
 _TRIAL_BYTES = 1 << 20
 
@@ -58,11 +58,13 @@ class TaskDatabase:
         await (await self._records()).apply(
             [
                 *(
-                    Change("task", each.task.ID, msgspec.json.encode(_Row(each.task, each.status)))
+                    RecordChange(
+                        "task", each.task.ID, msgspec.json.encode(_Row(each.task, each.status))
+                    )
                     for each in tasks
                 ),
                 *(
-                    Change("cluster network", each.ID, msgspec.json.encode(each))
+                    RecordChange("cluster network", each.ID, msgspec.json.encode(each))
                     for each in networks
                 ),
             ]
@@ -72,8 +74,8 @@ class TaskDatabase:
         """Delete these records."""
         await (await self._records()).apply(
             [
-                *(Change("task", each, None) for each in task_ids),
-                *(Change("cluster network", each, None) for each in network_ids),
+                *(RecordChange("task", each, None) for each in task_ids),
+                *(RecordChange("cluster network", each, None) for each in network_ids),
             ]
         )
 

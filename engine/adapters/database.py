@@ -23,7 +23,7 @@ from api.errors import Internal
 from engine.adapters.disk_reserve import DiskReserve
 from engine.adapters.migrate import migrate
 from engine.adapters.syncfs import sync_filesystems
-from engine.ports.records import SYNCED_KINDS, Change, Kind
+from engine.ports.records import SYNCED_KINDS, RecordChange, RecordKind
 
 log = structlog.get_logger(__name__)
 
@@ -36,7 +36,7 @@ _DELETE = "DELETE FROM records WHERE kind = ? AND key = ?"
 
 
 class DatabaseRecords:
-    """Fulfils `Records`; created by `open_records`, ended by `close`."""
+    """Implements `Records`; created by `open_records`, ended by `close`."""
 
     def __init__(
         self,
@@ -51,14 +51,14 @@ class DatabaseRecords:
         self._connection = connection
         self._lane = lane
         self._reserve = DiskReserve(Path(f"{engine.url.database}-reserve"))
-        self._waiting: list[tuple[Sequence[Change], asyncio.Future[None]]] = []
+        self._waiting: list[tuple[Sequence[RecordChange], asyncio.Future[None]]] = []
         self._writer: asyncio.Task[None] | None = None
 
-    async def load(self, kind: Kind) -> dict[str, bytes]:
+    async def load(self, kind: RecordKind) -> dict[str, bytes]:
         """Return all documents of a kind, by key. Errors: Internal."""
         return await asyncio.get_running_loop().run_in_executor(self._lane, self._load, kind)
 
-    async def apply(self, changes: Sequence[Change]) -> None:
+    async def apply(self, changes: Sequence[RecordChange]) -> None:
         """Write all changes in one transaction, in order of call. Errors: Internal.
 
         Cancelling the caller does not cancel the write.
@@ -101,7 +101,7 @@ class DatabaseRecords:
         finally:
             self._writer = None
 
-    def _load(self, kind: Kind) -> dict[str, bytes]:
+    def _load(self, kind: RecordKind) -> dict[str, bytes]:
         try:
             with self._connection.begin():
                 rows = self._connection.exec_driver_sql(
@@ -111,7 +111,7 @@ class DatabaseRecords:
         except SQLAlchemyError as error:
             raise _unusable(self._engine, error) from error
 
-    def _write(self, changes: Sequence[Change]) -> None:
+    def _write(self, changes: Sequence[RecordChange]) -> None:
         """Write in order; on a full disk, use the reserved space."""
         try:
             try:
@@ -125,7 +125,7 @@ class DatabaseRecords:
             raise _unusable(self._engine, error) from error
         self._reserve.hold()
 
-    def _commit(self, changes: Sequence[Change]) -> None:
+    def _commit(self, changes: Sequence[RecordChange]) -> None:
         """Write all or nothing; successive changes of a kind become a single statement."""
         synchronous = "FULL" if any(each.kind in SYNCED_KINDS for each in changes) else "NORMAL"
         with self._connection.begin():
@@ -194,7 +194,7 @@ def _prepare(connection: Any, _record: Any) -> None:
     cursor.close()
 
 
-def _batches(changes: Sequence[Change]) -> list[tuple[str, list[tuple[Any, ...]]]]:
+def _batches(changes: Sequence[RecordChange]) -> list[tuple[str, list[tuple[Any, ...]]]]:
     batches: list[tuple[str, list[tuple[Any, ...]]]] = []
     for change in changes:
         row: tuple[Any, ...]

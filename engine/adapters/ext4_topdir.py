@@ -18,7 +18,7 @@ _SET_FLAGS = 0x40086602
 _TOP_OF_HIERARCHY = 0x00020000
 
 
-def spread_children(directory: Path) -> None:
+def set_topdir_flag(directory: Path) -> None:
     """Set the flag (chattr +T), if the file system supports it."""
     with contextlib.suppress(OSError):
         fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

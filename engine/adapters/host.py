@@ -15,7 +15,7 @@ import structlog
 
 from api.errors import Internal
 from engine.core.runtime.tool_version import parse_version
-from engine.ports.host import Limits, Machine, ToolVersion
+from engine.ports.host import HostInfo, SupportedLimits, ToolVersion
 from engine.settings import LiveSettings
 from process.atomic_files import replace_file
 from process.version import revision
@@ -39,16 +39,16 @@ _INITS = ("docker-init", "tini", "catatonit")
 _FILESYSTEMS = {"ext2": "extfs", "ext3": "extfs", "ext4": "extfs"}
 
 
-class HostInfo:
-    """Fulfils `Host`."""
+class LinuxHost:
+    """Implements `Host`."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
-        self._machine: asyncio.Task[Machine] | None = None
+        self._machine: asyncio.Task[HostInfo] | None = None
         self._gathered_for = ""
         self._features: dict[tuple[str, ...], asyncio.Task[str]] = {}
 
-    async def machine(self) -> Machine:
+    async def info(self) -> HostInfo:
         """Return the facts; cached until a reload chooses another runtime.
 
         Concurrent callers share one look-up; a failed one is repeated.
@@ -74,15 +74,15 @@ class HostInfo:
         """Return whether the kernel currently forwards IPv4."""
         return _read(Path("/proc/sys/net/ipv4/ip_forward")) == "1"
 
-    def has_program(self, path: str) -> bool:
+    def has_binary(self, path: str) -> bool:
         """Return whether a program is installed."""
         return shutil.which(path) is not None
 
-    def open_files(self) -> int:
+    def count_open_files(self) -> int:
         """Return the number of descriptors that this process has open."""
         return len(os.listdir("/proc/self/fd"))
 
-    async def _gather(self) -> Machine:
+    async def _gather(self) -> HostInfo:
         settings = self._settings.current
         runtime = settings.runtimes.get(settings.default_runtime)
         init_path = settings.init_path or next(filter(None, map(shutil.which, _INITS)), "")
@@ -101,15 +101,15 @@ class HostInfo:
         )
 
 
-def _has_failed(gathering: asyncio.Task[Machine]) -> bool:
+def _has_failed(gathering: asyncio.Task[HostInfo]) -> bool:
     return gathering.done() and (gathering.cancelled() or gathering.exception() is not None)
 
 
-def _kernel_facts(data_root: Path) -> Machine:
+def _kernel_facts(data_root: Path) -> HostInfo:
     release = _os_release()
     system = os.uname()
     unified = (_CGROUP / "cgroup.controllers").exists()
-    return Machine(
+    return HostInfo(
         engine_id=_engine_id(data_root / "engine-id"),
         kernel=system.release,
         operating_system=release.get("PRETTY_NAME", "Linux"),
@@ -126,11 +126,11 @@ def _kernel_facts(data_root: Path) -> Machine:
     )
 
 
-def _limits_v2() -> Limits:
+def _limits_v2() -> SupportedLimits:
     controllers = set(_read(_CGROUP / "cgroup.controllers").split())
     # The root group has no memory.swap.max, but every group below it has, if swap is accounted.
     has_swap = any(_CGROUP.glob("*/memory.swap.max"))
-    return Limits(
+    return SupportedLimits(
         memory="memory" in controllers,
         swap="memory" in controllers and has_swap,
         oom_kill_disable=False,
@@ -141,9 +141,9 @@ def _limits_v2() -> Limits:
     )
 
 
-def _limits_v1() -> Limits:
+def _limits_v1() -> SupportedLimits:
     memory = _CGROUP / "memory"
-    return Limits(
+    return SupportedLimits(
         memory=(memory / "memory.limit_in_bytes").exists(),
         swap=(memory / "memory.memsw.limit_in_bytes").exists(),
         oom_kill_disable=(memory / "memory.oom_control").exists(),

@@ -16,7 +16,7 @@ from api.errors import InvalidArgument
 from engine.adapters.runtime.cdi_files import read_specs
 from engine.core.runtime.capabilities import ALL
 from engine.core.runtime.cdi import CdiSpec
-from engine.core.runtime.kernel_features import Device, Facts
+from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_limits import parse_cpuset
 from process import linux
 
@@ -36,10 +36,10 @@ _V2_NAMES = {"io": "blkio"}
 _GONE = "error gathering device information while adding custom device"
 
 
-class KernelFacts:
-    """Fulfils `HostFacts`."""
+class LinuxKernel:
+    """Implements `HostFacts`."""
 
-    def facts(self) -> Facts:
+    def features(self) -> KernelFeatures:
         """Return facts that do not change while the daemon runs; only the first call reads them."""
         return self._facts
 
@@ -48,19 +48,19 @@ class KernelFacts:
         own = (_CGROUP / "systemd", _CGROUP / "unified", _CGROUP)
         return not _SYSTEMD.is_dir() or any((tree / path[1:]).is_dir() for tree in own)
 
-    async def devices(self) -> Sequence[Device]:
+    async def list_devices(self) -> Sequence[Device]:
         """Return every device node below /dev, for a privileged container."""
         return await asyncio.to_thread(_below, "/dev")
 
-    async def device(self, path: str) -> Sequence[Device]:
+    async def find_devices(self, path: str) -> Sequence[Device]:
         """Return the device at a host path, or all devices below a directory."""
         return await asyncio.to_thread(_device, path)
 
-    async def handlers(self) -> Sequence[str]:
+    async def binfmt_handlers(self) -> Sequence[str]:
         """Return the files of handlers for foreign programs; none if binfmt_misc is not mounted."""
         return await asyncio.to_thread(_handlers)
 
-    async def device_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
+    async def cdi_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
         """Return the device specifications (CDI) in these directories, in rising precedence."""
         return await asyncio.to_thread(read_specs, directories)
 
@@ -69,15 +69,15 @@ class KernelFacts:
         return await asyncio.to_thread(_propagation, path)
 
     @cached_property
-    def _facts(self) -> Facts:
-        return read_facts()
+    def _facts(self) -> KernelFeatures:
+        return read_features()
 
 
-def read_facts() -> Facts:
+def read_features() -> KernelFeatures:
     """Return the facts of this machine, limited to what this process may use."""
     unified = (_CGROUP / "cgroup.controllers").exists()
     capabilities = _capabilities()
-    return Facts(
+    return KernelFeatures(
         cgroup_version=2 if unified else 1,
         controllers=_controllers(unified=unified),
         capabilities=capabilities,

@@ -22,7 +22,7 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
 class BoundPaths:
-    """Fulfils `PinnedPaths`."""
+    """Implements `PinnedPaths`."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -35,7 +35,7 @@ class BoundPaths:
         await _run(lambda: _pin(base, subpath, target, is_root=is_root))
         return target
 
-    async def place(self, container_id: str, number: int) -> Path:
+    async def create_mount_point(self, container_id: str, number: int) -> Path:
         """Return a new empty directory to use as a mount point."""
         target = self._root / container_id / str(number)
         await _run(lambda: _clear_place(target, is_file=False))
@@ -45,7 +45,7 @@ class BoundPaths:
         """Unmount and delete all of a container's pinned paths, if any."""
         await _run(lambda: _release(self._root / container_id))
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         """Return the containers that have pinned paths."""
         try:
             return set(await asyncio.to_thread(os.listdir, self._root))

@@ -84,7 +84,7 @@ def _copy_directory(
                         target_for_links = os.dup(target)
                         kept.append(target_for_links)
                     links[identity] = _Seen(target_for_links, entry.name)
-    dress(source, target, os.fstat(source))
+    copy_metadata(source, target, os.fstat(source))
 
 
 def _descend(
@@ -125,7 +125,7 @@ def _copy_file(source: int, target: int, name: str) -> None:
             raise OSError(errno.ESTALE, f"{name!r} changed while it was copied")
         write = _open(stack, name, _CREATE, target, 0o600)
         copy_content(read, write, found)
-        dress(read, write, found)
+        copy_metadata(read, write, found)
 
 
 def copy_content(read: int, write: int, found: os.stat_result) -> None:
@@ -165,7 +165,7 @@ def _share_blocks(read: int, write: int) -> bool:
     return True
 
 
-def dress(source: int, target: int, found: os.stat_result) -> None:
+def copy_metadata(source: int, target: int, found: os.stat_result) -> None:
     """Copy owner, attributes, mode and times to an open file or directory.
 
     In this order: a change of owner drops file capabilities (an attribute) and set-user-id.

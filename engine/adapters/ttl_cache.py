@@ -12,7 +12,7 @@ Key = TypeVar("Key")
 Value = TypeVar("Value")
 
 
-class ShortMemory(Generic[Key, Value]):
+class TtlCache(Generic[Key, Value]):
     """Keeps each value for its number of seconds, and at most the newest few hundred."""
 
     def __init__(self, life_s: float, now: Callable[[], float] = time.monotonic) -> None:

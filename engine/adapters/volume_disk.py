@@ -37,7 +37,7 @@ _RESOLVE_TIMEOUT_S = 10.0
 
 
 class LocalVolumeDisk:
-    """Fulfils `VolumeDisk` below one directory, `<data root>/volumes`.
+    """Implements `VolumeDisk` below one directory, `<data root>/volumes`.
 
     Modes as in Docker: 0701 for the root and for each volume, so that other users of the host
     cannot run a container's set-user-id files; content is 0755 or as in the image. Names that begin
@@ -56,7 +56,7 @@ class LocalVolumeDisk:
         """Return the path of a volume's content, whether it exists or not."""
         return self._root / name / "_data"
 
-    async def is_taken(self, name: str) -> bool:
+    async def has_files(self, name: str) -> bool:
         """Return whether there are files; an interrupted creation leaves only directories."""
         with _translated(f"create {name}"):
             return await asyncio.to_thread(_holds_files, self._root / name)
@@ -99,11 +99,11 @@ class LocalVolumeDisk:
             await finish_in_thread(unmount_all, self.mountpoint(name))
 
     async def copy_up(
-        self, name: str, subpath: str, root: Path, destination: str, *, alone: bool
+        self, name: str, subpath: str, root: Path, destination: str, *, is_exclusive: bool
     ) -> None:
         """Fill an empty volume with the content of `destination` in `root`. Errors: Internal."""
         with _translated(f"copy {destination} to volume {name}"):
-            await finish_in_thread(self._copy_up, name, subpath, root, destination, alone)
+            await finish_in_thread(self._copy_up, name, subpath, root, destination, is_exclusive)
 
     async def usage(self, name: str) -> int:
         """Return the size of a volume's files; files with several names count once."""
@@ -147,7 +147,9 @@ class LocalVolumeDisk:
         fsync_paths(self._root)  # files that outlived their record would block the name
         return discarded
 
-    def _copy_up(self, name: str, subpath: str, root: Path, destination: str, alone: bool) -> None:
+    def _copy_up(
+        self, name: str, subpath: str, root: Path, destination: str, is_exclusive: bool
+    ) -> None:
         with contextlib.ExitStack() as stack:
             content = stack.enter_context(_opened(self.mountpoint(name), None))
             top = stack.enter_context(_opened(root, None))
@@ -159,7 +161,7 @@ class LocalVolumeDisk:
                 return
             if os.listdir(content):
                 return
-            if alone and os.listdir(source):
+            if is_exclusive and os.listdir(source):
                 self._copy_staged(source, self.mountpoint(name))
             else:
                 _copy(source, content)

@@ -19,11 +19,11 @@ from engine.builder.sources.uploads import BuildUploads
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import host_gateway
 from engine.containers.live import LiveContainers
-from engine.containers.user_namespace import packed_ids
+from engine.containers.user_namespace import export_id_maps
 from engine.core.runtime.id_maps import IdMaps
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
-from engine.ports.archiver import Trees
+from engine.ports.archiver import Archiver
 from engine.ports.pinned_paths import PinnedPaths
 from engine.settings import LiveSettings
 from process.clock import Clock
@@ -45,7 +45,7 @@ class BuildEnv:
     images: ImagesEnv
     containers: ContainersEnv
     pins: PinnedPaths  # provides temporary mount points
-    archiver: Trees
+    archiver: Archiver
     files: FileOps
     sources: SourceProvider
     uploads: BuildUploads
@@ -62,7 +62,7 @@ class BuildEnv:
     @property
     def packed_ids(self) -> IdMaps | None:
         """The ID maps that translate file owners on disk to owners in an archive."""
-        return packed_ids(self.containers)
+        return export_id_maps(self.containers)
 
     @property
     def host_gateway(self) -> str:

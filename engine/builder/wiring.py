@@ -36,7 +36,7 @@ def create_build_env(
     resources.callback(files.close)
     sources = DiskSourceProvider(root / "sources", files, clock)
     resources.callback(sources.close)
-    uploads = UploadedContexts(root / "uploads", containers.trees)
+    uploads = UploadedContexts(root / "uploads", containers.archiver)
     resources.callback(uploads.close)
     return BuildEnv(
         settings=containers.settings,
@@ -47,7 +47,7 @@ def create_build_env(
         images=containers.images,
         containers=containers,
         pins=containers.volumes.pins,
-        archiver=containers.trees,
+        archiver=containers.archiver,
         files=files,
         sources=sources,
         uploads=uploads,
@@ -57,7 +57,7 @@ def create_build_env(
         mounts=mounts,
         cache=BuildCache(records, containers.images.store),
         cache_dirs=CacheFolders(records, mounts, clock),
-        running_steps=RunningSteps(containers.facts.facts().cpus),
+        running_steps=RunningSteps(containers.kernel.features().cpus),
         active_builds=NamedBuilds(),
         history_dir=root / "history",
     )

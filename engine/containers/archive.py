@@ -14,17 +14,17 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.oci_spec import find_user
 from engine.containers.record import ContainerRecord
-from engine.containers.rootfs_view import LentChunks, lend, tree_view
+from engine.containers.rootfs_view import RootfsChunks, read_and_hold, rootfs_view
 from engine.core.containers.container_path import (
     NoFileInContainer,
     PathMissing,
     RootReadOnly,
-    TreeReadOnly,
-    absolute,
+    TargetReadOnly,
+    absolute_path,
     base_name,
     stat_header,
 )
-from engine.ports.archiver import PathFacts, PlaceOrder
+from engine.ports.archiver import ExtractRequest, FileInfo
 
 Result = TypeVar("Result")
 
@@ -45,9 +45,9 @@ class PutOptions:
 async def path_stat(env: ContainersEnv, ref: str, path: str) -> str:
     """Return the stat header of a path. Errors: NoSuchContainer, NoFileInContainer."""
     record = env.store.resolve(ref)
-    place = absolute(path)
-    async with tree_view(env, record) as view:
-        facts = await _found(env.trees.stat(view, place), path, ref)
+    place = absolute_path(path)
+    async with rootfs_view(env, record) as view:
+        facts = await _found(env.archiver.stat(view, place), path, ref)
     return _header(place, facts)
 
 
@@ -57,14 +57,14 @@ async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, Asy
     Errors:  NoSuchContainer, NoFileInContainer, InvalidArgument (a path behind a file).
     """
     record = env.store.resolve(ref)
-    place = absolute(path)
+    place = absolute_path(path)
     name = base_name(place)
-    trees = env.trees
-    (facts, chunks), stack = await lend(
+    trees = env.archiver
+    (facts, chunks), stack = await read_and_hold(
         env, record, lambda view: _found(trees.pack(view, place, name), path, ref)
     )
     publish_event(env, record, "archive-path", path=path)
-    return _header(place, facts), LentChunks(chunks, stack)
+    return _header(place, facts), RootfsChunks(chunks, stack)
 
 
 async def put_archive(
@@ -77,7 +77,7 @@ async def put_archive(
     """
     record = env.store.resolve(ref)
     try:
-        await _put(env, record, ref, absolute(path), chunks, options)
+        await _put(env, record, ref, absolute_path(path), chunks, options)
     except SkepError:
         await _drop(chunks)
         raise
@@ -92,15 +92,15 @@ async def _put(
     chunks: AsyncIterator[bytes],
     options: PutOptions,
 ) -> None:
-    async with tree_view(env, record) as view:
+    async with rootfs_view(env, record) as view:
         owner = None
         if options.copy_uid_gid and record.config.User:
             user = await find_user(env, view.root, record.config.User, None)
             owner = (user.uid, user.gid)
-        order = PlaceOrder(path, options.no_overwrite_dir_non_dir, owner)
+        order = ExtractRequest(path, options.no_overwrite_dir_non_dir, owner)
         try:
-            await _found(env.trees.place(view, order, chunks), path, ref)
-        except TreeReadOnly as error:
+            await _found(env.archiver.extract(view, order, chunks), path, ref)
+        except TargetReadOnly as error:
             if _is_in_mount(record, path):
                 raise
             raise RootReadOnly from error
@@ -128,5 +128,5 @@ async def _found(work: Awaitable[Result], path: str, ref: str) -> Result:
         raise NoFileInContainer(path, ref) from error
 
 
-def _header(place: str, facts: PathFacts) -> str:
+def _header(place: str, facts: FileInfo) -> str:
     return stat_header(base_name(place), facts.size, facts.mode, facts.mtime_ns, facts.link_target)

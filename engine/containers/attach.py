@@ -14,10 +14,10 @@ from api.errors import Conflict
 from api.http.hijack import Duplex
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.live import Live, OpenStream
+from engine.containers.live import LiveContainer, OpenStream
 from engine.containers.logs import check_readable, open_log
 from engine.containers.record import ContainerRecord
-from engine.containers.stdio import Choice, Ending, carry, output_of
+from engine.containers.stdio import StreamConfig, StreamEnd, copy_streams, read_output
 from engine.core.containers.container_state import Status
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.logs.log_renderer import LogQuery
@@ -45,14 +45,14 @@ class AttachQuery(Struct, frozen=True, kw_only=True):
     framed: bool = True
 
 
-class Attachment(Struct, frozen=True):
+class AttachSession(Struct, frozen=True):
     """An accepted attach; `serve` runs until the output ends or the client leaves."""
 
     tty: bool
     serve: Callable[[Duplex], Awaitable[None]]
 
 
-async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> Attachment:
+async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> AttachSession:
     """Check a request to attach, and return the attachment to serve.
 
     The container need not run yet: the client then gets its output from the first byte on.
@@ -68,7 +68,7 @@ async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> Attachment
     if query.logs:
         check_readable(env, record)
     tty = record.config.Tty
-    choice = Choice(
+    streams = StreamConfig(
         stdin=query.stdin and query.stream and record.config.OpenStdin,
         stdout=query.stdout,
         stderr=query.stderr,
@@ -77,13 +77,17 @@ async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> Attachment
     )
 
     async def serve(client: Duplex) -> None:
-        await _serve(env, record, query, choice, client)
+        await _serve(env, record, query, streams, client)
 
-    return Attachment(tty, serve)
+    return AttachSession(tty, serve)
 
 
 async def _serve(
-    env: ContainersEnv, record: ContainerRecord, query: AttachQuery, choice: Choice, client: Duplex
+    env: ContainersEnv,
+    record: ContainerRecord,
+    query: AttachQuery,
+    streams: StreamConfig,
+    client: Duplex,
 ) -> None:
     async with AsyncExitStack() as leaving:
         stream: MonitorStream | None = None
@@ -97,10 +101,10 @@ async def _serve(
             leaving.callback(stream.close)
             leaving.enter_context(env.live.of(record.id).reading())
         output = await leaving.enter_async_context(
-            aclosing(_output(env, record, query, choice, stream))
+            aclosing(_output(env, record, query, streams, stream))
         )
-        ending = await carry(client, output, stream, choice)
-        if ending is Ending.OUTPUT_ENDED and query.stream and not exited.done():
+        ending = await copy_streams(client, output, stream, streams)
+        if ending is StreamEnd.OUTPUT_ENDED and query.stream and not exited.done():
             # The client asks for the exit code as soon as the stream ends.
             ends: list[Awaitable[object]] = [
                 exited,
@@ -110,7 +114,7 @@ async def _serve(
             with suppress(TimeoutError):
                 async with asyncio.timeout(_EXIT_TIMEOUT_S):
                     await wait_first(*ends)
-    if ending is Ending.DETACHED:
+    if ending is StreamEnd.DETACHED:
         publish_event(env, record, "detach")
     log.debug("container.attach_ended", container_id=record.id, ending=ending.name)
 
@@ -130,7 +134,7 @@ async def _output(
     env: ContainersEnv,
     record: ContainerRecord,
     query: AttachQuery,
-    choice: Choice,
+    streams: StreamConfig,
     stream: MonitorStream | None,
 ) -> AsyncGenerator[bytes, None]:
     """Yield the output for the client.
@@ -140,12 +144,12 @@ async def _output(
     """
     if not query.logs:
         if stream is not None:
-            async for data in output_of(stream, choice):
+            async for data in read_output(stream, streams):
                 yield data
         return
-    if not (choice.stdout or choice.stderr):
+    if not (streams.stdout or streams.stderr):
         return
-    wanted = LogQuery(stdout=choice.stdout, stderr=choice.stderr, raw=choice.raw)
+    wanted = LogQuery(stdout=streams.stdout, stderr=streams.stderr, raw=streams.raw)
     draining = asyncio.create_task(_drain(stream)) if stream is not None else None
     try:
         async for data in await open_log(env, record, wanted, follow=query.stream):
@@ -185,7 +189,7 @@ async def _join(env: ContainersEnv, container_id: str, client: Duplex) -> Monito
 
 
 async def _join_late(
-    env: ContainersEnv, live: Live, container_id: str, waiter: _StartWaiter
+    env: ContainersEnv, live: LiveContainer, container_id: str, waiter: _StartWaiter
 ) -> None:
     """Connect a client that arrived during a start, after its attachers were connected."""
     if not live.lock.locked():

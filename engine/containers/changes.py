@@ -5,7 +5,7 @@ from __future__ import annotations
 from api.types.containers import FilesystemChange
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.containers.user_namespace import packed_ids
+from engine.containers.user_namespace import export_id_maps
 from engine.ports.archiver import LayerPaths
 
 # Mount points that a start creates: not in the image, and not the container's changes.
@@ -23,11 +23,11 @@ async def changes(env: ContainersEnv, ref: str) -> list[FilesystemChange] | None
     Errors:  NoSuchContainer.
     """
     record = env.store.resolve(ref)
-    found = await env.trees.changes(layer_paths(env, record))
+    found = await env.archiver.changes(layer_paths(env, record))
     return [FilesystemChange(each.path, each.kind) for each in found] or None
 
 
 def layer_paths(env: ContainersEnv, record: ContainerRecord) -> LayerPaths:
     """Return the paths of a container's writable layer and of its image's layers."""
     upper, lowers = env.images.snapshotter.tree_paths(record.id, record.chain_ids)
-    return LayerPaths(upper, lowers, _PLACEHOLDERS, packed_ids(env))
+    return LayerPaths(upper, lowers, _PLACEHOLDERS, export_id_maps(env))

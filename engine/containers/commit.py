@@ -61,7 +61,7 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
     async with _standing_still(env, record, wanted=request.pause):
         paths = layer_paths(env, record)
         image = await commit_image(
-            env.images, order, lambda file: env.trees.write_changes(paths, file)
+            env.images, order, lambda file: env.archiver.write_changes(paths, file)
         )
     about = {"comment": request.comment, "imageID": image.id, "imageRef": order.reference}
     publish_event(env, record, "commit", **about)

@@ -21,7 +21,7 @@ from api.types.containers import (
     LogConfig,
 )
 from engine.containers.api_socket import redirect_docker_socket
-from engine.containers.endpoints import names_only_none, requested_endpoints
+from engine.containers.endpoints import requested_endpoints, requests_only_none
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.host_checks import check_host, default_cgroupns_mode
@@ -30,7 +30,7 @@ from engine.containers.log_source import render_tag
 from engine.containers.record import ContainerRecord
 from engine.containers.store import NameInUse
 from engine.core.containers import create_checks
-from engine.core.containers.container_state import State
+from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.merge import command_line, merge
 from engine.core.containers.names import check_name, random_name
 from engine.core.images.manifest import Platform
@@ -147,7 +147,7 @@ async def _make_record(
     """Return the record for a request, its image and the settings; create nothing."""
     asked = convert(to_builtins(request), ContainerConfig)
     host_config = _with_defaults(env, request.HostConfig or HostConfig())
-    if host_config.NetworkMode == "bridge" and names_only_none(request.NetworkingConfig):
+    if host_config.NetworkMode == "bridge" and requests_only_none(request.NetworkingConfig):
         host_config = replace(host_config, NetworkMode="none")
     create_checks.check(asked, host_config)
     config = merge(asked, image.config)
@@ -178,7 +178,7 @@ async def _make_record(
         host_config=host_config,
         path=path,
         args=args,
-        state=State(),
+        state=LifecycleState(),
         mounts=mounts,
         endpoints=endpoints,
         asked_endpoints=endpoints,
@@ -277,7 +277,7 @@ async def _check_sources(env: ContainersEnv, mounts: list[MountRecord]) -> list[
     data_root = str(env.settings.current.data_root)
     hints = {mount.source: data_root_hint(mount.source, data_root) for mount in binds}
     strict = [mount.source for mount in binds if not mount.make_source]
-    for path in await env.files.missing(strict) if strict else []:
+    for path in await env.files.missing_paths(strict) if strict else []:
         raise InvalidArgument(
             f'invalid mount config for type "bind": bind source path does not exist: {path}'
             + (f" ({hints[path]})" if hints[path] else "")
@@ -313,7 +313,7 @@ def _with_joined_ids(env: ContainersEnv, host_config: HostConfig) -> HostConfig:
 
 def _with_defaults(env: ContainersEnv, asked: HostConfig) -> HostConfig:
     """Return the host configuration with the daemon's defaults, as inspect shows it."""
-    settings, facts = env.settings.current, env.facts.facts()
+    settings, features = env.settings.current, env.kernel.features()
     runtime = _SHIMS.get(asked.Runtime, asked.Runtime) or settings.default_runtime
     if runtime not in settings.runtimes:
         raise InvalidArgument(f"unknown or invalid runtime name: {runtime}")
@@ -332,7 +332,7 @@ def _with_defaults(env: ContainersEnv, asked: HostConfig) -> HostConfig:
         PortBindings=asked.PortBindings or {},
         PidsLimit=asked.PidsLimit if (asked.PidsLimit or 0) > 0 else None,
         RestartPolicy=replace(asked.RestartPolicy, Name=asked.RestartPolicy.Name or "no"),
-        OomKillDisable=asked.OomKillDisable or (False if facts.has_oom_kill_disable else None),
+        OomKillDisable=asked.OomKillDisable or (False if features.has_oom_kill_disable else None),
     )
 
 

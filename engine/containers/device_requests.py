@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.runtime.cdi import DeviceNode, Edits, apply_edits, edits_of, wanted_devices
+from engine.core.runtime.cdi import DeviceNode, Edits, apply_edits, edits_of, select_devices
 
 
 async def add_requested_devices(
@@ -21,8 +21,8 @@ async def add_requested_devices(
     requests = record.host_config.DeviceRequests
     if not requests:
         return
-    specs = await env.facts.device_specs(env.settings.current.cdi_spec_dirs)
-    edits = edits_of(wanted_devices(requests, specs))
+    specs = await env.kernel.cdi_specs(env.settings.current.cdi_spec_dirs)
+    edits = edits_of(select_devices(requests, specs))
     apply_edits(spec, [await _completed(env, each) for each in edits])
 
 
@@ -34,7 +34,7 @@ async def _node(env: ContainersEnv, node: DeviceNode) -> DeviceNode:
     """Return a device node with the type, numbers and mode of the host's."""
     if node.type in {"b", "c", "u"} and (node.major or node.minor):
         return node
-    found = (await env.facts.device(node.host_path or node.path))[0]
+    found = (await env.kernel.find_devices(node.host_path or node.path))[0]
     return replace(
         node,
         type=found.kind,

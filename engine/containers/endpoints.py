@@ -40,7 +40,7 @@ def requested_endpoints(
         return {mode: asked.get(mode, EndpointSettings())}
     if config.NetworkDisabled:
         return {}
-    endpoints = by_name(env, mode, asked or {mode: EndpointSettings()})
+    endpoints = key_by_network_name(env, mode, asked or {mode: EndpointSettings()})
     name, first = next(iter(endpoints.items()))
     endpoints[name] = replace(first, MacAddress=first.MacAddress or config.MacAddress or "")
     for name, settings in endpoints.items():
@@ -48,12 +48,12 @@ def requested_endpoints(
     return endpoints
 
 
-def names_only_none(networking: NetworkingConfig | None) -> bool:
+def requests_only_none(networking: NetworkingConfig | None) -> bool:
     """Return whether the only requested endpoint is on the network none."""
     return networking is not None and set(networking.EndpointsConfig or {}) == {"none"}
 
 
-def by_name(
+def key_by_network_name(
     env: ContainersEnv, mode: str, asked: Mapping[str, EndpointSettings]
 ) -> dict[str, EndpointSettings]:
     """Return endpoints by network name: first that of the network mode, then the others sorted.

@@ -9,15 +9,15 @@ from engine.containers.store import ContainerStore
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.networks.env import NetworksEnv
-from engine.ports.archiver import Trees
+from engine.ports.archiver import Archiver
 from engine.ports.bundles import Bundles
 from engine.ports.container_files import ContainerFiles
-from engine.ports.kernel import HostFacts
+from engine.ports.kernel import Kernel
 from engine.ports.log_delivery import LogDelivery
 from engine.ports.logs import LogFiles, LogRotator
-from engine.ports.processes import Processes
+from engine.ports.processes import ProcessLister
 from engine.ports.rootfs import Rootfs
-from engine.ports.runtime import Monitor, Runtime
+from engine.ports.runtime import Monitor, OciRuntime
 from engine.ports.stats import StatsFiles
 from engine.settings import LiveSettings
 from engine.volumes.env import VolumesEnv
@@ -37,14 +37,14 @@ class ContainersEnv:
     events: EventBus
     clock: Clock
     monitor: Monitor
-    runtime: Runtime
+    runtime: OciRuntime
     rootfs: Rootfs
     bundles: Bundles
     files: ContainerFiles
-    facts: HostFacts
+    kernel: Kernel
     logs: LogFiles
     log_rotator: LogRotator
     log_delivery: LogDelivery
-    processes: Processes
+    processes: ProcessLister
     stats: StatsFiles
-    trees: Trees
+    archiver: Archiver

@@ -12,8 +12,8 @@ from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
 from engine.core.containers.etc_files import (
     hosts_file,
-    names_stub_alone,
     resolv_conf,
+    uses_only_systemd_stub,
     with_addresses,
     without_addresses,
 )
@@ -47,7 +47,7 @@ async def write_etc_files(
     )
 
 
-async def note_addresses(
+async def update_etc_files(
     env: ContainersEnv, before: ContainerRecord, after: ContainerRecord
 ) -> None:
     """Update a running container's hosts and resolv.conf after a change of its endpoints.
@@ -131,8 +131,8 @@ def resolv_conf_text(
     settings, asked = env.settings.current, record.host_config
     has_resolver = any(each.DNSNames for each in endpoints.values())
     host_text = env.files.host_resolv_conf()
-    if not has_resolver and asked.NetworkMode != "host" and names_stub_alone(host_text):
-        host_text = env.files.text(_BEHIND_STUB) or host_text
+    if not has_resolver and asked.NetworkMode != "host" and uses_only_systemd_stub(host_text):
+        host_text = env.files.read_text(_BEHIND_STUB) or host_text
     return resolv_conf(
         host_text,
         asked.Dns or settings.dns,

@@ -31,7 +31,7 @@ async def exec_create(env: ContainersEnv, ref: str, request: ExecCreateRequest) 
         record = env.store.get(record.id)
         check_exec_possible(record)
     instance = put_instance(env, ExecInstance(id=new_id(), container_id=record.id, request=request))
-    publish(env, record, instance, f"exec_create: {' '.join(instance.command)}")
+    publish_exec_event(env, record, instance, f"exec_create: {' '.join(instance.command)}")
     return instance.id
 
 
@@ -59,7 +59,7 @@ def check_variables(variables: list[str]) -> None:
             raise InvalidArgument("invalid environment variable: contains a NUL character")
 
 
-def publish(
+def publish_exec_event(
     env: ContainersEnv, record: ContainerRecord, instance: ExecInstance, action: str, **more: str
 ) -> None:
     """Publish an event of an exec."""

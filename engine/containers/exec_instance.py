@@ -56,7 +56,7 @@ def drop_instance(env: ContainersEnv, instance: ExecInstance) -> None:
         env.live.of(instance.container_id).execs.pop(instance.id, None)
 
 
-def step(
+def advance_instance(
     env: ContainersEnv,
     exec_id: str,
     event: ExecEvent,

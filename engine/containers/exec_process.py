@@ -11,7 +11,7 @@ from engine.containers.teardown import runtime_of
 from engine.core.containers.container_state import NotRunning
 from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process
 from engine.core.runtime.users import User, resolve_user
-from engine.ports.runtime import ExecOrder
+from engine.ports.runtime import ExecSpec
 
 
 async def prepare_process(
@@ -19,7 +19,7 @@ async def prepare_process(
     record: ContainerRecord,
     instance: ExecInstance,
     console_size: tuple[int, int] | None,
-) -> ExecOrder:
+) -> ExecSpec:
     """Write an exec's process to its own directory; return the order for the monitor.
 
     Names of users and groups are looked up in the container's present files.
@@ -40,7 +40,7 @@ async def prepare_process(
         console_size=console_size,
     )
     directory = await env.bundles.write_exec(record.id, instance.id, process)
-    return ExecOrder(
+    return ExecSpec(
         container_id=record.id,
         exec_id=instance.id,
         directory=directory,
@@ -71,7 +71,7 @@ def _container(env: ContainersEnv, record: ContainerRecord, user: User) -> SpecI
         rootfs=str(env.images.snapshotter.root(record.id)),
         user=user,
         hostname=record.config.Hostname,
-        facts=env.facts.facts(),
+        features=env.kernel.features(),
         namespaces=Namespaces(),
         cgroups_path="",
         default_ulimits=settings.default_ulimits,

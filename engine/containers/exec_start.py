@@ -14,14 +14,19 @@ from api.frames import Stream, pack_frame
 from api.http.hijack import Duplex
 from api.types.exec import ExecStartRequest
 from engine.containers.env import ContainersEnv
-from engine.containers.exec_create import check_exec_possible, publish
-from engine.containers.exec_instance import ExecInstance, drop_instance, find_instance, step
+from engine.containers.exec_create import check_exec_possible, publish_exec_event
+from engine.containers.exec_instance import (
+    ExecInstance,
+    advance_instance,
+    drop_instance,
+    find_instance,
+)
 from engine.containers.exec_process import prepare_process
-from engine.containers.stdio import Choice, Ending, carry, output_of
+from engine.containers.stdio import StreamConfig, StreamEnd, copy_streams, read_output
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.containers.exec_state import ExecEvent
 from engine.core.errors import RuntimeFailed
-from engine.ports.runtime import Monitored, MonitorStream
+from engine.ports.runtime import MonitoredProcess, MonitorStream
 
 log = structlog.get_logger(__name__)
 
@@ -53,7 +58,7 @@ async def exec_start(
         raise NoSuchExec(exec_id)
     size = _console_size(request.ConsoleSize or instance.request.ConsoleSize)
     check_exec_possible(record)
-    instance = step(env, exec_id, ExecEvent.START)
+    instance = advance_instance(env, exec_id, ExecEvent.START)
     if request.Detach:
         stream = await _launch(env, instance, size)
         if stream is not None:
@@ -85,7 +90,7 @@ async def _serve(
     raw: bool,
 ) -> None:
     request = instance.request
-    choice = Choice(
+    streams = StreamConfig(
         stdin=request.AttachStdin,
         stdout=request.AttachStdout,
         stderr=request.AttachStderr,
@@ -101,15 +106,15 @@ async def _serve(
     if stream is None:
         return
     try:
-        async with aclosing(output_of(stream, choice)) as output:
-            ending = await carry(client, output, stream, choice)
+        async with aclosing(read_output(stream, streams)) as output:
+            ending = await copy_streams(client, output, stream, streams)
     finally:
         stream.close()
-    if ending is Ending.OUTPUT_ENDED:
+    if ending is StreamEnd.OUTPUT_ENDED:
         # the client asks for the exit code as soon as the stream ends
         await instance.ended.wait()
-    elif ending is Ending.DETACHED and (record := env.store.find(instance.container_id)):
-        publish(env, record, instance, "exec_detach")
+    elif ending is StreamEnd.DETACHED and (record := env.store.find(instance.container_id)):
+        publish_exec_event(env, record, instance, "exec_detach")
 
 
 async def _launch(
@@ -157,9 +162,9 @@ async def _start(
     instance: ExecInstance,
     size: tuple[int, int] | None,
     outcome: asyncio.Future[MonitorStream | None],
-) -> Monitored | None:
+) -> MonitoredProcess | None:
     record = env.store.get(instance.container_id)
-    publish(env, record, instance, f"exec_start: {' '.join(instance.command)}")
+    publish_exec_event(env, record, instance, f"exec_start: {' '.join(instance.command)}")
     try:
         order = await prepare_process(env, record, instance, size)
         monitored, stream = await env.monitor.exec(order)
@@ -169,13 +174,15 @@ async def _start(
         outcome.set_exception(error)
         log.info("exec.failed", container_id=record.id, exec_id=instance.id, error=error.message)
         return None
-    step(env, instance.id, ExecEvent.STARTED, pid=monitored.pid, directory=order.directory)
+    advance_instance(
+        env, instance.id, ExecEvent.STARTED, pid=monitored.pid, directory=order.directory
+    )
     instance.started.set()
     outcome.set_result(stream)
     return monitored
 
 
-async def _watch(env: ContainersEnv, instance: ExecInstance, monitored: Monitored) -> None:
+async def _watch(env: ContainersEnv, instance: ExecInstance, monitored: MonitoredProcess) -> None:
     seen = await env.monitor.wait(monitored)
     if seen.exit_code is None:
         # Without its monitor, its output and exit code would be lost.
@@ -183,13 +190,13 @@ async def _watch(env: ContainersEnv, instance: ExecInstance, monitored: Monitore
     exit_code = _KILLED if seen.exit_code is None else seen.exit_code
     _finish(env, instance, ExecEvent.EXITED, exit_code)
     if (record := env.store.find(instance.container_id)) is not None:
-        publish(env, record, instance, "exec_die", exitCode=str(exit_code))
+        publish_exec_event(env, record, instance, "exec_die", exitCode=str(exit_code))
     log.debug("exec.ended", exec_id=instance.id, exit_code=exit_code)
 
 
 def _finish(env: ContainersEnv, instance: ExecInstance, event: ExecEvent, exit_code: int) -> None:
     """Record the end of the command, unless the container was removed meanwhile."""
     if env.live.find_exec(instance.id) is not None:
-        step(env, instance.id, event, exit_code=exit_code)
+        advance_instance(env, instance.id, event, exit_code=exit_code)
     instance.started.set()
     instance.ended.set()

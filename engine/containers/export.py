@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator
 
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.rootfs_view import LentChunks, lend
+from engine.containers.rootfs_view import RootfsChunks, read_and_hold
 
 
 async def export(env: ContainersEnv, ref: str) -> AsyncIterator[bytes]:
     """Return the tar. Errors: NoSuchContainer, NoTree."""
     record = env.store.resolve(ref)
-    chunks, stack = await lend(env, record, env.trees.pack_tree, mounts=False)
+    chunks, stack = await read_and_hold(env, record, env.archiver.pack_rootfs, mounts=False)
     publish_event(env, record, "export")
-    return LentChunks(chunks, stack)
+    return RootfsChunks(chunks, stack)

@@ -12,7 +12,7 @@ from api.ids import new_id
 from api.types.exec import ExecCreateRequest
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.exec_create import publish
+from engine.containers.exec_create import publish_exec_event
 from engine.containers.exec_instance import ExecInstance
 from engine.containers.exec_process import prepare_process
 from engine.containers.record import ContainerRecord
@@ -22,13 +22,13 @@ from engine.core.containers.health import (
     HealthState,
     Probe,
     ProbeResult,
-    clipped,
+    apply_result,
     delay_ns,
-    judged,
     probe_of,
     timed_out_text,
+    truncate_output,
 )
-from engine.ports.runtime import Monitored, MonitorStream
+from engine.ports.runtime import MonitoredProcess, MonitorStream
 
 log = structlog.get_logger(__name__)
 
@@ -79,7 +79,7 @@ async def _note(
             # A probe of a frozen or ended container gives no result.
             return
         before = record.health or HealthState()
-        health = judged(before, probe, result, started_ns)
+        health = apply_result(before, probe, result, started_ns)
         record = replace(record, health=health)
         has_changed = health.status is not before.status
         if has_changed:
@@ -103,13 +103,13 @@ async def _run(env: ContainersEnv, record: ContainerRecord, probe: Probe) -> Pro
     request = ExecCreateRequest(Cmd=probe.command, AttachStdout=True, AttachStderr=True)
     instance = ExecInstance(id=new_id(), container_id=record.id, request=request)
     words = " ".join(probe.command)
-    publish(env, record, instance, f"exec_create: {words}")
-    publish(env, record, instance, f"exec_start: {words}")
+    publish_exec_event(env, record, instance, f"exec_create: {words}")
+    publish_exec_event(env, record, instance, f"exec_start: {words}")
     try:
         order = await prepare_process(env, record, instance, None)
         monitored, stream = await env.monitor.exec(order)
         exit_code, output = await _follow(env, monitored, stream, probe)
-        publish(env, record, instance, "exec_die", exitCode=str(exit_code))
+        publish_exec_event(env, record, instance, "exec_die", exitCode=str(exit_code))
     except SkepError as error:
         exit_code, output = NO_EXIT_CODE, error.message
     finally:
@@ -120,7 +120,7 @@ async def _run(env: ContainersEnv, record: ContainerRecord, probe: Probe) -> Pro
 
 
 async def _follow(
-    env: ContainersEnv, monitored: Monitored, stream: MonitorStream | None, probe: Probe
+    env: ContainersEnv, monitored: MonitoredProcess, stream: MonitorStream | None, probe: Probe
 ) -> tuple[int, str]:
     """Return exit code and output; a probe that takes too long is killed."""
     output = bytearray()
@@ -129,7 +129,7 @@ async def _follow(
     try:
         await asyncio.wait({reading, timing}, return_when=asyncio.FIRST_COMPLETED)
         if reading.done():
-            return reading.result(), clipped(bytes(output))
+            return reading.result(), truncate_output(bytes(output))
         env.runtime.kill_group(monitored.pid)
         await asyncio.wait({reading}, timeout=_END_TIMEOUT_S)
         return NO_EXIT_CODE, timed_out_text(probe, bytes(output))
@@ -144,7 +144,7 @@ async def _follow(
 
 
 async def _gather(
-    env: ContainersEnv, monitored: Monitored, stream: MonitorStream | None, output: bytearray
+    env: ContainersEnv, monitored: MonitoredProcess, stream: MonitorStream | None, output: bytearray
 ) -> int:
     while stream is not None and (piece := await stream.read()) is not None:
         output += piece[1][: _KEPT_BYTES - len(output)]

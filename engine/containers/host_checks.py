@@ -26,23 +26,23 @@ def check_host(env: ContainersEnv, host: HostConfig) -> tuple[HostConfig, list[s
 
     Errors:  InvalidArgument.
     """
-    facts, settings = env.facts.facts(), env.settings.current
+    features, settings = env.kernel.features(), env.settings.current
     if settings.id_maps is not None:
         check_remapped(host)
-    host, warnings = check_limits(host, facts)
+    host, warnings = check_limits(host, features)
     options = parse_security_options(host.SecurityOpt, no_new_privileges=settings.no_new_privileges)
     if not host.Privileged:
         host = replace(
             host,
-            MaskedPaths=masked_paths(host, options, facts),
+            MaskedPaths=masked_paths(host, options, features),
             ReadonlyPaths=readonly_paths(host, options),
         )
-    warnings += profile_warnings(options, facts)
+    warnings += profile_warnings(options, features)
     capabilities.resolve(
-        host.CapAdd, host.CapDrop, privileged=host.Privileged, available=facts.capabilities
+        host.CapAdd, host.CapDrop, privileged=host.Privileged, available=features.capabilities
     )
     if not host.Privileged:
-        capabilities.check_available(host.CapAdd or [], facts.capabilities)
+        capabilities.check_available(host.CapAdd or [], features.capabilities)
     cgroup_of(env, host, "x")
     parse_port_requests(host.PortBindings or {}, frozenset(), publish_all=False)
     check_etc_entries(host.ExtraHosts or [], host.Dns or [])
@@ -57,9 +57,9 @@ def cgroup_of(env: ContainersEnv, host: HostConfig, container_id: str) -> str:
     Errors:  InvalidArgument; SliceNotActive: the container would escape the slice's limits.
     """
     parent = host.CgroupParent or env.settings.current.cgroup_parent
-    systemd = env.facts.facts().has_systemd_cgroups
+    systemd = env.kernel.features().has_systemd_cgroups
     path = cgroups_path(parent, container_id, systemd=systemd)
-    if not systemd and is_slice(parent) and not env.facts.is_slice_active(slice_path(parent)):
+    if not systemd and is_slice(parent) and not env.kernel.is_slice_active(slice_path(parent)):
         raise SliceNotActive(parent)
     return path
 
@@ -68,4 +68,4 @@ def default_cgroupns_mode(env: ContainersEnv) -> str:
     """Return the operator's choice; without one, private under cgroup v2 and host under v1."""
     if env.settings.current.default_cgroupns_mode:
         return env.settings.current.default_cgroupns_mode
-    return "private" if env.facts.facts().cgroup_version == 2 else "host"
+    return "private" if env.kernel.features().cgroup_version == 2 else "host"

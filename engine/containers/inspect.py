@@ -21,8 +21,8 @@ from api.types.containers import (
 from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.containers.render import mount_points, ports_shown
-from engine.core.containers.container_state import State, Status
+from engine.containers.render import mount_points, published_ports
+from engine.core.containers.container_state import LifecycleState, Status
 from engine.core.containers.health import HealthState
 from engine.core.containers.links import links_of
 from process.times import to_api_time
@@ -46,10 +46,10 @@ async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> Contai
         # cAdvisor asks as soon as the cgroup appears, and ignores a container that does not run.
         await asyncio.wait([launching], timeout=_LAUNCH_TIMEOUT_S)
         record = env.store.get(record.id)
-    shown = show(env, record)
+    shown = render_container(env, record)
     if not size:
         return shown
-    writable, image = await sizes(env, record)
+    writable, image = await measure_sizes(env, record)
     return replace(shown, SizeRw=writable, SizeRootFs=writable + image)
 
 
@@ -81,14 +81,14 @@ def with_old_config(
     return replace(shown, Config=replace(shown.Config, MacAddress=address or UNSET, OnBuild=None))
 
 
-async def sizes(env: ContainersEnv, record: ContainerRecord) -> tuple[int, int]:
+async def measure_sizes(env: ContainersEnv, record: ContainerRecord) -> tuple[int, int]:
     """Return the bytes of the writable tree and of the image under it."""
     writable = await env.images.snapshotter.usage(record.id)
     image = env.images.store.find(record.image_id)
     return writable, image.size if image is not None else 0
 
 
-def show(env: ContainersEnv, record: ContainerRecord) -> ContainerInspectResponse:
+def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerInspectResponse:
     """Return everything about a container that is known from memory."""
     files = env.files.directory(record.id)
     started_once = record.state.started_ns > 0
@@ -127,7 +127,7 @@ def _links(env: ContainersEnv, record: ContainerRecord) -> list[str] | None:
     return shown or None
 
 
-def _state(state: State, health: HealthState | None) -> ContainerState:
+def _state(state: LifecycleState, health: HealthState | None) -> ContainerState:
     return ContainerState(
         Status=state.status,
         Running=state.is_running,
@@ -156,12 +156,12 @@ def _health(health: HealthState) -> Health:
 
 def _network(record: ContainerRecord) -> NetworkSettings:
     running = record.state.has_process
-    endpoints = endpoints_shown(record)
+    endpoints = render_endpoints(record)
     first = endpoints.get("bridge") or EndpointSettings()
     return NetworkSettings(
         SandboxID=record.id if running and record.sandbox_key else "",
         SandboxKey=record.sandbox_key if running else "",
-        Ports=ports_shown(record),
+        Ports=published_ports(record),
         EndpointID=first.EndpointID,
         Gateway=first.Gateway,
         GlobalIPv6Address=first.GlobalIPv6Address,
@@ -174,7 +174,7 @@ def _network(record: ContainerRecord) -> NetworkSettings:
     )
 
 
-def endpoints_shown(record: ContainerRecord) -> dict[str, EndpointSettings]:
+def render_endpoints(record: ContainerRecord) -> dict[str, EndpointSettings]:
     """Return the endpoints; addresses only while the container runs."""
     if record.state.has_process:
         return record.endpoints

@@ -6,7 +6,7 @@ import asyncio
 
 from api.errors import Conflict, Internal
 from engine.containers.env import ContainersEnv
-from engine.containers.stop import cancel_restart, deliver, stop_signal_of
+from engine.containers.stop import cancel_restart, send_signal, stop_signal_of
 from engine.core.containers.signals import KILL, parse_signal
 
 _KILL_TIMEOUT_S = 10.0
@@ -41,12 +41,12 @@ async def kill(env: ContainersEnv, ref: str, signal: str = "") -> None:
         raise CannotKill(ref, record.id)
     live = env.live.of(record.id)
     if number in {KILL, stop_signal_of(record)}:
-        live.stop_asked = True
+        live.stop_requested = True
         if await cancel_restart(env, record.id):
             return
     exited = live.exited.subscribe()
     try:
-        await deliver(env, record.id, number)
+        await send_signal(env, record.id, number)
         if number == KILL and not (await asyncio.wait({exited}, timeout=_KILL_TIMEOUT_S))[0]:
             raise KillFailed(ref)
     finally:

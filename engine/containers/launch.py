@@ -15,17 +15,17 @@ from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import write_etc_files
 from engine.containers.events import publish_event
-from engine.containers.live import Live
-from engine.containers.mounts import ready_mounts
-from engine.containers.oci_spec import Rooted, bundle_spec, look_inside
+from engine.containers.live import LiveContainer
+from engine.containers.mounts import prepare_mounts
+from engine.containers.oci_spec import MountedRootfs, build_container_spec, prepare_rootfs
 from engine.containers.record import ContainerRecord
 from engine.containers.sandbox import open_network, static_endpoints
 from engine.containers.teardown import runtime_of, teardown
-from engine.core.containers.container_state import Event, moved
+from engine.core.containers.container_state import LifecycleEvent, apply_event
 from engine.core.containers.health import HealthState, probe_of
 from engine.core.errors import RuntimeFailed
 from engine.networks.sandbox import Sandbox
-from engine.ports.runtime import Monitored, MonitorOrder
+from engine.ports.runtime import MonitoredProcess, MonitorSpec
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -34,7 +34,7 @@ _UNKNOWN_EXIT = 128
 _ATTACH_TIMEOUT_S = 10.0
 
 
-async def launch(env: ContainersEnv, record: ContainerRecord) -> Monitored:
+async def launch(env: ContainersEnv, record: ContainerRecord) -> MonitoredProcess:
     """Start the process of a stopped container, and record it as running.
 
     Called with the container's lock. A failure is rolled back, and the record holds the error and
@@ -58,15 +58,15 @@ async def launch(env: ContainersEnv, record: ContainerRecord) -> Monitored:
 
 
 async def _bring_up(
-    env: ContainersEnv, record: ContainerRecord, live: Live
-) -> tuple[Sandbox | None, Monitored]:
+    env: ContainersEnv, record: ContainerRecord, live: LiveContainer
+) -> tuple[Sandbox | None, MonitoredProcess]:
     rooted, sandbox = await _both(_open_root(env, record), open_network(env, record))
-    spec = await bundle_spec(env, record, rooted, sandbox)
+    spec = await build_container_spec(env, record, rooted, sandbox)
     _, bundle = await asyncio.gather(
         write_etc_files(env, record, sandbox), env.bundles.write(record.id, spec)
     )
     config = record.config
-    order = MonitorOrder(
+    order = MonitorSpec(
         container_id=record.id,
         bundle=bundle,
         runtime=runtime_of(env, record.runtime),
@@ -82,15 +82,15 @@ async def _bring_up(
     return sandbox, monitored
 
 
-async def _open_root(env: ContainersEnv, record: ContainerRecord) -> Rooted:
+async def _open_root(env: ContainersEnv, record: ContainerRecord) -> MountedRootfs:
     root = await env.images.snapshotter.mount(record.id)
-    await ready_mounts(env, record, root)
-    return await look_inside(env, record, root)
+    await prepare_mounts(env, record, root)
+    return await prepare_rootfs(env, record, root)
 
 
 async def _both(
-    first: Coroutine[Any, Any, Rooted], second: Coroutine[Any, Any, Sandbox | None]
-) -> tuple[Rooted, Sandbox | None]:
+    first: Coroutine[Any, Any, MountedRootfs], second: Coroutine[Any, Any, Sandbox | None]
+) -> tuple[MountedRootfs, Sandbox | None]:
     """Wait for both even if one fails, so that nothing is still being created during the rollback.
 
     Cancelling this call cancels the network's part, which then cleans up, and also waits for both.
@@ -107,7 +107,7 @@ async def _both(
 
 
 async def _connect_attachers(
-    env: ContainersEnv, container_id: str, live: Live, monitored: Monitored
+    env: ContainersEnv, container_id: str, live: LiveContainer, monitored: MonitoredProcess
 ) -> None:
     waiting, live.attachers = live.attachers, []
     for each in waiting:
@@ -120,11 +120,14 @@ async def _connect_attachers(
 
 
 def _running(
-    env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None, monitored: Monitored
+    env: ContainersEnv,
+    record: ContainerRecord,
+    sandbox: Sandbox | None,
+    monitored: MonitoredProcess,
 ) -> ContainerRecord:
-    state = moved(
+    state = apply_event(
         record.state,
-        Event.STARTED,
+        LifecycleEvent.STARTED,
         record.id,
         pid=monitored.pid,
         exit_code=0,
@@ -154,9 +157,9 @@ def _endpoints(
 async def _fall_back(env: ContainersEnv, record: ContainerRecord, error: BaseException) -> None:
     await teardown(env, record)
     code = error.exit_code if isinstance(error, RuntimeFailed) else _UNKNOWN_EXIT
-    state = moved(
+    state = apply_event(
         record.state,
-        Event.FAIL,
+        LifecycleEvent.FAIL,
         record.id,
         pid=0,
         exit_code=code,

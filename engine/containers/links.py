@@ -13,7 +13,7 @@ from engine.core.containers.links import link_environment, links_of
 from engine.networks.dns_names import DEFAULT_BRIDGE
 
 
-class NotRunning(Conflict):
+class LinkTargetNotRunning(Conflict):
     """The linked container has no address, since it does not run."""
 
     def __init__(self, target: str, owner: str, alias: str) -> None:
@@ -65,6 +65,6 @@ def _linked(env: ContainersEnv, record: ContainerRecord) -> list[tuple[str, Cont
         other = env.store.resolve(target)
         endpoint = other.endpoints.get(DEFAULT_BRIDGE)
         if not other.state.has_process or endpoint is None or not endpoint.IPAddress:
-            raise NotRunning(target, record.name, alias)
+            raise LinkTargetNotRunning(target, record.name, alias)
         found.append((alias, other, endpoint.IPAddress))
     return found

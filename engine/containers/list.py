@@ -19,15 +19,15 @@ from api.types.containers import (
     SummaryNetworkSettings,
 )
 from engine.containers.env import ContainersEnv
-from engine.containers.inspect import endpoints_shown, sizes
+from engine.containers.inspect import measure_sizes, render_endpoints
 from engine.containers.live import CachedSummary
 from engine.containers.record import ContainerRecord
-from engine.containers.render import mount_points, network_mode_shown, port_rows
+from engine.containers.render import effective_network_mode, mount_points, port_rows
 from engine.core.containers.container_filters import (
-    Facet,
-    Resolved,
-    asks_for_stopped,
+    FilterAttributes,
+    ResolvedFilters,
     check_list,
+    includes_stopped,
     matches,
 )
 from engine.core.containers.container_state import Status
@@ -43,22 +43,23 @@ Wanted = Mapping[str, Collection[str]]
 async def list_containers(
     env: ContainersEnv,
     *,
-    everything: bool = False,
+    include_stopped: bool = False,
     limit: int = 0,
     size: bool = False,
-    wanted: Wanted | None = None,
+    filters: Wanted | None = None,
     health: bool = True,
 ) -> list[ContainerSummary]:
-    """Return rows, newest container first.
+    """Return container summaries, newest first.
 
-    Without `everything`, `limit` or a filter by status, only running containers count. `health`
-    adds the summary of API 1.52 and newer.
+    Only running containers are listed unless `include_stopped`, `limit` or a status filter is set.
+    `health` adds the health summary of API 1.52 and newer.
+
     Errors:  InvalidFilter, InvalidArgument, NoSuchContainer (before, since).
     """
-    wanted = wanted or {}
-    check_list(wanted)
-    stopped_too = everything or limit > 0 or asks_for_stopped(wanted)
-    records = _select(env, wanted, stopped_too=stopped_too)
+    filters = filters or {}
+    check_list(filters)
+    stopped_too = include_stopped or limit > 0 or includes_stopped(filters)
+    records = _select(env, filters, stopped_too=stopped_too)
     if limit > 0:
         records = heapq.nlargest(limit, records, key=_created)
     else:
@@ -109,25 +110,25 @@ def _row(
     return replace(row, Status=text, Health=shown)
 
 
-def _select(env: ContainersEnv, wanted: Wanted, *, stopped_too: bool) -> list[ContainerRecord]:
+def _select(env: ContainersEnv, filters: Wanted, *, stopped_too: bool) -> list[ContainerRecord]:
     records = env.store.all()
     if not stopped_too:
         records = [record for record in records if record.state.is_running]
-    if not any(wanted.values()):
+    if not any(filters.values()):
         return records
     before = min(
-        (env.store.resolve(ref).created_ns for ref in wanted.get("before", ())), default=None
+        (env.store.resolve(ref).created_ns for ref in filters.get("before", ())), default=None
     )
     since = max(
-        (env.store.resolve(ref).created_ns for ref in wanted.get("since", ())), default=None
+        (env.store.resolve(ref).created_ns for ref in filters.get("since", ())), default=None
     )
-    resolved = Resolved(images=_ancestors(env, wanted.get("ancestor", ())))
+    resolved = ResolvedFilters(images=_ancestors(env, filters.get("ancestor", ())))
     return [
         record
         for record in records
         if (before is None or record.created_ns < before)
         and (since is None or record.created_ns > since)
-        and matches(facet_of(env, record), wanted, resolved)
+        and matches(filter_attributes(env, record), filters, resolved)
     ]
 
 
@@ -141,13 +142,13 @@ def _ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:
     return found
 
 
-def facet_of(env: ContainersEnv, record: ContainerRecord) -> Facet:
+def filter_attributes(env: ContainersEnv, record: ContainerRecord) -> FilterAttributes:
     """Return the attributes that filters compare."""
     volumes: set[str] = set()
     for mount in record.mounts:
         volumes.update(each for each in (mount.volume, mount.source, mount.destination) if each)
     ports = port_rows(record)
-    return Facet(
+    return FilterAttributes(
         id=record.id,
         name=record.name,
         status=record.state.status,
@@ -207,7 +208,7 @@ async def _with_size(
 ) -> ContainerSummary:
     if record.state.status in {Status.REMOVING, Status.DEAD}:
         return row
-    writable, image = await sizes(env, record)
+    writable, image = await measure_sizes(env, record)
     return replace(row, SizeRw=writable, SizeRootFs=writable + image)
 
 
@@ -234,9 +235,9 @@ def _summary(env: ContainersEnv, record: ContainerRecord, image: str) -> Contain
         State=record.state.status,
         Status="",
         HostConfig=SummaryHostConfig(
-            network_mode_shown(record), record.host_config.Annotations or UNSET
+            effective_network_mode(record), record.host_config.Annotations or UNSET
         ),
-        NetworkSettings=SummaryNetworkSettings(endpoints_shown(record)),
+        NetworkSettings=SummaryNetworkSettings(render_endpoints(record)),
         Mounts=mount_points(env, record),
     )
 

@@ -11,10 +11,10 @@ from typing import Any, Protocol
 import structlog
 
 from api.types.containers import ContainerSummary
-from engine.containers.readings import Readings
+from engine.containers.readings import StatsCollector
 from engine.containers.recent_exits import RecentExits
 from engine.containers.record import ContainerRecord
-from engine.ports.runtime import Monitored, MonitorStream
+from engine.ports.runtime import MonitoredProcess, MonitorStream
 from process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
@@ -43,12 +43,12 @@ class LogSender(Protocol):
 
 
 @dataclass(slots=True)
-class Live:
+class LiveContainer:
     """The handles of one container.
 
     `lock` is held during changes of state. `exited` fires at every exit, also before a restart by
     policy; `removed` fires after the removal. `teardown` is the running clean-up after the last
-    exit: the next start awaits it. `stop_asked`: the user stopped the container, so the restart
+    exit: the next start awaits it. `stop_requested`: the user stopped the container, so the restart
     policy does not apply; `keep`: AutoRemove does not apply to this exit (restart). `retry` is the
     pending start of a restart policy; `failures` and `attempts` count its consecutive failures and
     starts. `health` probes the container while it runs. `delivery` sends the log, if the driver has
@@ -58,7 +58,7 @@ class Live:
     """
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
-    monitored: Monitored | None = None
+    monitored: MonitoredProcess | None = None
     exited: Notifier[int] = field(default_factory=Notifier)
     removed: Notifier[int] = field(default_factory=Notifier)
     attachers: list[Attacher] = field(default_factory=list)
@@ -67,7 +67,7 @@ class Live:
     retry: asyncio.Task[None] | None = None
     health: asyncio.Task[None] | None = None
     delivery: LogSender | None = None
-    stop_asked: bool = False
+    stop_requested: bool = False
     keep: bool = False
     expects_inspect: bool = False  # see `RecentExit`
     failures: int = 0
@@ -109,18 +109,18 @@ class LiveContainers:
     """Handles by container id, and background tasks of containers."""
 
     def __init__(self) -> None:
-        self._by_id: dict[str, Live] = {}
+        self._by_id: dict[str, LiveContainer] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self.summaries: dict[str, CachedSummary] = {}
-        self.readings = Readings()
+        self.readings = StatsCollector()
         self.recent_exits = RecentExits()
         self.is_closing = False
 
-    def of(self, container_id: str) -> Live:
+    def of(self, container_id: str) -> LiveContainer:
         """Return the handles of a container, created at first use."""
         live = self._by_id.get(container_id)
         if live is None:
-            live = self._by_id[container_id] = Live()
+            live = self._by_id[container_id] = LiveContainer()
         return live
 
     def forget(self, container_id: str) -> None:

@@ -21,11 +21,11 @@ from api.errors import SkepError, Unavailable
 from engine.containers.env import ContainersEnv
 from engine.containers.log_source import source_of
 from engine.containers.record import ContainerRecord
-from engine.core.logs.line_reader import HeldOutput, LineReader, LogLine
-from engine.core.logs.log_drivers import SENDING, LineWriter
+from engine.core.logs.line_reader import BufferedOutput, LineReader, LogLine
+from engine.core.logs.log_drivers import REMOTE_DRIVERS, LineWriter
 from engine.core.logs.log_server import LogServer
-from engine.ports.log_delivery import LogDelivery, LogLink
-from engine.ports.logs import LogCursor, LogPlace
+from engine.ports.log_delivery import LogConnection, LogDelivery
+from engine.ports.logs import FilePosition, LogCursor
 from process.backoff import Backoff
 
 log = structlog.get_logger(__name__)
@@ -44,16 +44,16 @@ class ServerUnreachable(Unavailable):
 
 
 class _Mark(Struct, frozen=True, array_like=True):
-    """How far a log was sent; `held` was read before `place`, but is no whole line yet."""
+    """How far a log was sent; `held` was read before `position`, but is no whole line yet."""
 
-    place: LogPlace
-    held: HeldOutput
+    position: FilePosition
+    held: BufferedOutput
 
 
-async def reach_server(env: ContainersEnv, record: ContainerRecord) -> None:
+async def check_log_server(env: ContainersEnv, record: ContainerRecord) -> None:
     """Refuse a start while the container's log server is not there. Errors: ServerUnreachable."""
     servers = _servers(record)
-    if not servers or servers[0].may_be_absent:
+    if not servers or servers[0].is_optional:
         return
     try:
         link = await env.log_delivery.connect(servers)
@@ -62,7 +62,7 @@ async def reach_server(env: ContainersEnv, record: ContainerRecord) -> None:
     link.close()
 
 
-def deliver(env: ContainersEnv, record: ContainerRecord) -> None:
+def start_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
     """Send the container's log in the background until it has ended and all is sent.
 
     Does nothing for drivers without a server, and while an earlier call is still at work.
@@ -71,14 +71,14 @@ def deliver(env: ContainersEnv, record: ContainerRecord) -> None:
         return
     live = env.live.of(record.id)
     if live.delivery is None:
-        live.delivery = Delivery(env, record)
+        live.delivery = LogForwarder(env, record)
     else:
         live.delivery.look_again()
 
 
 async def finish_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
     """Send the rest of a container that is being removed; a dead server does not hold that up."""
-    deliver(env, record)
+    start_delivery(env, record)
     live = env.live.of(record.id)
     if live.delivery is not None:
         await live.delivery.finish()
@@ -87,10 +87,14 @@ async def finish_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
 
 def _servers(record: ContainerRecord) -> tuple[LogServer, ...]:
     config = record.host_config.LogConfig
-    return SENDING[config.Type].servers(config.Config or {}) if config.Type in SENDING else ()
+    return (
+        REMOTE_DRIVERS[config.Type].servers(config.Config or {})
+        if config.Type in REMOTE_DRIVERS
+        else ()
+    )
 
 
-class Delivery:
+class LogForwarder:
     """Sends the log of one container; ends itself when there is nothing more to come."""
 
     def __init__(self, env: ContainersEnv, record: ContainerRecord) -> None:
@@ -100,7 +104,7 @@ class Delivery:
         self._path = Path(record.log_path)
         self._outbox: deque[bytes] = deque()
         self._lines = LineReader()
-        self._link: LogLink | None = None
+        self._link: LogConnection | None = None
         self._is_stuck = asyncio.Event()
         self._looks_again = False
         self._task = env.live.spawn(self._run(), f"log:{record.id}")
@@ -136,23 +140,25 @@ class Delivery:
 
     def _writer(self) -> LineWriter:
         config = self._record.host_config.LogConfig
-        return SENDING[config.Type].writer(source_of(self._env, self._record), config.Config or {})
+        return REMOTE_DRIVERS[config.Type].writer(
+            source_of(self._env, self._record), config.Config or {}
+        )
 
     async def _go_on(self, cursor: LogCursor) -> None:
         """Go to where an earlier delivery of this log stopped."""
-        kept = await self._ports.load_mark(self._path)
+        kept = await self._ports.load_checkpoint(self._path)
         try:
             mark = msgspec.msgpack.decode(kept, type=_Mark) if kept else None
         except msgspec.DecodeError:
             mark = None  # Cut by a loss of power: send twice rather than not at all.
         if mark is not None:
             self._lines = LineReader(mark.held)
-            await cursor.seek(mark.place)
+            await cursor.seek(mark.position)
 
     async def _step(self, cursor: LogCursor, write: LineWriter) -> bool:
         """Send the next block, or wait for one; return False at the end of it all."""
         exited = self._env.live.of(self._record.id).exited.subscribe()
-        grown = self._ports.expect_growth(self._path)
+        grown = self._ports.watch_growth(self._path)
         try:
             self._looks_again = self._is_running()
             if await self._send_block(cursor, write):
@@ -183,7 +189,7 @@ class Delivery:
 
     async def _send_rest(self, cursor: LogCursor, write: LineWriter) -> bool:
         """Send the lines without an end; return whether there were any."""
-        rest = self._lines.rest()
+        rest = self._lines.flush()
         if rest:
             self._put(rest, write)
             await self._send(cursor)
@@ -214,11 +220,11 @@ class Delivery:
         await self._remember(cursor)
 
     async def _remember(self, cursor: LogCursor) -> None:
-        if cursor.place is None:
+        if cursor.position is None:
             return
-        mark = msgspec.msgpack.encode(_Mark(cursor.place, self._lines.held))
+        mark = msgspec.msgpack.encode(_Mark(cursor.position, self._lines.held))
         try:
-            await self._ports.save_mark(self._path, mark)
+            await self._ports.save_checkpoint(self._path, mark)
         except SkepError as error:
             log.warning("log.not_marked", reason=error.message, **self._names())
 

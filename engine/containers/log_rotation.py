@@ -16,7 +16,7 @@ from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.logs.log_options import Rotation, rotation_of
-from engine.ports.runtime import Monitored
+from engine.ports.runtime import MonitoredProcess
 
 log = structlog.get_logger(__name__)
 
@@ -32,14 +32,16 @@ _AFTER_FAILURE_S = 10.0
 
 
 @contextmanager
-def rotating(env: ContainersEnv, container_id: str, monitored: Monitored) -> Iterator[None]:
+def rotate_in_background(
+    env: ContainersEnv, container_id: str, monitored: MonitoredProcess
+) -> Iterator[None]:
     """Rotate the log during the block; does nothing for a log without limits."""
     record = env.store.find(container_id)
     rotation = rotation_of(record.host_config.LogConfig) if record is not None else None
     if record is None or rotation is None or not record.log_path:
         yield
         return
-    work = keep_rotating(env, record, rotation, monitored)
+    work = run_rotation_loop(env, record, rotation, monitored)
     task = env.live.spawn(work, f"rotate:{container_id}")
     try:
         yield
@@ -47,15 +49,15 @@ def rotating(env: ContainersEnv, container_id: str, monitored: Monitored) -> Ite
         task.cancel()
 
 
-async def finish_rotating(env: ContainersEnv, record: ContainerRecord) -> None:
+async def finish_rotation(env: ContainersEnv, record: ContainerRecord) -> None:
     """Clean up after a rotation that the container's end interrupted. Errors: Internal."""
     rotation = rotation_of(record.host_config.LogConfig)
     if rotation is not None and record.log_path:
         await env.log_rotator.finish(Path(record.log_path), rotation.max_files)
 
 
-async def keep_rotating(
-    env: ContainersEnv, record: ContainerRecord, rotation: Rotation, monitored: Monitored
+async def run_rotation_loop(
+    env: ContainersEnv, record: ContainerRecord, rotation: Rotation, monitored: MonitoredProcess
 ) -> None:
     """Rotate the log whenever it reaches its limit, until cancelled."""
     path = Path(record.log_path)
@@ -74,7 +76,7 @@ async def _wait_for_bound(env: ContainersEnv, path: Path, rotation: Rotation) ->
     files = env.log_rotator
     while True:
         # Requested before the check, so that writes in between are not missed.
-        grown = files.expect_growth(path)
+        grown = files.watch_growth(path)
         try:
             left = rotation.max_bytes - await files.size(path)
             if left <= 0:
@@ -85,13 +87,15 @@ async def _wait_for_bound(env: ContainersEnv, path: Path, rotation: Rotation) ->
         await env.clock.sleep(min(max(left / _BYTES_PER_S, _SHORTEST_S), _LONGEST_S))
 
 
-async def _rotate(env: ContainersEnv, path: Path, rotation: Rotation, monitored: Monitored) -> None:
-    await env.log_rotator.set_aside(path)
+async def _rotate(
+    env: ContainersEnv, path: Path, rotation: Rotation, monitored: MonitoredProcess
+) -> None:
+    await env.log_rotator.rotate(path)
     await _reopen(env, path, monitored)
     await _settle(env, path, rotation)
 
 
-async def _reopen(env: ContainersEnv, path: Path, monitored: Monitored) -> None:
+async def _reopen(env: ContainersEnv, path: Path, monitored: MonitoredProcess) -> None:
     """Order the monitor to open a new log; it may take long on a busy machine."""
     env.monitor.reopen_log(monitored.directory)
     await _until_reopened(env, path)
@@ -99,7 +103,7 @@ async def _reopen(env: ContainersEnv, path: Path, monitored: Monitored) -> None:
 
 async def _until_reopened(env: ContainersEnv, path: Path) -> None:
     for _ in range(_REOPEN_LOOKS):
-        if not await env.log_rotator.is_due(path):
+        if not await env.log_rotator.is_reopen_pending(path):
             return
         await env.clock.sleep(_REOPEN_POLL_S)
 
@@ -107,12 +111,12 @@ async def _until_reopened(env: ContainersEnv, path: Path) -> None:
 async def _settle(env: ContainersEnv, path: Path, rotation: Rotation) -> None:
     files = env.log_rotator
     # The monitor writes to the renamed file until it has opened the new one.
-    if not await files.is_due(path):
-        await files.settle(path, rotation.max_files - 1, compress=rotation.compress)
+    if not await files.is_reopen_pending(path):
+        await files.prune(path, rotation.max_files - 1, compress=rotation.compress)
 
 
 async def _finish_what_was_cut(
-    env: ContainersEnv, path: Path, rotation: Rotation, monitored: Monitored
+    env: ContainersEnv, path: Path, rotation: Rotation, monitored: MonitoredProcess
 ) -> None:
     """Finish the rotation that an earlier daemon began.
 
@@ -120,12 +124,12 @@ async def _finish_what_was_cut(
     empty one. So it is only sent when no earlier order is pending.
     """
     files, monitor = env.log_rotator, env.monitor
-    if await files.is_due(path):
+    if await files.is_reopen_pending(path):
         for _ in range(_REOPEN_LOOKS):
-            if not monitor.has_unread_orders(monitored.directory):
+            if not monitor.has_unread_commands(monitored.directory):
                 break
             await env.clock.sleep(_REOPEN_POLL_S)
         await env.clock.sleep(_CARRY_OUT_S)
-        if await files.is_due(path):
+        if await files.is_reopen_pending(path):
             await _reopen(env, path, monitored)
     await _settle(env, path, rotation)

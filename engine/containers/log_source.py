@@ -9,9 +9,9 @@ import structlog
 from api.ids import short_id
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.logs.log_details import chosen_details
+from engine.core.logs.log_details import extra_attributes
 from engine.core.logs.log_source import LogSource
-from engine.core.logs.log_tag import BadTag, TagContext, fill_tag
+from engine.core.logs.log_tag import InvalidTag, TagContext, expand_tag
 from engine.core.timestamps import format_utc
 
 log = structlog.get_logger(__name__)
@@ -20,7 +20,7 @@ _DEFAULT_TAG = "{{.ID}}"
 
 
 def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
-    """Return the log option `tag`, filled in. Errors: BadTag."""
+    """Return the log option `tag`, filled in. Errors: InvalidTag."""
     options = record.host_config.LogConfig.Config or {}
     template = options.get("tag") or default
     if "{{" not in template:
@@ -36,12 +36,12 @@ def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -
         created_ns=record.created_ns,
         env=variables,
         labels=labels,
-        extra=chosen_details(options, labels, variables),
+        extra=extra_attributes(options, labels, variables),
         options=options,
         log_path=record.log_path,
         hostname=env.files.hostname(),
     )
-    return fill_tag(template, context)
+    return expand_tag(template, context)
 
 
 def tag_of(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
@@ -51,7 +51,7 @@ def tag_of(env: ContainersEnv, record: ContainerRecord, default: str = "") -> st
     """
     try:
         return render_tag(env, record, default)
-    except BadTag as error:
+    except InvalidTag as error:
         log.warning("log.tag_failed", container_id=record.id, reason=error.message)
         return short_id(record.id)
 
@@ -68,7 +68,7 @@ def source_of(env: ContainersEnv, record: ContainerRecord) -> LogSource:
         command=" ".join([record.path, *record.args]),
         created=f"{format_utc(record.created_ns)}Z",
         tag=tag_of(env, record, _DEFAULT_TAG),
-        extra=chosen_details(options, config.Labels or {}, config.Env or []),
+        extra=extra_attributes(options, config.Labels or {}, config.Env or []),
         host=env.files.hostname(),
         pid=os.getpid(),
     )

@@ -39,7 +39,7 @@ async def logs(
     `details` prefixes each line with the labels and variables chosen by the log options.
     Errors:  NoSuchContainer, InvalidArgument without a stream, LogsUnreadable.
     """
-    record = find_logged(env, ref)
+    record = resolve_for_logs(env, ref)
     if not (query.stdout or query.stderr):
         raise InvalidArgument("Bad parameters: you must choose at least one stream")
     check_readable(env, record)
@@ -49,7 +49,7 @@ async def logs(
     return await open_log(env, record, replace(query, raw=record.config.Tty), follow=follow)
 
 
-def find_logged(env: ContainersEnv, ref: str) -> ContainerRecord:
+def resolve_for_logs(env: ContainersEnv, ref: str) -> ContainerRecord:
     """Return a container, also one that AutoRemove has just removed. Errors: NoSuchContainer."""
     recent = env.live.recent_exits.find(ref)
     return recent.record if recent and recent.log else env.store.resolve(ref)
@@ -152,8 +152,8 @@ async def _chunks(
         remaining_s = _remaining_s(env, query)
         if remaining_s is not None and remaining_s <= 0:
             break
-        await cursor.changed(remaining_s)
-    if rest := renderer.rest():
+        await cursor.wait_for_change(remaining_s)
+    if rest := renderer.flush():
         yield rest
 
 

@@ -14,7 +14,7 @@ from engine.volumes.mount import mount as mount_volume
 _VIEWS = 10_000
 
 
-async def ready_mounts(env: ContainersEnv, record: ContainerRecord, root: Path) -> None:
+async def prepare_mounts(env: ContainersEnv, record: ContainerRecord, root: Path) -> None:
     """Mount the volumes of a container whose root is mounted; fill new ones from the image.
 
     Missing host directories of -v are created again, as in Docker.
@@ -33,7 +33,7 @@ async def ready_mounts(env: ContainersEnv, record: ContainerRecord, root: Path) 
             await copy_up(env.volumes, root, mount.destination, mount.volume, mount.subpath)
 
 
-async def sources(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
+async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
     """Return the host path of every bind, volume and image by its destination.
 
     A path inside a volume or an image is pinned by its own mount until `release_mounts`: another
@@ -49,14 +49,14 @@ async def sources(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]
                 base = env.volumes.disk.mountpoint(mount.volume)
                 found[mount.destination] = await _inside(env, record.id, number, mount, base)
             case "image":
-                view = await env.volumes.pins.place(record.id, _VIEWS + number)
+                view = await env.volumes.pins.create_mount_point(record.id, _VIEWS + number)
                 await env.images.snapshotter.mount_view(mount.chain_ids, view)
                 found[mount.destination] = await _inside(env, record.id, number, mount, view)
     return found
 
 
 async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Unmount what `sources` has mounted. Idempotent. Errors: Internal."""
+    """Unmount what `resolve_sources` has mounted. Idempotent. Errors: Internal."""
     if any(mount.subpath or mount.kind == "image" for mount in record.mounts):
         await env.volumes.pins.release(record.id)
 

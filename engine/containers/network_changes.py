@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
-from engine.containers.etc_files import note_addresses
+from engine.containers.etc_files import update_etc_files
 from engine.containers.record import ContainerRecord
 from engine.networks.disconnect import disconnect as unplug
 from engine.networks.open_sandbox import sandbox_of
@@ -29,11 +29,11 @@ async def record_networks(
     removed after it.
     """
     if before.endpoints.keys() < after.endpoints.keys():
-        await note_addresses(env, before, after)
+        await update_etc_files(env, before, after)
         await env.store.put(after)
     else:
         await env.store.put(after)
-        await note_addresses(env, before, after)
+        await update_etc_files(env, before, after)
 
 
 async def record_sandbox(
@@ -84,7 +84,7 @@ async def remove_unrecorded(env: ContainersEnv, container_id: str) -> None:
         )
         try:
             await unplug(env.networks, container_id, endpoint.network_id)
-            await note_addresses(env, more, record)
+            await update_etc_files(env, more, record)
         except SkepError as error:
             log.warning(
                 "network.change_not_undone", container_id=container_id, reason=error.message

@@ -17,9 +17,9 @@ from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import etc_paths
 from engine.containers.host_checks import cgroup_of
 from engine.containers.links import with_links
-from engine.containers.mounts import sources
+from engine.containers.mounts import resolve_sources
 from engine.containers.record import ContainerRecord
-from engine.containers.user_namespace import joined_user_namespace, own_ids
+from engine.containers.user_namespace import id_maps_of, joined_user_namespace
 from engine.core.containers.create_checks import joined_container
 from engine.core.runtime.kernel_features import Device
 from engine.core.runtime.mount_points import MountRecord
@@ -43,14 +43,14 @@ _SLAVE = frozenset({"slave", "rslave"})
 
 
 @dataclass(frozen=True, slots=True)
-class Rooted:
+class MountedRootfs:
     """A mounted root, and the container's user in it."""
 
     root: Path
     user: User
 
 
-async def look_inside(env: ContainersEnv, record: ContainerRecord, root: Path) -> Rooted:
+async def prepare_rootfs(env: ContainersEnv, record: ContainerRecord, root: Path) -> MountedRootfs:
     """Find the user in a mounted root; create the working directory if it is missing.
 
     Errors:  InvalidArgument (no such user, no such directory).
@@ -59,11 +59,11 @@ async def look_inside(env: ContainersEnv, record: ContainerRecord, root: Path) -
     if cwd != "/":
         await env.rootfs.make_directory(root, cwd)
     user = await find_user(env, root, record.config.User, record.host_config.GroupAdd)
-    return Rooted(root, user)
+    return MountedRootfs(root, user)
 
 
-async def bundle_spec(
-    env: ContainersEnv, record: ContainerRecord, rooted: Rooted, sandbox: Sandbox | None
+async def build_container_spec(
+    env: ContainersEnv, record: ContainerRecord, rooted: MountedRootfs, sandbox: Sandbox | None
 ) -> dict[str, Any]:
     """Return config.json of a container with its root mounted and its network open.
 
@@ -86,12 +86,12 @@ async def find_user(env: ContainersEnv, root: Path, spec: str, group_add: list[s
 async def spec_input(
     env: ContainersEnv,
     record: ContainerRecord,
-    rooted: Rooted,
+    rooted: MountedRootfs,
     sandbox: Sandbox | None,
     mounts: list[SpecMount],
 ) -> SpecInput:
     """Return all inputs of a container's spec. Errors: InvalidArgument, Conflict."""
-    host, settings, facts = record.host_config, env.settings.current, env.facts.facts()
+    host, settings, features = record.host_config, env.settings.current, env.kernel.features()
     return SpecInput(
         container_id=record.id,
         config=with_links(env, record),
@@ -101,7 +101,7 @@ async def spec_input(
         rootfs=str(rooted.root),
         user=rooted.user,
         hostname=_hostname(env, record),
-        facts=facts,
+        features=features,
         namespaces=_namespaces(env, record, sandbox),
         cgroups_path=cgroup_of(env, host, record.id),
         own_network=joined_container(host.NetworkMode) is None and sandbox is not None,
@@ -109,14 +109,16 @@ async def spec_input(
         files=etc_paths(env, record),
         shm_source=_shm_source(env, record),
         shm_size=settings.default_shm_size,
-        host_devices=await env.facts.devices() if host.Privileged else (),
-        devices=[(each, await env.facts.device(each.PathOnHost)) for each in host.Devices or []],
+        host_devices=await env.kernel.list_devices() if host.Privileged else (),
+        devices=[
+            (each, await env.kernel.find_devices(each.PathOnHost)) for each in host.Devices or []
+        ],
         block_devices=await block_devices(env, record.host_config),
         init_path=_init_path(env, host),
         default_ulimits=settings.default_ulimits,
         no_new_privileges=settings.no_new_privileges,
         seccomp_profile=_seccomp_profile(env),
-        ids=own_ids(env, record),
+        ids=id_maps_of(env, record),
     )
 
 
@@ -140,7 +142,7 @@ def _namespaces(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | 
 
 
 def _user_namespace(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None) -> str:
-    if own_ids(env, record) is None:
+    if id_maps_of(env, record) is None:
         return HOST
     joined = joined_user_namespace(env, record)
     if joined or sandbox is None:
@@ -179,11 +181,11 @@ def _shm_source(env: ContainersEnv, record: ContainerRecord) -> str:
 
 
 async def _mounts(env: ContainersEnv, record: ContainerRecord) -> list[SpecMount]:
-    found = await sources(env, record)
+    found = await resolve_sources(env, record)
     for mount in record.mounts:
         if mount.kind == "bind" and mount.propagation in _SHARED | _SLAVE:
             await _check_propagation(env, mount)
-    has_deep = env.facts.facts().kernel >= _RECURSIVE_READ_ONLY_SINCE
+    has_deep = env.kernel.features().kernel >= _RECURSIVE_READ_ONLY_SINCE
     return [_spec_mount(mount, found, has_deep=has_deep) for mount in record.mounts]
 
 
@@ -204,7 +206,7 @@ def _spec_mount(mount: MountRecord, found: Mapping[str, str], *, has_deep: bool)
 
 
 async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
-    mount_point, now = await env.facts.propagation(mount.source)
+    mount_point, now = await env.kernel.propagation(mount.source)
     if mount.propagation in _SHARED and now != "shared":
         raise InvalidArgument(
             f"path {mount.source} is mounted on {mount_point} but it is not a shared mount"
@@ -224,7 +226,7 @@ async def block_devices(env: ContainersEnv, host: HostConfig) -> dict[str, Devic
     """Return the devices that the block limits name, by path. Errors: InvalidArgument."""
     found = {}
     for path in block_device_paths(host):
-        devices = await env.facts.device(path)
+        devices = await env.kernel.find_devices(path)
         if not devices:
             raise InvalidArgument(f"no such block device: {path}")
         found[path] = devices[0]
@@ -236,7 +238,7 @@ def _init_path(env: ContainersEnv, host: HostConfig) -> str:
     is_wanted = host.Init if isinstance(host.Init, bool) else env.settings.current.init
     if host.PidMode or not is_wanted:
         return ""
-    path = env.settings.current.init_path or env.files.init_program()
+    path = env.settings.current.init_path or env.files.find_init_binary()
     if not path:
         raise InvalidArgument(
             "no init program was found: install catatonit or tini-static, or set init-path"
@@ -248,7 +250,7 @@ def _seccomp_profile(env: ContainersEnv) -> str:
     chosen = env.settings.current.seccomp_profile
     if chosen in {"", "builtin", "unconfined"}:
         return "" if chosen == "builtin" else chosen
-    text = env.files.text(Path(chosen))
+    text = env.files.read_text(Path(chosen))
     if not text:
         raise InvalidArgument(f"opening seccomp profile ({chosen}) failed")
     return text

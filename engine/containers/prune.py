@@ -24,16 +24,18 @@ class ContainersPruned(Struct, frozen=True):
 
 
 async def prune(
-    env: ContainersEnv, wanted: Mapping[str, Collection[str]] | None = None
+    env: ContainersEnv, filters: Mapping[str, Collection[str]] | None = None
 ) -> ContainersPruned:
     """Remove stopped containers that pass the filters: label, label!, until (created before then).
 
     Errors:  InvalidFilter.
     """
-    wanted = wanted or {}
-    check_prune(wanted)
+    filters = filters or {}
+    check_prune(filters)
     now_ns = env.clock.now_ns()
-    before_ns = min((parse_until(text, now_ns) for text in wanted.get("until", ())), default=now_ns)
+    before_ns = min(
+        (parse_until(text, now_ns) for text in filters.get("until", ())), default=now_ns
+    )
     gone: list[str] = []
     freed = 0
     for record in env.store.all():
@@ -41,7 +43,7 @@ async def prune(
         if (
             record.state.is_running
             or record.created_ns > before_ns
-            or not passes_label_filters(labels, wanted)
+            or not passes_label_filters(labels, filters)
         ):
             continue
         try:

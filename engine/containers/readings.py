@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import asyncio
 
-from engine.ports.stats import Counted, Counters, StatsFiles
+from engine.ports.stats import Counters, StatsFiles, StatsTarget
 
 
-class Readings:
+class StatsCollector:
     """Readings in progress: a container's counters are read once for all concurrent requests."""
 
     def __init__(self) -> None:
-        self._wanted: dict[str, Counted] = {}
+        self._wanted: dict[str, StatsTarget] = {}
         self._reading: asyncio.Task[dict[str, Counters]] | None = None
 
     async def of(self, files: StatsFiles, container_id: str, pid: int) -> Counters | None:
         """Return the counters of a container; None after its exit."""
-        self._wanted[container_id] = Counted(container_id, pid)
+        self._wanted[container_id] = StatsTarget(container_id, pid)
         if self._reading is None:
             self._reading = asyncio.ensure_future(self._read(files))
         found = await asyncio.shield(self._reading)

@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from api.types.containers import ContainerConfig, HostConfig
 from api.types.networks import EndpointSettings, PortBinding
-from engine.core.containers.container_state import State
+from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.health import HealthState
 from engine.core.runtime.mount_points import MountRecord
 
@@ -30,7 +30,7 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     host_config: HostConfig
     path: str
     args: list[str]
-    state: State
+    state: LifecycleState
     mounts: list[MountRecord] = field(default_factory=list)
     asked_endpoints: dict[str, EndpointSettings] = field(default_factory=dict)
     endpoints: dict[str, EndpointSettings] = field(default_factory=dict)

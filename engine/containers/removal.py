@@ -15,12 +15,10 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.log_delivery import finish_delivery
 from engine.containers.record import ContainerRecord
-from engine.core.containers.container_state import Event, moved
+from engine.core.containers.container_state import LifecycleEvent, apply_event
 from engine.volumes.release import release
 from engine.volumes.remove import remove as remove_volume
 from engine.volumes.unmount import unmount as unmount_volume
-
-__all__ = ["auto_remove", "erase", "vanish"]
 
 
 async def auto_remove(env: ContainersEnv, record: ContainerRecord, *, durable: bool = True) -> None:
@@ -30,18 +28,18 @@ async def auto_remove(env: ContainersEnv, record: ContainerRecord, *, durable: b
     False: the record on disk still says "running", and after a restart the daemon removes the
     container from there.
     """
-    record = await vanish(env, record, volumes=True, durable=durable)
-    env.live.spawn(erase(env, record), f"erase:{record.id}")
+    record = await unregister(env, record, volumes=True, durable=durable)
+    env.live.spawn(delete_files(env, record), f"erase:{record.id}")
 
 
-async def vanish(
+async def unregister(
     env: ContainersEnv, record: ContainerRecord, *, volumes: bool, durable: bool = True
 ) -> ContainerRecord:
     """Hide a container: release its name and volumes, publish `destroy`, wake waiting clients.
 
     With `volumes` its anonymous volumes are removed too. Called with the container's lock.
     """
-    state = moved(record.state, Event.REMOVE, record.id)
+    state = apply_event(record.state, LifecycleEvent.REMOVE, record.id)
     record = replace(record, state=state)
     env.store.set(record)
     if durable:
@@ -56,7 +54,7 @@ async def vanish(
     return record
 
 
-async def erase(env: ContainersEnv, record: ContainerRecord) -> None:
+async def delete_files(env: ContainersEnv, record: ContainerRecord) -> None:
     """Delete a hidden container's files, its record last. Errors: Internal."""
     live = env.live.of(record.id)
     if live.teardown is not None:

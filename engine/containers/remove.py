@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from api.errors import Conflict, SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.containers.removal import erase, vanish
-from engine.containers.stop import end
-from engine.core.containers.container_state import Event, moved, refusal
+from engine.containers.removal import delete_files, unregister
+from engine.containers.stop import terminate
+from engine.core.containers.container_state import LifecycleEvent, apply_event, transition_error
 from engine.core.containers.signals import KILL
 
 _KILL_WAIT_S = 10
@@ -32,15 +32,15 @@ async def remove(
     record = env.store.resolve(ref)
     if record.state.is_running:
         if not force:
-            why = refusal(record.state.status, Event.REMOVE, record.id).message
+            why = transition_error(record.state.status, LifecycleEvent.REMOVE, record.id).message
             raise CannotRemove(record.name, why)
-        await end(env, record, KILL, _KILL_WAIT_S)
+        await terminate(env, record, KILL, _KILL_WAIT_S)
     async with env.live.of(record.id).lock:
         found = env.store.find(record.id)
         if found is None:
             return  # AutoRemove was faster
         try:
-            gone = await vanish(env, found, volumes=volumes)
+            gone = await unregister(env, found, volumes=volumes)
         except Conflict as error:
             raise CannotRemove(found.name, error.message) from error
         await _erase_or_bury(env, gone)
@@ -48,9 +48,11 @@ async def remove(
 
 async def _erase_or_bury(env: ContainersEnv, record: ContainerRecord) -> None:
     try:
-        await erase(env, record)
+        await delete_files(env, record)
     except SkepError as error:
-        state = moved(record.state, Event.REMOVE_FAILED, record.id, error=error.message)
+        state = apply_event(
+            record.state, LifecycleEvent.REMOVE_FAILED, record.id, error=error.message
+        )
         env.store.reserve_name(record.name, record.id)
         await env.store.put(replace(record, state=state))
         raise

@@ -43,7 +43,7 @@ def _mount_point(env: ContainersEnv, mount: MountRecord) -> MountPoint:
     )
 
 
-def ports_shown(record: ContainerRecord) -> dict[str, list[PortBinding] | None]:
+def published_ports(record: ContainerRecord) -> dict[str, list[PortBinding] | None]:
     """Return the published ports; none while the container does not run."""
     return record.ports if record.state.has_process else {}
 
@@ -51,7 +51,7 @@ def ports_shown(record: ContainerRecord) -> dict[str, list[PortBinding] | None]:
 def port_rows(record: ContainerRecord) -> list[Port]:
     """Return the published and exposed ports in the order of a listing."""
     rows: list[Port] = []
-    for port, bindings in ports_shown(record).items():
+    for port, bindings in published_ports(record).items():
         number, _, protocol = port.partition("/")
         private = int(number)
         for each in bindings or []:
@@ -67,6 +67,6 @@ def port_rows(record: ContainerRecord) -> list[Port]:
     return sorted(rows, key=lambda row: (row.PrivatePort, row.Type, row.PublicPort or 0))
 
 
-def network_mode_shown(record: ContainerRecord) -> str:
+def effective_network_mode(record: ContainerRecord) -> str:
     """Return the effective network mode."""
     return record.host_config.NetworkMode or "bridge"

@@ -9,13 +9,13 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.core.containers.container_state import NotRunning
 
-LARGEST = 0xFFFF
+MAX_SIZE = 0xFFFF
 
 
 def check_size(height: int, width: int) -> None:
     """Raise InvalidArgument for sizes beyond the kernel's 16 bits."""
     for name, value in (("h", height), ("w", width)):
-        if not 0 <= value <= LARGEST:
+        if not 0 <= value <= MAX_SIZE:
             raise InvalidArgument(f"invalid resize {name} {value}: value out of range")
 
 

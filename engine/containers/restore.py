@@ -14,23 +14,23 @@ from msgspec.structs import replace
 from api.errors import Internal, SkepError, Unavailable
 from engine.containers.api_socket import remount_api_sockets
 from engine.containers.env import ContainersEnv
-from engine.containers.log_delivery import deliver
+from engine.containers.log_delivery import start_delivery
 from engine.containers.network_changes import remove_unrecorded
 from engine.containers.record import ContainerRecord
-from engine.containers.removal import auto_remove, erase
+from engine.containers.removal import auto_remove, delete_files
 from engine.containers.start import start
 from engine.containers.stop import stop
 from engine.containers.supervise import (
-    ended,
+    handle_exit,
     schedule_restart,
     start_once_available,
     supervise,
 )
 from engine.containers.teardown import teardown
 from engine.core.containers.container_state import Status
-from engine.core.containers.restart import is_due_at_boot
+from engine.core.containers.restart import should_restart_at_boot
 from engine.networks.restore import restore as restore_networks
-from engine.ports.runtime import Monitored, MonitorExit
+from engine.ports.runtime import MonitoredProcess, MonitorExit
 from engine.settings import RuntimeBinary
 from engine.volumes.acquire import acquire
 from engine.volumes.mount import mount as mount_volume
@@ -57,7 +57,7 @@ async def restore(env: ContainersEnv) -> None:
     for record in env.store.all():
         await _settle(env, record, adopted.get(record.id))
         if env.store.find(record.id) is not None:
-            deliver(env, record)
+            start_delivery(env, record)
     _start_those_due(env)
 
 
@@ -96,7 +96,7 @@ async def _undo_interrupted_creations(env: ContainersEnv) -> None:
             if mount.anonymous and mount.volume:
                 await _remove_volume(env, mount.volume)
         await teardown(env, record)
-        await erase(env, record)
+        await delete_files(env, record)
 
 
 async def _remove_volume(env: ContainersEnv, name: str) -> None:
@@ -113,7 +113,7 @@ def _take_volumes(env: ContainersEnv) -> None:
                 acquire(env.volumes, mount.volume, record.id)
 
 
-def _adopt(env: ContainersEnv) -> dict[str, Monitored]:
+def _adopt(env: ContainersEnv) -> dict[str, MonitoredProcess]:
     """Return the monitors with a live process, of containers recorded as running."""
     found = {}
     for record in env.store.all():
@@ -124,7 +124,7 @@ def _adopt(env: ContainersEnv) -> dict[str, Monitored]:
     return found
 
 
-async def _sweep(env: ContainersEnv, adopted: dict[str, Monitored]) -> None:
+async def _sweep(env: ContainersEnv, adopted: dict[str, MonitoredProcess]) -> None:
     """Remove leftovers of interrupted starts and removals, with or without a record.
 
     Containers with a missed exit keep their bundle: the exit file in it is read next.
@@ -133,7 +133,7 @@ async def _sweep(env: ContainersEnv, adopted: dict[str, Monitored]) -> None:
     waiting = {each.id for each in records.values() if each.state.has_process}
     settings = env.settings.current
     fallback = settings.runtimes[settings.default_runtime]
-    for container_id in await env.runtime.known() | await env.bundles.known():
+    for container_id in await env.runtime.list_ids() | await env.bundles.list_ids():
         if container_id in adopted or container_id in waiting:
             continue
         record = records.get(container_id)
@@ -143,9 +143,9 @@ async def _sweep(env: ContainersEnv, adopted: dict[str, Monitored]) -> None:
             await _remove_unknown(env, container_id, fallback)
     for container_id in env.images.snapshotter.known() - set(records):
         await env.images.snapshotter.remove(container_id)
-    for container_id in await env.volumes.pins.known() - set(records):
+    for container_id in await env.volumes.pins.list_ids() - set(records):
         await env.volumes.pins.release(container_id)
-    for container_id in await env.files.known() - set(records):
+    for container_id in await env.files.list_ids() - set(records):
         await env.files.remove(container_id)
 
 
@@ -158,7 +158,9 @@ async def _remove_unknown(env: ContainersEnv, container_id: str, runtime: Runtim
         log.warning("container.sweep_failed", container_id=container_id, reason=error.message)
 
 
-async def _settle(env: ContainersEnv, record: ContainerRecord, monitored: Monitored | None) -> None:
+async def _settle(
+    env: ContainersEnv, record: ContainerRecord, monitored: MonitoredProcess | None
+) -> None:
     """Update one container's record to its actual state."""
     if not record.state.has_process:
         return
@@ -178,10 +180,10 @@ async def _record_missed_exit(env: ContainersEnv, record: ContainerRecord) -> No
     seen = env.monitor.last_exit(env.bundles.directory(record.id))
     if seen is None:
         seen = MonitorExit(None, oom_killed=False, finished_ns=env.clock.now_ns())
-    env.live.of(record.id).stop_asked = record.stopped_by_user
+    env.live.of(record.id).stop_requested = record.stopped_by_user
     try:
         async with env.live.of(record.id).lock:
-            await ended(env, record, seen)
+            await handle_exit(env, record, seen)
     except Internal as error:
         # The disk is full: clients see the exit anyway, and can remove containers to free space.
         log.warning("container.exit_not_written", container_id=record.id, reason=error.message)
@@ -192,11 +194,11 @@ def _start_those_due(env: ContainersEnv) -> None:
     for record in env.store.all():
         if record.state.status is Status.RESTARTING and env.live.of(record.id).retry is None:
             schedule_restart(env, record)
-        elif record.state.status is Status.EXITED and is_due_at_boot(
+        elif record.state.status is Status.EXITED and should_restart_at_boot(
             record.host_config.RestartPolicy,
             exit_code=record.state.exit_code,
             failures=1,
-            stop_asked=record.stopped_by_user,
+            stop_requested=record.stopped_by_user,
         ):
             env.live.spawn(_start(env, record.id, gate), f"boot:{record.id}")
         elif record.host_config.AutoRemove and record.state.status is Status.EXITED:

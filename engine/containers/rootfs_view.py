@@ -9,11 +9,11 @@ from typing import TypeVar
 
 from api.errors import Conflict
 from engine.containers.env import ContainersEnv
-from engine.containers.mounts import ready_mounts, release_mounts, sources
+from engine.containers.mounts import prepare_mounts, release_mounts, resolve_sources
 from engine.containers.record import ContainerRecord
-from engine.containers.user_namespace import own_ids, packed_ids
+from engine.containers.user_namespace import export_id_maps, id_maps_of
 from engine.core.containers.container_state import Status
-from engine.ports.archiver import Bind, Chunks, LiveTree, StillTree, TreeView
+from engine.ports.archiver import BindMount, Chunks, RootfsView, RunningRootfs, StoppedRootfs
 from engine.volumes.unmount import unmount as unmount_volume
 from process.tasks import run_to_completion
 
@@ -22,7 +22,7 @@ Result = TypeVar("Result")
 _KERNEL_MOUNTS = ("/proc", "/sys", "/dev")
 
 
-class NoTree(Conflict):
+class RootfsGone(Conflict):
     """The container is being removed."""
 
     def __init__(self, record: ContainerRecord) -> None:
@@ -30,9 +30,9 @@ class NoTree(Conflict):
 
 
 @asynccontextmanager
-async def tree_view(
+async def rootfs_view(
     env: ContainersEnv, record: ContainerRecord, *, mounts: bool = True
-) -> AsyncIterator[TreeView]:
+) -> AsyncIterator[RootfsView]:
     """Provide a container's tree, with or without its `mounts`.
 
     A stopped container's tree is mounted for the block; it cannot start or be removed meanwhile.
@@ -48,7 +48,7 @@ async def tree_view(
             yield _live_view(env, record, mounts=mounts)
             return
         if record.state.status in {Status.REMOVING, Status.DEAD}:
-            raise NoTree(record)
+            raise RootfsGone(record)
         if live.teardown is not None:
             await asyncio.shield(live.teardown)
             live.teardown = None
@@ -58,33 +58,33 @@ async def tree_view(
             await run_to_completion(_put_back(env, record, mounts=mounts))
 
 
-def _live_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> TreeView:
+def _live_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> RootfsView:
     root = env.images.snapshotter.root(record.id)
     if not mounts:
-        return StillTree(root, ids=packed_ids(env))
+        return StoppedRootfs(root, ids=export_id_maps(env))
     asked = [mount.destination for mount in record.mounts]
     hidden = [
         place
         for place in _KERNEL_MOUNTS
         if not any(each == place or each.startswith(f"{place}/") for each in asked)
     ]
-    return LiveTree(record.state.pid, root, hidden, own_ids(env, record))
+    return RunningRootfs(record.state.pid, root, hidden, id_maps_of(env, record))
 
 
-async def _still_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> TreeView:
+async def _still_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> RootfsView:
     root = await env.images.snapshotter.mount(record.id)
     if not mounts:
-        return StillTree(root, ids=packed_ids(env))
-    await ready_mounts(env, record, root)
-    places = await sources(env, record)
+        return StoppedRootfs(root, ids=export_id_maps(env))
+    await prepare_mounts(env, record, root)
+    places = await resolve_sources(env, record)
     # Hidden mounts are a task's secrets and configs, which are deleted when it ends.
     binds = [
-        Bind(places[mount.destination], mount.destination, mount.read_only)
+        BindMount(places[mount.destination], mount.destination, mount.read_only)
         for mount in record.mounts
         if mount.destination in places and not mount.hidden
     ]
     read_only = record.host_config.ReadonlyRootfs
-    return StillTree(root, binds, read_only=read_only, ids=own_ids(env, record))
+    return StoppedRootfs(root, binds, read_only=read_only, ids=id_maps_of(env, record))
 
 
 async def _put_back(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> None:
@@ -98,14 +98,14 @@ async def _put_back(env: ContainersEnv, record: ContainerRecord, *, mounts: bool
     await env.images.snapshotter.unmount(record.id)
 
 
-class LentChunks:
+class RootfsChunks:
     """Chunks read from a container's tree, which is released at their end or by `aclose`."""
 
     def __init__(self, chunks: Chunks, give_back: AsyncExitStack) -> None:
         self._chunks = chunks
         self._give_back = give_back
 
-    def __aiter__(self) -> LentChunks:
+    def __aiter__(self) -> RootfsChunks:
         return self
 
     async def __anext__(self) -> bytes:
@@ -123,14 +123,14 @@ class LentChunks:
             await self._give_back.aclose()
 
 
-async def lend(
+async def read_and_hold(
     env: ContainersEnv,
     record: ContainerRecord,
-    read: Callable[[TreeView], Awaitable[Result]],
+    read: Callable[[RootfsView], Awaitable[Result]],
     *,
     mounts: bool = True,
 ) -> tuple[Result, AsyncExitStack]:
     """Return the result of `read` on a container's tree, and the stack that releases the tree."""
     async with AsyncExitStack() as stack:
-        view = await stack.enter_async_context(tree_view(env, record, mounts=mounts))
+        view = await stack.enter_async_context(rootfs_view(env, record, mounts=mounts))
         return await read(view), stack.pop_all()

@@ -10,7 +10,7 @@ from api.ids import new_id
 from api.types.networks import EndpointSettings
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.containers.user_namespace import joined_user_namespace, own_ids
+from engine.containers.user_namespace import id_maps_of, joined_user_namespace
 from engine.core.containers.create_checks import joined_container
 from engine.core.containers.etc_files import nameservers
 from engine.networks.dns_names import DEFAULT_BRIDGE
@@ -76,7 +76,7 @@ def _endpoints(env: ContainersEnv, record: ContainerRecord) -> Mapping[str, Endp
 
 
 def _owner(env: ContainersEnv, record: ContainerRecord) -> UserNamespace | None:
-    ids = own_ids(env, record)
+    ids = id_maps_of(env, record)
     return UserNamespace(ids, joined_user_namespace(env, record)) if ids else None
 
 

@@ -7,10 +7,10 @@ import asyncio
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
 from engine.containers.launch import launch
-from engine.containers.log_delivery import reach_server
+from engine.containers.log_delivery import check_log_server
 from engine.containers.removal import auto_remove
 from engine.containers.supervise import supervise
-from engine.core.containers.container_state import Event, next_status
+from engine.core.containers.container_state import LifecycleEvent, next_status
 from process.tasks import run_to_completion
 
 
@@ -26,11 +26,11 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
     live = env.live.of(record.id)
     async with live.lock:
         record = env.store.get(record.id)
-        next_status(record.state.status, Event.START, record.id)
+        next_status(record.state.status, LifecycleEvent.START, record.id)
         _forget_the_past(env, record.id)
         try:
             if needs_log_server:
-                await reach_server(env, record)
+                await check_log_server(env, record)
             monitored = await launch(env, record)
         except (SkepError, asyncio.CancelledError):
             if record.host_config.AutoRemove:
@@ -44,6 +44,6 @@ def _forget_the_past(env: ContainersEnv, container_id: str) -> None:
     if live.retry is not None:
         live.retry.cancel()
         live.retry = None
-    live.stop_asked = False
+    live.stop_requested = False
     live.failures = 0
     live.attempts = 0

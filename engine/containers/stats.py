@@ -11,7 +11,7 @@ from api.types.stats import ContainerStatsResponse, CpuStats
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
-from engine.core.containers.stats import Sample, make_sample
+from engine.core.containers.stats import Sample, parse_sample
 from process.times import ZERO_TIME, to_api_time
 
 _PERIOD_S = 1.0
@@ -65,13 +65,13 @@ async def _sample(env: ContainersEnv, record: ContainerRecord) -> Sample | None:
     counters = await env.live.readings.of(env.stats, record.id, record.state.pid)
     if counters is None:
         return None
-    return make_sample(
+    return parse_sample(
         version=counters.version,
         files=counters.files,
         net_dev=counters.net_dev if _has_own_counters(env, record) else "",
         cpu_stat=counters.cpu_stat,
         read_ns=counters.read_ns,
-        machine_bytes=env.facts.facts().memory_bytes,
+        machine_bytes=env.kernel.features().memory_bytes,
     )
 
 

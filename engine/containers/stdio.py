@@ -16,7 +16,7 @@ from engine.ports.runtime import MonitorStream
 _COPIED_BYTES = 1 << 16
 
 
-class Ending(Enum):
+class StreamEnd(Enum):
     """Reason for the end: the output ended, or the client left or typed its detach keys."""
 
     OUTPUT_ENDED = auto()
@@ -25,7 +25,7 @@ class Ending(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Choice:
+class StreamConfig:
     """The streams that a client wants; `raw` sends output without frames, as a terminal needs.
 
     `detach_keys` are only recognised in a terminal's input.
@@ -42,13 +42,13 @@ class Choice:
         return self.stdout if stream == Stream.STDOUT else self.stderr
 
 
-async def output_of(stream: MonitorStream, choice: Choice) -> AsyncGenerator[bytes, None]:
+async def read_output(stream: MonitorStream, streams: StreamConfig) -> AsyncGenerator[bytes, None]:
     """Yield the requested streams of a process's output; read and drop the others."""
     while (piece := await stream.read()) is not None:
         number, payload = piece
-        if not choice.wants(number):
+        if not streams.wants(number):
             continue
-        if choice.raw:
+        if streams.raw:
             yield payload
         elif len(payload) <= _COPIED_BYTES:
             yield frame_header(number, len(payload)) + payload
@@ -57,9 +57,12 @@ async def output_of(stream: MonitorStream, choice: Choice) -> AsyncGenerator[byt
             yield payload
 
 
-async def carry(
-    client: Duplex, output: AsyncIterator[bytes], stream: MonitorStream | None, choice: Choice
-) -> Ending:
+async def copy_streams(
+    client: Duplex,
+    output: AsyncIterator[bytes],
+    stream: MonitorStream | None,
+    streams: StreamConfig,
+) -> StreamEnd:
     """Transfer output to the client and its input to `stream` until one of the endings.
 
     The output has ended once the client's kernel buffer holds all of it.
@@ -68,16 +71,16 @@ async def carry(
     closed then, unless it is a terminal. Without `stream`, input is read and dropped.
     """
     sending = asyncio.create_task(_send(client, output))
-    typing = asyncio.create_task(_take_input(client, stream, choice))
+    typing = asyncio.create_task(_take_input(client, stream, streams))
     leaving = asyncio.create_task(client.closed())
-    waiting: set[asyncio.Task[Ending | None]] = {sending, typing, leaving}
+    waiting: set[asyncio.Task[StreamEnd | None]] = {sending, typing, leaving}
     try:
         while True:
             done, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             if sending in done:
                 return sending.result()
             if leaving in done:
-                return Ending.CLIENT_GONE
+                return StreamEnd.CLIENT_GONE
             if typing in done and (ending := typing.result()) is not None:
                 return ending
     finally:
@@ -87,24 +90,24 @@ async def carry(
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _send(client: Duplex, output: AsyncIterator[bytes]) -> Ending:
+async def _send(client: Duplex, output: AsyncIterator[bytes]) -> StreamEnd:
     async for data in output:
         try:
             await client.write(data)
         except ConnectionError:
-            return Ending.CLIENT_GONE
+            return StreamEnd.CLIENT_GONE
     await client.flush()
-    return Ending.OUTPUT_ENDED
+    return StreamEnd.OUTPUT_ENDED
 
 
 async def _take_input(
-    client: Duplex, stream: MonitorStream | None, choice: Choice
-) -> Ending | None:
+    client: Duplex, stream: MonitorStream | None, streams: StreamConfig
+) -> StreamEnd | None:
     """Pass on the client's input; return None at its end, or the reason to detach."""
-    keys = DetachFilter(choice.detach_keys) if choice.raw and choice.detach_keys else None
+    keys = DetachFilter(streams.detach_keys) if streams.raw and streams.detach_keys else None
     try:
         while data := await client.read():
-            if stream is None or not choice.stdin:
+            if stream is None or not streams.stdin:
                 continue
             if keys is None:
                 await stream.write(data)
@@ -113,9 +116,9 @@ async def _take_input(
             if passed:
                 await stream.write(passed)
             if is_detach:
-                return Ending.DETACHED
+                return StreamEnd.DETACHED
     except ConnectionError:
-        return Ending.CLIENT_GONE
-    if stream is not None and choice.stdin and not choice.raw:
+        return StreamEnd.CLIENT_GONE
+    if stream is not None and streams.stdin and not streams.raw:
         stream.write_eof()
     return None

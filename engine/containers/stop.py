@@ -12,7 +12,7 @@ from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
-from engine.core.containers.container_state import Event, Status, moved
+from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
 from engine.core.containers.signals import KILL, TERM, parse_signal
 from engine.core.errors import RuntimeFailed
 
@@ -28,7 +28,7 @@ class AlreadyStopped(NotModified):
         super().__init__(f"container {container_id} is already stopped")
 
 
-class WillNotDie(Expired):
+class StopTimedOut(Expired):
     """The container still runs after SIGKILL."""
 
     def __init__(self, container_id: str) -> None:
@@ -51,32 +51,36 @@ async def stop(
     number = stop_signal_of(record) if not signal else parse_signal(signal)
     if not record.state.is_running:
         # It may be waiting for a restart by its policy.
-        env.live.of(record.id).stop_asked = True
+        env.live.of(record.id).stop_requested = True
         raise AlreadyStopped(record.id)
-    await end(env, record, number, _timeout_of(env, record) if timeout_s is None else timeout_s)
+    await terminate(
+        env, record, number, _timeout_of(env, record) if timeout_s is None else timeout_s
+    )
     publish_event(env, record, "stop")
 
 
-async def end(env: ContainersEnv, record: ContainerRecord, number: int, timeout_s: int) -> None:
+async def terminate(
+    env: ContainersEnv, record: ContainerRecord, number: int, timeout_s: int
+) -> None:
     """End a running container; its restart policy does not apply."""
     live = env.live.of(record.id)
-    live.stop_asked = True
+    live.stop_requested = True
     exited = live.exited.subscribe()
     try:
         if await cancel_restart(env, record.id):
             return
-        await deliver(env, record.id, number)
+        await send_signal(env, record.id, number)
         limit_s = None if timeout_s < 0 else float(timeout_s)
         if await _happens(exited, limit_s):
             return
-        await deliver(env, record.id, KILL)
+        await send_signal(env, record.id, KILL)
         if not await _happens(exited, _KILL_TIMEOUT_S):
-            raise WillNotDie(record.id)
+            raise StopTimedOut(record.id)
     finally:
         exited.cancel()
 
 
-async def deliver(env: ContainersEnv, container_id: str, number: int) -> None:
+async def send_signal(env: ContainersEnv, container_id: str, number: int) -> None:
     """Send a signal to the container's process, if any, and publish it; resume a paused process."""
     record = env.store.find(container_id)
     monitored = env.live.of(container_id).monitored
@@ -84,7 +88,7 @@ async def deliver(env: ContainersEnv, container_id: str, number: int) -> None:
         return
     env.runtime.signal(monitored.pid, number)
     publish_event(env, record, "kill", signal=str(number))
-    if record.state.status is Status.PAUSED and env.live.of(container_id).stop_asked:
+    if record.state.status is Status.PAUSED and env.live.of(container_id).stop_requested:
         await _thaw(env, container_id)
 
 
@@ -99,7 +103,7 @@ async def _thaw(env: ContainersEnv, container_id: str) -> None:
         except RuntimeFailed as error:
             log.info("container.thaw_failed", container_id=container_id, reason=error.message)
             return
-        state = moved(record.state, Event.UNPAUSE, container_id)
+        state = apply_event(record.state, LifecycleEvent.UNPAUSE, container_id)
         await env.store.put(replace(record, state=state))
 
 
@@ -119,7 +123,7 @@ async def cancel_restart(env: ContainersEnv, container_id: str) -> bool:
         if live.retry is not None:
             live.retry.cancel()
             live.retry = None
-        state = moved(record.state, Event.GIVE_UP, record.id)
+        state = apply_event(record.state, LifecycleEvent.GIVE_UP, record.id)
         await env.store.put(replace(record, state=state, stopped_by_user=True))
     live.exited.notify(state.exit_code)
     return True

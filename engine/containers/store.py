@@ -8,7 +8,7 @@ from api.errors import AmbiguousPrefix, Conflict, NoSuchContainer
 from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
 from engine.core.containers.links import links_of, split_name
-from engine.ports.records import Change, Records
+from engine.ports.records import RecordChange, Records
 
 
 class NameInUse(Conflict):
@@ -117,7 +117,7 @@ class ContainerStore:
     async def write(self, record: ContainerRecord) -> None:
         """Write a record that readers do not see yet."""
         document = msgspec.json.encode(record)
-        await self._records.apply([Change("container", record.id, document)])
+        await self._records.apply([RecordChange("container", record.id, document)])
 
     async def put(self, record: ContainerRecord) -> None:
         """Change a container for readers, and write its record."""
@@ -134,4 +134,4 @@ class ContainerStore:
     async def drop(self, container_id: str) -> None:
         """Delete a container's record. Idempotent."""
         self.hide(container_id)
-        await self._records.apply([Change("container", container_id, None)])
+        await self._records.apply([RecordChange("container", container_id, None)])

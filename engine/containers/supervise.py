@@ -13,19 +13,19 @@ from api.errors import SkepError, Unavailable
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.health import watch_health
-from engine.containers.inspect import show
+from engine.containers.inspect import render_container
 from engine.containers.launch import launch
-from engine.containers.log_delivery import deliver
-from engine.containers.log_rotation import rotating
+from engine.containers.log_delivery import start_delivery
+from engine.containers.log_rotation import rotate_in_background
 from engine.containers.recent_exits import RETENTION_S, RecentExit
 from engine.containers.record import ContainerRecord
 from engine.containers.removal import auto_remove
 from engine.containers.teardown import runtime_of, teardown
-from engine.core.containers.container_state import Event, Status, moved
-from engine.core.containers.health import stopped
-from engine.core.containers.restart import back_off_s, has_settled, is_due
+from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
+from engine.core.containers.health import health_after_exit
+from engine.core.containers.restart import back_off_s, resets_back_off, should_restart
 from engine.networks.close_sandbox import leave_networks
-from engine.ports.runtime import Monitored, MonitorExit
+from engine.ports.runtime import MonitoredProcess, MonitorExit
 
 log = structlog.get_logger(__name__)
 
@@ -34,23 +34,23 @@ _KILLED = 137
 _AVAILABLE_AGAIN_S = 2.0
 
 
-def supervise(env: ContainersEnv, container_id: str, monitored: Monitored) -> None:
+def supervise(env: ContainersEnv, container_id: str, monitored: MonitoredProcess) -> None:
     """Start to wait for the exit, in the background; run health checks and send the log."""
     env.live.spawn(_watch(env, container_id, monitored), f"watch:{container_id}")
     watch_health(env, env.store.get(container_id))
-    deliver(env, env.store.get(container_id))
+    start_delivery(env, env.store.get(container_id))
 
 
-async def _watch(env: ContainersEnv, container_id: str, monitored: Monitored) -> None:
-    with rotating(env, container_id, monitored):
+async def _watch(env: ContainersEnv, container_id: str, monitored: MonitoredProcess) -> None:
+    with rotate_in_background(env, container_id, monitored):
         seen = await env.monitor.wait(monitored)
     async with env.live.of(container_id).lock:
         record = env.store.find(container_id)
         if record is not None and record.state.has_process:
-            await ended(env, record, seen)
+            await handle_exit(env, record, seen)
 
 
-async def ended(env: ContainersEnv, record: ContainerRecord, seen: MonitorExit) -> None:
+async def handle_exit(env: ContainersEnv, record: ContainerRecord, seen: MonitorExit) -> None:
     """Handle an exit: wake waiting clients first, then update disk and kernel in the background.
 
     Called with the container's lock. A crash before the record is written loses nothing: the
@@ -94,7 +94,9 @@ async def _keep_for_late_clients(env: ContainersEnv, record: ContainerRecord) ->
         with suppress(SkepError, OSError):  # an unreadable log must not prevent the removal
             cursor = await env.logs.open(Path(record.log_path), follow=False)
     expects_inspect = env.live.of(record.id).expects_inspect
-    env.live.recent_exits.add(RecentExit(record, show(env, record), cursor, expects_inspect))
+    env.live.recent_exits.add(
+        RecentExit(record, render_container(env, record), cursor, expects_inspect)
+    )
 
 
 async def _kill_unwatched(env: ContainersEnv, record: ContainerRecord) -> None:
@@ -110,19 +112,19 @@ def _after_exit(
 ) -> tuple[ContainerRecord, bool]:
     live = env.live.of(record.id)
     exit_code = _KILLED if seen.exit_code is None else seen.exit_code
-    if has_settled(seen.finished_ns - record.state.started_ns):
+    if resets_back_off(seen.finished_ns - record.state.started_ns):
         live.failures = 0
         live.attempts = 0
     live.failures = live.failures + 1 if exit_code else 0
-    again = not env.live.is_closing and is_due(
+    again = not env.live.is_closing and should_restart(
         record.host_config.RestartPolicy,
         exit_code=exit_code,
         failures=live.failures,
-        stop_asked=live.stop_asked,
+        stop_requested=live.stop_requested,
     )
-    state = moved(
+    state = apply_event(
         record.state,
-        Event.BACK_OFF if again else Event.EXIT,
+        LifecycleEvent.BACK_OFF if again else LifecycleEvent.EXIT,
         record.id,
         pid=0,
         exit_code=exit_code,
@@ -132,8 +134,8 @@ def _after_exit(
     return replace(
         record,
         state=state,
-        health=stopped(record.health),
-        stopped_by_user=live.stop_asked or record.stopped_by_user,
+        health=health_after_exit(record.health),
+        stopped_by_user=live.stop_requested or record.stopped_by_user,
         restart_count=record.restart_count + again,
     ), again
 
@@ -162,7 +164,7 @@ async def _retry(
     async with live.lock:
         live.retry = None
         record = env.store.find(container_id)
-        if record is None or record.state.status is not expected or live.stop_asked:
+        if record is None or record.state.status is not expected or live.stop_requested:
             return
         try:
             monitored = await launch(env, record)

@@ -9,7 +9,7 @@ import structlog
 
 from api.errors import SkepError
 from engine.containers.env import ContainersEnv
-from engine.containers.log_rotation import finish_rotating
+from engine.containers.log_rotation import finish_rotation
 from engine.containers.mounts import release_mounts
 from engine.containers.record import ContainerRecord
 from engine.networks.close_sandbox import close_sandbox
@@ -53,7 +53,7 @@ async def _give_back(
         await _tried("shm", record.id, env.files.close_shm(record.id))
     await _tried("root", record.id, env.images.snapshotter.unmount(record.id))
     await _tried("mounts", record.id, release_mounts(env, record))
-    await _tried("log", record.id, finish_rotating(env, record))
+    await _tried("log", record.id, finish_rotation(env, record))
     if noted is not None:
         await noted.wait()
     await _tried("bundle", record.id, env.bundles.remove(record.id))

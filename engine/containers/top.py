@@ -24,8 +24,8 @@ async def top(env: ContainersEnv, ref: str, ps_arguments: str) -> ProcessTable:
         raise Conflict(f"container {record.id} is restarting, wait until the container is running")
     if not record.state.has_process:
         raise NotRunning(record.id)
-    pids = await env.processes.members(record.state.pid)
-    table = select_processes(await env.processes.listing(arguments), pids)
+    pids = await env.processes.list_pids(record.state.pid)
+    table = select_processes(await env.processes.run_ps(arguments), pids)
     publish_event(env, record, "top")
     return table
 

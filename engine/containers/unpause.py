@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.teardown import runtime_of
-from engine.core.containers.container_state import Event, moved
+from engine.core.containers.container_state import LifecycleEvent, apply_event
 
 
 async def unpause(env: ContainersEnv, ref: str) -> None:
@@ -15,7 +15,7 @@ async def unpause(env: ContainersEnv, ref: str) -> None:
     record = env.store.resolve(ref)
     async with env.live.of(record.id).lock:
         record = env.store.get(record.id)
-        state = moved(record.state, Event.UNPAUSE, record.id)
+        state = apply_event(record.state, LifecycleEvent.UNPAUSE, record.id)
         await env.runtime.resume(runtime_of(env, record.runtime), record.id)
         record = replace(record, state=state)
         await env.store.put(record)

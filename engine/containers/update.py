@@ -14,9 +14,9 @@ from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
 from engine.core.containers import restart
 from engine.core.containers.container_state import Status
-from engine.core.containers.update import updated
+from engine.core.containers.update import apply_update
 from engine.core.errors import RuntimeFailed
-from engine.core.runtime.block_limits import with_lifted
+from engine.core.runtime.block_limits import with_removed_limits
 from engine.core.runtime.oci_limits import build_resources, check_limits
 
 
@@ -42,7 +42,7 @@ async def update(env: ContainersEnv, ref: str, asked: ContainerUpdateRequest) ->
         if record.state.status in {Status.REMOVING, Status.DEAD}:
             raise CannotUpdate(record.id)
         wanted = _updated(record, asked)
-        wanted, warnings = check_limits(wanted, env.facts.facts())
+        wanted, warnings = check_limits(wanted, env.kernel.features())
         if record.state.has_process:
             await _apply(env, record, wanted)
         record = replace(record, host_config=wanted)
@@ -53,7 +53,7 @@ async def update(env: ContainersEnv, ref: str, asked: ContainerUpdateRequest) ->
 
 def _updated(record: ContainerRecord, asked: ContainerUpdateRequest) -> HostConfig:
     try:
-        return updated(record.host_config, asked)
+        return apply_update(record.host_config, asked)
     except (Conflict, InvalidArgument) as error:
         words = f"Cannot update container {record.id}: {error.message}"
         raise type(error)(words) from error
@@ -68,7 +68,7 @@ async def _apply(env: ContainersEnv, record: ContainerRecord, wanted: HostConfig
         after["pids"] = {"limit": -1}
     if after == before:
         return
-    after = with_lifted(before, after)
+    after = with_removed_limits(before, after)
     try:
         await env.runtime.update(runtime_of(env, record.runtime), record.id, after)
     except RuntimeFailed as error:
@@ -76,4 +76,4 @@ async def _apply(env: ContainersEnv, record: ContainerRecord, wanted: HostConfig
 
 
 async def _resources(env: ContainersEnv, host: HostConfig) -> dict[str, object]:
-    return build_resources(host, env.facts.facts(), await block_devices(env, host))
+    return build_resources(host, env.kernel.features(), await block_devices(env, host))

@@ -9,12 +9,12 @@ from engine.core.containers.create_checks import joined_container
 from engine.core.runtime.id_maps import IdMaps
 
 
-def own_ids(env: ContainersEnv, record: ContainerRecord) -> IdMaps | None:
+def id_maps_of(env: ContainersEnv, record: ContainerRecord) -> IdMaps | None:
     """Return the maps of a container's own user namespace; None if it uses the host's."""
     return None if record.host_config.UsernsMode == "host" else env.settings.current.id_maps
 
 
-def packed_ids(env: ContainersEnv) -> IdMaps | None:
+def export_id_maps(env: ContainersEnv) -> IdMaps | None:
     """Return the maps that translate owners from a container's tree to an image.
 
     Files of an image have mapped owners in every container, even in the host's user namespace.
@@ -30,7 +30,7 @@ def joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> str:
     A process that joins a namespace must be in the user namespace that owns it.
     Errors:  NoSuchContainer, Conflict (the joined namespaces belong to several, or to the host's).
     """
-    if own_ids(env, record) is None:
+    if id_maps_of(env, record) is None:
         return ""
     host = record.host_config
     refs = map(joined_container, (host.NetworkMode, host.PidMode, host.IpcMode))
@@ -42,7 +42,7 @@ def joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> str:
             "their user namespaces are not the same"
         )
     for each in others.values():
-        if own_ids(env, each) is None:
+        if id_maps_of(env, each) is None:
             raise Conflict(
                 f"cannot join namespaces of container {each.id}, which is in the host's user "
                 "namespace: use --userns=host for this container too"

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 
 from api.types.events import EventMessage
 
-Wanted = Mapping[str, Collection[str]]
+EventFilters = Mapping[str, Collection[str]]
 
 # Actions with a command after a colon; a filter by the action alone matches them too.
 _WITH_DETAIL = frozenset({"health_status", "exec_create", "exec_start"})
@@ -23,7 +23,7 @@ _BY_NAME = (
 )
 
 
-def select(wanted: Wanted) -> Callable[[EventMessage], bool]:
+def compile_filters(wanted: EventFilters) -> Callable[[EventMessage], bool]:
     """Return the test that an event must pass: every key, with any of its values.
 
     Objects are named by id, unique id prefix or name; an image also selects the events of its

@@ -22,7 +22,7 @@ _RFC3339 = re.compile(
 )
 
 
-def parse_moment(text: str) -> int:
+def parse_timestamp(text: str) -> int:
     """Return the nanoseconds of `since` and `until`: unix seconds with fraction, or RFC 3339.
 
     A date without zone is UTC; the time of day, or its minutes or seconds, may be left out.
@@ -44,7 +44,7 @@ def parse_until(text: str, now_ns: int) -> int:
     """
     age_ns = duration_ns(text[1:] if text.startswith(("+", "-")) else text)
     if age_ns is None:
-        return parse_moment(text)
+        return parse_timestamp(text)
     return now_ns + age_ns if text.startswith("-") else now_ns - age_ns
 
 

@@ -9,7 +9,7 @@ LIST_KEYS = frozenset({"dangling", "driver", "label", "name"})
 PRUNE_KEYS = frozenset({"all", "label", "label!"})
 
 
-def names(wanted: Filters, name: str) -> bool:
+def matches_name(filters: Filters, name: str) -> bool:
     """Return whether a name matches any of the wanted patterns; without any it does."""
-    patterns = wanted.get("name", ())
+    patterns = filters.get("name", ())
     return not patterns or fits_any(name, patterns)

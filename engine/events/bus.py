@@ -18,8 +18,8 @@ _LISTENER_BACKLOG = 4096
 _SECOND_NS = 1_000_000_000
 
 
-class Listener:
-    """One reader of the stream; made by `EventBus.listen`, left by `close`."""
+class Subscription:
+    """One reader of the stream; made by `EventBus.subscribe`, left by `close`."""
 
     def __init__(self, bus: EventBus, limit: int) -> None:
         self._bus = bus
@@ -51,7 +51,7 @@ class Listener:
 
     def close(self) -> None:
         """Stop listening. Idempotent."""
-        self._bus.forget(self)
+        self._bus.unsubscribe(self)
 
 
 class EventBus:
@@ -62,7 +62,7 @@ class EventBus:
     ) -> None:
         self._clock = clock
         self._history: deque[EventMessage] = deque(maxlen=history)
-        self._listeners: dict[Listener, None] = {}
+        self._listeners: dict[Subscription, None] = {}
         self._backlog = backlog
         self._last_ns = 0
 
@@ -100,9 +100,9 @@ class EventBus:
         self._history.append(message)
         for listener in [each for each in self._listeners if not each.offer(message)]:
             log.warning("events.listener_dropped", backlog=self._backlog)
-            self.forget(listener)
+            self.unsubscribe(listener)
 
-    def past(self, since_ns: int | None, until_ns: int | None) -> list[EventMessage]:
+    def history(self, since_ns: int | None, until_ns: int | None) -> list[EventMessage]:
         """Return the events kept from `since_ns` to `until_ns`, both included, oldest first."""
         return [
             message
@@ -111,12 +111,12 @@ class EventBus:
             and (until_ns is None or message.timeNano <= until_ns)
         ]
 
-    def listen(self) -> Listener:
+    def subscribe(self) -> Subscription:
         """Return a listener that gets all events published after this call."""
-        listener = Listener(self, self._backlog)
+        listener = Subscription(self, self._backlog)
         self._listeners[listener] = None
         return listener
 
-    def forget(self, listener: Listener) -> None:
+    def unsubscribe(self, listener: Subscription) -> None:
         """Remove a listener. Idempotent."""
         self._listeners.pop(listener, None)

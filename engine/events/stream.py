@@ -10,8 +10,8 @@ import msgspec
 
 from api.errors import InvalidArgument
 from api.types.events import EventMessage
-from engine.core.event_filters import Wanted, select
-from engine.events.bus import EventBus, Listener
+from engine.core.event_filters import EventFilters, compile_filters
+from engine.events.bus import EventBus, Subscription
 from process.clock import Clock
 
 _ENCODER = msgspec.json.Encoder()
@@ -30,7 +30,7 @@ class EventQuery:
 
     since_ns: int | None = None
     until_ns: int | None = None
-    wanted: Wanted
+    filters: EventFilters
     legacy: bool = False
     is_sequence: bool = False
     hides_image_create: bool = False
@@ -50,11 +50,11 @@ class EventStream:
         _check(query)
         self._clock = clock
         self._query = query
-        self._matches = select(query.wanted)
+        self._matches = compile_filters(query.filters)
         self._past: list[EventMessage] = []
         if query.since_ns is not None:
-            self._past = bus.past(query.since_ns, query.until_ns)
-        self._listener = bus.listen()
+            self._past = bus.history(query.since_ns, query.until_ns)
+        self._listener = bus.subscribe()
 
     def __aiter__(self) -> EventStream:
         return self
@@ -62,8 +62,8 @@ class EventStream:
     async def __anext__(self) -> bytes:
         batch, self._past = self._past, []
         while True:
-            if wanted := [message for message in batch if self._passes(message)]:
-                return _encode(wanted, self._query)
+            if filters := [message for message in batch if self._passes(message)]:
+                return _encode(filters, self._query)
             batch = await _next(self._listener, self._clock, self._query.until_ns)
             if not batch:
                 raise StopAsyncIteration
@@ -87,7 +87,7 @@ def _check(query: EventQuery) -> None:
         raise InvalidArgument(msg)
 
 
-async def _next(listener: Listener, clock: Clock, until_ns: int | None) -> list[EventMessage]:
+async def _next(listener: Subscription, clock: Clock, until_ns: int | None) -> list[EventMessage]:
     """Return the next events up to `until`; [] at the end of the stream."""
     if until_ns is None:
         return await listener.next()

@@ -15,7 +15,7 @@ from api.errors import AmbiguousPrefix, NoSuchImage
 from api.references import Reference, parse_normalized
 from engine.images.indexes import Indexes
 from engine.images.record import CompressedForm, ImageRecord, IndexRecord, LayerRecord
-from engine.ports.records import Change, Records
+from engine.ports.records import RecordChange, Records
 
 _HEX = re.compile(r"[0-9a-f]{1,64}")
 
@@ -77,7 +77,7 @@ class ImageStore:
 
     async def forget_indexes(self, references: Sequence[str]) -> None:
         """Let references name their image alone."""
-        await self._records.apply([Change("index", name, None) for name in references])
+        await self._records.apply([RecordChange("index", name, None) for name in references])
         for name in references:
             self.indexes.put(name, None)
         self.derived.clear()
@@ -180,7 +180,7 @@ class ImageStore:
 
     async def note_compressed(self, digest: str, form: CompressedForm) -> None:
         """Record the compressed form of an uncompressed blob, while an image uses it."""
-        await self._records.apply([Change("blob", digest, msgspec.json.encode(form))])
+        await self._records.apply([RecordChange("blob", digest, msgspec.json.encode(form))])
         self._compressed[digest] = form
 
     def layer_records(self) -> list[LayerRecord]:
@@ -203,12 +203,14 @@ class ImageStore:
         if self._has_new_files(image, index):
             await self._records.sync_files()
             self._unsynced_layers.difference_update(image.chain_ids)
-        changes = [Change("layer", each.chain_id, msgspec.json.encode(each)) for each in layers]
-        changes.append(Change("image", image.id, msgspec.json.encode(image)))
-        changes += [Change("reference", name, image.id.encode()) for name in references]
+        changes = [
+            RecordChange("layer", each.chain_id, msgspec.json.encode(each)) for each in layers
+        ]
+        changes.append(RecordChange("image", image.id, msgspec.json.encode(image)))
+        changes += [RecordChange("reference", name, image.id.encode()) for name in references]
         document = None if index is None else msgspec.json.encode(index)
         indexed = [name for name in references if index or self.indexes.of(name)]
-        changes += [Change("index", name, document) for name in indexed]
+        changes += [RecordChange("index", name, document) for name in indexed]
         await self._records.apply(changes)
         moved = {
             name: before
@@ -254,10 +256,10 @@ class ImageStore:
         await self._records.apply(
             [
                 *self._forgotten(names),
-                *(Change("index", name, None) for name in listing),
-                Change("image", image_id, None),
-                *(Change("layer", chain_id, None) for chain_id in chain_ids),
-                *(Change("blob", digest, None) for digest in unused),
+                *(RecordChange("index", name, None) for name in listing),
+                RecordChange("image", image_id, None),
+                *(RecordChange("layer", chain_id, None) for chain_id in chain_ids),
+                *(RecordChange("blob", digest, None) for digest in unused),
             ]
         )
         for digest in unused:
@@ -334,12 +336,12 @@ class ImageStore:
             or (index is not None and not {*index.blobs} <= self.indexes.digests())
         )
 
-    def _forgotten(self, references: Iterable[str]) -> Iterator[Change]:
+    def _forgotten(self, references: Iterable[str]) -> Iterator[RecordChange]:
         """Yield what deletes references from the records."""
         for name in references:
-            yield Change("reference", name, None)
+            yield RecordChange("reference", name, None)
             if self.indexes.of(name):
-                yield Change("index", name, None)
+                yield RecordChange("index", name, None)
 
     def _point(self, name: str, image_id: str) -> None:
         self._unpoint(name)

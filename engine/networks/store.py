@@ -12,7 +12,7 @@ from api.errors import AmbiguousPrefix, NoSuchNetwork
 from engine.core.networks.dns import DnsDirectory, DnsView
 from engine.networks.dns_names import entries_of, view_of
 from engine.networks.record import LOCAL, NetworkRecord, SandboxRecord
-from engine.ports.records import Change, Records
+from engine.ports.records import RecordChange, Records
 
 _NOTHING = DnsView(networks=(), may_forward=False)
 
@@ -77,7 +77,7 @@ class NetworkStore:
 
     async def put(self, record: NetworkRecord) -> None:
         """Store a network."""
-        await self._records.apply([Change("network", record.id, msgspec.json.encode(record))])
+        await self._records.apply([RecordChange("network", record.id, msgspec.json.encode(record))])
         self._keep(record)
 
     async def drop(self, record: NetworkRecord) -> None:
@@ -89,7 +89,7 @@ class NetworkStore:
             for other in self._networks.values():
                 if other.name == record.name:
                     self._ids[record.name] = other.id
-        await self._records.apply([Change("network", record.id, None)])
+        await self._records.apply([RecordChange("network", record.id, None)])
 
     def subnets(self, network_id: str) -> list[Subnet]:
         """Return a network's subnets with their free addresses, IPv4 first."""
@@ -134,7 +134,7 @@ class NetworkStore:
     async def save(self, record: SandboxRecord) -> None:
         """Write a sandbox's record."""
         document = msgspec.json.encode(record)
-        await self._records.apply([Change("endpoint", record.container_id, document)])
+        await self._records.apply([RecordChange("endpoint", record.container_id, document)])
 
     def unregister(self, container_id: str) -> None:
         """Remove a sandbox from memory, if it is there."""
@@ -144,7 +144,7 @@ class NetworkStore:
 
     async def delete_record(self, container_id: str) -> None:
         """Delete a sandbox's record, if there is one."""
-        await self._records.apply([Change("endpoint", container_id, None)])
+        await self._records.apply([RecordChange("endpoint", container_id, None)])
 
     def next_ephemeral(self, limits: tuple[int, int]) -> int:
         """Return where to start the search for an automatically chosen port."""

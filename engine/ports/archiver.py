@@ -11,7 +11,7 @@ from engine.core.runtime.id_maps import IdMaps
 
 
 @dataclass(frozen=True, slots=True)
-class LiveTree:
+class RunningRootfs:
     """The tree that the processes of a running container see.
 
     `root` is its path on the host; `hidden` are the kernel's mounts (/proc) to leave out; `ids` are
@@ -25,7 +25,7 @@ class LiveTree:
 
 
 @dataclass(frozen=True, slots=True)
-class Bind:
+class BindMount:
     """A mount of a stopped container: its path on the host and in the container."""
 
     source: str
@@ -34,23 +34,23 @@ class Bind:
 
 
 @dataclass(frozen=True, slots=True)
-class StillTree:
+class StoppedRootfs:
     """The mounted tree of a stopped container, and its further mounts, outer before inner.
 
-    `ids` as in `LiveTree`.
+    `ids` as in `RunningRootfs`.
     """
 
     root: Path
-    binds: Sequence[Bind] = ()
+    binds: Sequence[BindMount] = ()
     read_only: bool = False
     ids: IdMaps | None = None
 
 
-TreeView = LiveTree | StillTree
+RootfsView = RunningRootfs | StoppedRootfs
 
 
 @dataclass(frozen=True, slots=True)
-class PathFacts:
+class FileInfo:
     """The lstat result of a path; `link_target` is a link's resolved target in the container."""
 
     size: int
@@ -60,15 +60,15 @@ class PathFacts:
 
 
 @dataclass(frozen=True, slots=True)
-class PlaceOrder:
-    """The destination of a tar: an absolute path of a directory in the container.
+class ExtractRequest:
+    """Where and how to extract a tar; `path` is an absolute directory in the container.
 
-    `keep_kinds` forbids replacing a directory by a file, or the reverse; `owner` (uid, gid)
-    replaces the tar's owners.
+    `no_overwrite_dir_non_dir` forbids replacing a directory with a file, or the reverse. `owner`
+    (uid, gid) overrides the owners in the tar.
     """
 
     path: str
-    keep_kinds: bool = False
+    no_overwrite_dir_non_dir: bool = False
     owner: tuple[int, int] | None = None
 
 
@@ -77,7 +77,7 @@ class LayerPaths:
     """A writable tree, and the layers below it, top first.
 
     `placeholders` are mount points that the engine created itself: they are no changes. `ids` as in
-    `LiveTree`.
+    `RunningRootfs`.
     """
 
     upper: Path
@@ -87,7 +87,7 @@ class LayerPaths:
 
 
 @dataclass(frozen=True, slots=True)
-class TreeChange:
+class FileChange:
     """A path that differs from the image. Kinds as in the API: modified, added, deleted."""
 
     path: str
@@ -107,31 +107,33 @@ class Chunks(Protocol):
         """Stop producing the bytes, unless all are read."""
 
 
-class Trees(Protocol):
+class Archiver(Protocol):
     """Reads and writes file trees without ever accessing a file outside them."""
 
-    async def stat(self, view: TreeView, path: str) -> PathFacts:
+    async def stat(self, view: RootfsView, path: str) -> FileInfo:
         """Return the facts of an absolute path, without following a link at its end.
 
         Errors:  PathMissing, NotADirectoryPath, ViewGone.
         """
 
-    async def pack(self, view: TreeView, path: str, name: str) -> tuple[PathFacts, Chunks]:
+    async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, Chunks]:
         """Return the facts of a path, and a tar of it whose entries begin with `name`.
 
         Errors:  as `stat`; the chunks raise Internal if reading fails later.
         """
 
-    async def pack_tree(self, view: TreeView) -> Chunks:
+    async def pack_rootfs(self, view: RootfsView) -> Chunks:
         """Return a tar of the whole tree."""
 
-    async def place(self, view: TreeView, order: PlaceOrder, chunks: AsyncIterator[bytes]) -> None:
+    async def extract(
+        self, view: RootfsView, order: ExtractRequest, chunks: AsyncIterator[bytes]
+    ) -> None:
         """Unpack a tar (plain or compressed) while it arrives.
 
         Errors:  PathMissing, InvalidArgument (no directory, no proper tar), TreeReadOnly, Internal.
         """
 
-    async def changes(self, layers: LayerPaths) -> list[TreeChange]:
+    async def changes(self, layers: LayerPaths) -> list[FileChange]:
         """Return the differences from the layers below, parents first."""
 
     async def write_changes(self, layers: LayerPaths, file: int) -> None:

@@ -29,5 +29,5 @@ class Bundles(Protocol):
     async def remove(self, container_id: str) -> None:
         """Delete a bundle and its content, if it exists."""
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         """Return the containers that have a bundle."""

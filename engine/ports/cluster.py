@@ -7,7 +7,7 @@ from typing import Protocol
 from api.types.swarm import SwarmInfo
 
 
-class Cluster(Protocol):
+class ClusterProvider(Protocol):
     """Provided by the program that runs the engine as part of a cluster."""
 
     def ping_state(self) -> str:
@@ -20,7 +20,7 @@ class Cluster(Protocol):
 
 
 class NoCluster:
-    """Fulfils `Cluster` without a cluster."""
+    """Implements `ClusterProvider` without a cluster."""
 
     def ping_state(self) -> str:
         """Return the header's value for an engine without a cluster."""

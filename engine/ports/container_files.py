@@ -31,10 +31,10 @@ class ContainerFiles(Protocol):
     def shm(self, container_id: str) -> Path:
         """Return the mount path of `open_shm`."""
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         """Return the containers that have a directory."""
 
-    async def missing(self, paths: Sequence[str]) -> list[str]:
+    async def missing_paths(self, paths: Sequence[str]) -> list[str]:
         """Return those host paths that do not exist."""
 
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
@@ -48,19 +48,16 @@ class ContainerFiles(Protocol):
     async def make_directories(self, paths: Sequence[str]) -> None:
         """Create missing host directories with their parents. Errors: Internal."""
 
-    async def size(self, path: Path) -> int:
-        """Return the size of a file in bytes, 0 if it does not exist."""
-
     def host_resolv_conf(self) -> str:
         """Return the host's resolver configuration, "" if it has none."""
 
     def host_hosts(self) -> str:
         """Return the host's /etc/hosts, "" if it has none."""
 
-    def text(self, path: Path) -> str:
+    def read_text(self, path: Path) -> str:
         """Return a small file of the host, "" if it cannot be read."""
 
-    def init_program(self) -> str:
+    def find_init_binary(self) -> str:
         """Return the path of a static init program for containers, "" if the host has none."""
 
     def hostname(self) -> str:

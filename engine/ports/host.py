@@ -15,7 +15,7 @@ class ToolVersion:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Limits:
+class SupportedLimits:
     """The resource limits that the kernel supports."""
 
     memory: bool
@@ -28,7 +28,7 @@ class Limits:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Machine:
+class HostInfo:
     """Facts that do not change while the daemon runs; memory in bytes.
 
     `architecture` is the kernel's name (x86_64), `platform` the one of image platforms (amd64).
@@ -44,7 +44,7 @@ class Machine:
     memory_bytes: int
     backing_filesystem: str
     cgroup_version: int
-    limits: Limits
+    limits: SupportedLimits
     runtime: ToolVersion = field(default_factory=ToolVersion)
     monitor: ToolVersion = field(default_factory=ToolVersion)
     init: ToolVersion = field(default_factory=ToolVersion)
@@ -56,7 +56,7 @@ class Machine:
 class Host(Protocol):
     """The machine of the engine."""
 
-    async def machine(self) -> Machine:
+    async def info(self) -> HostInfo:
         """Return the facts, gathered at the first call."""
 
     async def runtime_features(self, command: tuple[str, ...]) -> str:
@@ -68,8 +68,8 @@ class Host(Protocol):
     def is_forwarding(self) -> bool:
         """Return whether the kernel currently forwards IPv4."""
 
-    def has_program(self, path: str) -> bool:
+    def has_binary(self, path: str) -> bool:
         """Return whether a program is installed; a name without a slash is searched in PATH."""
 
-    def open_files(self) -> int:
+    def count_open_files(self) -> int:
         """Return the number of descriptors that this process has open."""

@@ -7,23 +7,23 @@ from pathlib import Path
 from typing import Protocol
 
 from engine.core.runtime.cdi import CdiSpec
-from engine.core.runtime.kernel_features import Device, Facts
+from engine.core.runtime.kernel_features import Device, KernelFeatures
 
 
-class HostFacts(Protocol):
+class Kernel(Protocol):
     """The kernel's abilities, and the host's devices."""
 
-    def facts(self) -> Facts:
+    def features(self) -> KernelFeatures:
         """Return facts that do not change while the daemon runs; only the first call reads them."""
 
     def is_slice_active(self, path: str) -> bool:
         """Return whether systemd has created the slice at this path; True without systemd."""
         ...
 
-    async def devices(self) -> Sequence[Device]:
+    async def list_devices(self) -> Sequence[Device]:
         """Return every device node below /dev, for a privileged container."""
 
-    async def device(self, path: str) -> Sequence[Device]:
+    async def find_devices(self, path: str) -> Sequence[Device]:
         """Return the device at a host path, or all devices below a directory.
 
         The returned paths are the host's.
@@ -31,10 +31,10 @@ class HostFacts(Protocol):
                  custom device "PATH": no such file or directory`.
         """
 
-    async def device_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
+    async def cdi_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
         """Return the device specifications (CDI) in these directories, in rising precedence."""
 
-    async def handlers(self) -> Sequence[str]:
+    async def binfmt_handlers(self) -> Sequence[str]:
         """Return the files of the kernel's handlers for foreign programs (binfmt_misc)."""
 
     async def propagation(self, path: str) -> tuple[str, str]:

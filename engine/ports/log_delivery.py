@@ -11,7 +11,7 @@ from typing import Protocol
 from engine.core.logs.log_server import LogServer
 
 
-class LogLink(Protocol):
+class LogConnection(Protocol):
     """A connection to a log server."""
 
     async def send(self, messages: deque[bytes]) -> None:
@@ -27,17 +27,17 @@ class LogLink(Protocol):
 class LogDelivery(Protocol):
     """What it takes to send a container's log while it grows."""
 
-    async def connect(self, servers: Sequence[LogServer]) -> LogLink:
+    async def connect(self, servers: Sequence[LogServer]) -> LogConnection:
         """Return a link to the first server that answers. Errors: Unavailable, of the last one."""
 
-    def expect_growth(self, log: Path) -> asyncio.Future[None]:
+    def watch_growth(self, log: Path) -> asyncio.Future[None]:
         """Return a future of the next growth or rotation; it may complete early.
 
         One at a time for a log; cancel it to stop waiting.
         """
 
-    async def load_mark(self, log: Path) -> bytes:
-        """Return what `save_mark` kept of this log, b"" for nothing."""
+    async def load_checkpoint(self, log: Path) -> bytes:
+        """Return what `save_checkpoint` kept of this log, b"" for nothing."""
 
-    async def save_mark(self, log: Path, mark: bytes) -> None:
+    async def save_checkpoint(self, log: Path, mark: bytes) -> None:
         """Keep a mark beside the log, whole or not at all. Errors: Internal."""

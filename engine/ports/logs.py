@@ -10,7 +10,7 @@ from typing import Protocol
 from msgspec import Struct
 
 
-class LogPlace(Struct, frozen=True, array_like=True):
+class FilePosition(Struct, frozen=True, array_like=True):
     """A place in a log that holds through rotation: a file, by its number, and an offset in it."""
 
     inode: int
@@ -23,11 +23,11 @@ class LogCursor(Protocol):
     async def seek_tail(self, lines: int) -> None:
         """Go to the first of the last `lines` lines that are in the log now."""
 
-    async def seek(self, place: LogPlace) -> None:
+    async def seek(self, position: FilePosition) -> None:
         """Go to a place of an earlier cursor, or to the oldest record if its file is gone."""
 
     @property
-    def place(self) -> LogPlace | None:
+    def position(self) -> FilePosition | None:
         """Return where the next read goes on, None before the first."""
 
     async def read(self, render: Callable[[bytes], bytes]) -> bytes | None:
@@ -36,11 +36,11 @@ class LogCursor(Protocol):
         `render` is called outside the event loop, never concurrently; its result may be b"".
         """
 
-    async def changed(self, timeout_s: float | None) -> None:
+    async def wait_for_change(self, timeout_s: float | None) -> None:
         """Return once there may be more to read, after `wake`, or when the time is over."""
 
     def wake(self) -> None:
-        """End the present or the next wait of `changed`."""
+        """End the present or the next wait of `wait_for_change`."""
 
     def close(self) -> None:
         """Close the files."""
@@ -52,30 +52,31 @@ class LogFiles(Protocol):
     async def open(self, path: Path, *, follow: bool) -> LogCursor:
         """Open a log at its oldest record, rotated files included; a missing log is empty.
 
-        `follow`: the caller will use `changed`.
+        `follow`: the caller will use `wait_for_change`.
         """
 
 
 class LogRotator(Protocol):
-    """Rotates logs: the monitor writes to `X`, `X.1` is the newest rotated file.
+    """Rotates log files. The monitor writes to `X`; `X.1` is the newest rotated file.
 
-    Steps: `set_aside`; order the monitor to reopen its log; wait until `is_due` is False; `settle`.
-    An interruption at any moment loses no record, and `is_due` tells whether to continue.
+    A rotation has four steps: call `rotate`, make the monitor reopen its log, wait until
+    `is_reopen_pending` is False, call `prune`. An interruption at any point loses no record, and
+    `is_reopen_pending` shows where to resume.
     """
 
-    def expect_growth(self, path: Path) -> asyncio.Future[None]:
+    def watch_growth(self, path: Path) -> asyncio.Future[None]:
         """Return a future of the next growth; cancel it to stop waiting. It may complete early."""
 
     async def size(self, path: Path) -> int:
         """Return the bytes of the present log, 0 if there is none."""
 
-    async def set_aside(self, path: Path) -> None:
+    async def rotate(self, path: Path) -> None:
         """Rename `X` to `X.1` and the older ones out of its way. Errors: Internal."""
 
-    async def is_due(self, path: Path) -> bool:
+    async def is_reopen_pending(self, path: Path) -> bool:
         """Return whether a log was set aside and its monitor has not made a new one yet."""
 
-    async def settle(self, path: Path, keep: int, *, compress: bool) -> None:
+    async def prune(self, path: Path, keep: int, *, compress: bool) -> None:
         """Keep the newest `keep` rotated files, compressed if asked. Errors: Internal."""
 
     async def finish(self, path: Path, max_files: int) -> None:

@@ -22,11 +22,11 @@ class PinnedPaths(Protocol):
         are resolved inside it. Errors: NotFound, InvalidArgument, Internal.
         """
 
-    async def place(self, container_id: str, number: int) -> Path:
+    async def create_mount_point(self, container_id: str, number: int) -> Path:
         """Return a new empty directory to use as a mount point. Errors: Internal."""
 
     async def release(self, container_id: str) -> None:
         """Unmount and delete all of a container's pinned paths, if any. Errors: Internal."""
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         """Return the containers that have pinned paths."""

@@ -6,16 +6,16 @@ from collections.abc import Sequence
 from typing import Protocol
 
 
-class Processes(Protocol):
+class ProcessLister(Protocol):
     """Lists processes; process ids are the host's."""
 
-    async def members(self, pid: int) -> frozenset[int]:
+    async def list_pids(self, pid: int) -> frozenset[int]:
         """Return the processes in the container whose first process is `pid`.
 
         Includes nested control groups; empty if the process is gone.
         """
 
-    async def listing(self, arguments: Sequence[str]) -> str:
+    async def run_ps(self, arguments: Sequence[str]) -> str:
         """Return the output of `ps` with these arguments, its header first.
 
         Errors:  InvalidArgument with the message of `ps` if it refuses the arguments.

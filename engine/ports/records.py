@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, Literal, Protocol
 
-Kind = Literal[
+RecordKind = Literal[
     "container",
     "image",
     "reference",
@@ -23,17 +23,17 @@ Kind = Literal[
     "cluster network",
 ]
 
-SYNCED_KINDS: Final[frozenset[Kind]] = frozenset(
+SYNCED_KINDS: Final[frozenset[RecordKind]] = frozenset(
     {"container", "image", "reference", "index", "network", "volume"}
 )
 """Objects that users made. The other kinds are caches, or are rebuilt after a reboot."""
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class RecordChange:
     """One record to write; `document` None deletes it."""
 
-    kind: Kind
+    kind: RecordKind
     key: str
     document: bytes | None
 
@@ -45,10 +45,10 @@ class Records(Protocol):
     survive a power cut too.
     """
 
-    async def load(self, kind: Kind) -> dict[str, bytes]:
+    async def load(self, kind: RecordKind) -> dict[str, bytes]:
         """Return all documents of a kind, by key."""
 
-    async def apply(self, changes: Sequence[Change]) -> None:
+    async def apply(self, changes: Sequence[RecordChange]) -> None:
         """Write all changes in one transaction, in order of call. Errors: Internal."""
 
     async def sync_files(self) -> None:

@@ -11,7 +11,7 @@ from engine.settings import RuntimeBinary
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MonitorOrder:
+class MonitorSpec:
     """A container to create: `bundle` holds config.json and becomes the monitor's directory.
 
     `log_path` None means no log. `leave_stdin_open` keeps the container's stdin open after an
@@ -28,7 +28,7 @@ class MonitorOrder:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ExecOrder:
+class ExecSpec:
     """A process to start in a running container.
 
     `directory` belongs to the exec: it holds process.json (an OCI process object), and becomes the
@@ -44,7 +44,7 @@ class ExecOrder:
 
 
 @dataclass(frozen=True, slots=True)
-class Monitored:
+class MonitoredProcess:
     """A monitor and its process, as stored on disk to find them again after a restart.
 
     `monitor_start` is field 22 of /proc/PID/stat, which distinguishes a reused pid.
@@ -87,13 +87,13 @@ class MonitorStream(Protocol):
 class Monitor(Protocol):
     """Starts monitors (conmon) and communicates with them."""
 
-    async def create(self, order: MonitorOrder) -> Monitored:
-        """Create a container, ready for `Runtime.start`.
+    async def create(self, order: MonitorSpec) -> MonitoredProcess:
+        """Create a container, ready for `OciRuntime.start`.
 
         Errors:  RuntimeFailed with the runtime's message; only the bundle is left then.
         """
 
-    async def exec(self, order: ExecOrder) -> tuple[Monitored, MonitorStream | None]:
+    async def exec(self, order: ExecSpec) -> tuple[MonitoredProcess, MonitorStream | None]:
         """Run a process in a container; the stream is connected before its first output.
 
         After the process ends, the stream continues while its children write, for at most 2 s.
@@ -109,13 +109,13 @@ class Monitor(Protocol):
     def reopen_log(self, directory: Path) -> None:
         """Order the monitor to reopen its log file, after a rotation has renamed it."""
 
-    def has_unread_orders(self, directory: Path) -> bool:
+    def has_unread_commands(self, directory: Path) -> bool:
         """Return whether the monitor has not yet read an order of `resize` or `reopen_log`."""
 
-    def adopt(self, directory: Path) -> Monitored | None:
+    def adopt(self, directory: Path) -> MonitoredProcess | None:
         """Find the monitor that an earlier daemon started; None if it is gone."""
 
-    async def wait(self, monitored: Monitored) -> MonitorExit:
+    async def wait(self, monitored: MonitoredProcess) -> MonitorExit:
         """Return once the process has ended and the log holds all its output.
 
         Several callers may wait at once.
@@ -125,7 +125,7 @@ class Monitor(Protocol):
         """Return the monitor's record of an exit that no daemon saw, None if there is none."""
 
 
-class Runtime(Protocol):
+class OciRuntime(Protocol):
     """The OCI runtime's own verbs (runc)."""
 
     async def start(self, runtime: RuntimeBinary, container_id: str) -> None:
@@ -151,5 +151,5 @@ class Runtime(Protocol):
     def kill_group(self, pid: int) -> None:
         """Kill an executed process and its children, if they exist."""
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         """Return the ids of all containers for which the runtime has state."""

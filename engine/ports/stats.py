@@ -8,7 +8,7 @@ from typing import Protocol
 
 
 @dataclass(frozen=True, slots=True)
-class Counted:
+class StatsTarget:
     """A container to read; `pid` is its first process."""
 
     container_id: str
@@ -33,5 +33,5 @@ class Counters:
 class StatsFiles(Protocol):
     """Reads counters."""
 
-    async def read(self, containers: Sequence[Counted]) -> dict[str, Counters]:
+    async def read(self, containers: Sequence[StatsTarget]) -> dict[str, Counters]:
         """Return counters by container id, for containers whose process still runs."""

@@ -16,7 +16,7 @@ class VolumeDisk(Protocol):
     def mountpoint(self, name: str) -> Path:
         """Return the path of a volume's content, whether it exists or not."""
 
-    async def is_taken(self, name: str) -> bool:
+    async def has_files(self, name: str) -> bool:
         """Return whether the volume's directory already holds files."""
         ...
 
@@ -36,13 +36,14 @@ class VolumeDisk(Protocol):
         """Undo `mount`, if mounted."""
 
     async def copy_up(
-        self, name: str, subpath: str, root: Path, destination: str, *, alone: bool
+        self, name: str, subpath: str, root: Path, destination: str, *, is_exclusive: bool
     ) -> None:
-        """Fill an empty volume with the content of `destination` inside `root`.
+        """Populate an empty volume with the content of `destination` inside `root`.
 
-        Owner, mode, extended attributes, links, times and devices are preserved. `alone` means that
-        no running container has the volume: then its content appears completely or not at all.
-        Errors:  Internal; an empty volume stays empty then.
+        Owner, mode, extended attributes, links, times and devices are preserved. `is_exclusive`
+        means that no running container uses the volume; the copy is atomic in that case.
+
+        Errors:  Internal; an empty volume then stays empty.
         """
 
     async def usage(self, name: str) -> int:

@@ -15,7 +15,7 @@ from engine.builder.client import RegistryCredentials
 from engine.core.images.auth import MalformedAuth, auths_from_header
 from engine.routes.build_query import build_exports, build_request, files_from, prune_rule
 from engine.routes.envs import BuildKit, Builds
-from engine.routes.progress import ProgressFeed, streamed
+from engine.routes.progress import ProgressFeed, stream_progress
 
 log = structlog.get_logger(__name__)
 
@@ -46,7 +46,7 @@ async def build_image(request: Request, env: Builds, server: BuildKit, query: Qu
     async def make(feed: ProgressFeed) -> None:
         await build_classic(env, server, order, request.stream(), feed)
 
-    return StreamAnswer(await while_connected(request, streamed(env.clock, make)))
+    return StreamAnswer(await while_connected(request, stream_progress(env.clock, make)))
 
 
 @router.post("/build/prune")

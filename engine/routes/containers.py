@@ -37,7 +37,7 @@ from engine.containers.wait import wait
 from engine.core.containers.create_versions import (
     PLATFORM_SINCE,
     RECURSIVE_READ_ONLY_SINCE,
-    translated,
+    upgrade_request,
 )
 from engine.routes.envs import Containers
 
@@ -58,10 +58,10 @@ async def list_all(request: Request, query: Query, env: Containers) -> Response:
     """List containers: 400 for invalid filters."""
     rows: list[ContainerSummary] = await list_containers(
         env,
-        everything=query.boolean("all"),
+        include_stopped=query.boolean("all"),
         limit=query.integer("limit"),
         size=query.boolean("size"),
-        wanted=query.filters(),
+        filters=query.filters(),
         health=version_of(request) >= _HEALTH_IN_LIST,
     )
     if version_of(request) < _ANNOTATIONS_IN_LIST:
@@ -78,7 +78,7 @@ async def create_container(
 ) -> Response:
     """Create a container: 400, 404 (image, also one for another platform), 409 (name)."""
     version = version_of(request)
-    wanted, warnings = translated(wanted, version)
+    wanted, warnings = upgrade_request(wanted, version)
     # Only warnings: one compose file may serve both as a stack and for plain containers.
     labels = wanted.Labels or {}
     warnings = [*warnings, *check_labels(labels, Place.CONTAINER, [labels])]

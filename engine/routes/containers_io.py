@@ -17,11 +17,11 @@ from api.http.websocket_frames import Opcode
 from api.types.containers import ContainerTopResponse
 from api.versions import version_of
 from engine.containers.attach import AttachQuery, attach
-from engine.containers.logs import find_logged, logs
+from engine.containers.logs import logs, resolve_for_logs
 from engine.containers.resize import resize
 from engine.containers.top import top
 from engine.core.logs.log_renderer import LogQuery
-from engine.core.timestamps import parse_moment
+from engine.core.timestamps import parse_timestamp
 from engine.routes.envs import Containers
 
 router = APIRouter()
@@ -36,7 +36,7 @@ _COUNT = re.compile(r"\+?[0-9]{1,18}")
 @router.get("/containers/{ref:path}/logs")
 async def container_logs(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Stream a container's log: 400 without a stream, 501 if the log driver cannot be read."""
-    tty = find_logged(env, ref).config.Tty
+    tty = resolve_for_logs(env, ref).config.Tty
     chunks = await logs(
         env,
         ref,
@@ -61,7 +61,7 @@ def _log_query(query: Arguments) -> LogQuery:
 
 def _moment(query: Arguments, name: str) -> int:
     text = query.text(name)
-    return parse_moment(text) if text else 0
+    return parse_timestamp(text) if text else 0
 
 
 @router.post("/containers/{ref:path}/attach")

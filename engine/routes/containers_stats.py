@@ -18,7 +18,7 @@ from api.types.update import ContainerUpdateRequest, ContainerUpdateResponse
 from api.versions import version_of
 from engine.containers.stats import stats_once, stats_stream
 from engine.containers.update import update
-from engine.core.containers.update import understood
+from engine.core.containers.update import without_ignored_fields
 from engine.routes.envs import Containers
 
 router = APIRouter()
@@ -48,7 +48,7 @@ async def update_container(
     asked: Annotated[ContainerUpdateRequest, body(ContainerUpdateRequest, optional=True)],
 ) -> Response:
     """Change limits and restart policy: 400, 404, 409 during removal."""
-    warnings = await update(env, ref, understood(asked, version_of(request)))
+    warnings = await update(env, ref, without_ignored_fields(asked, version_of(request)))
     return Answer(ContainerUpdateResponse(warnings))
 
 

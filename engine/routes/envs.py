@@ -15,7 +15,7 @@ from engine.system.env import SystemEnv
 from engine.volumes.env import VolumesEnv
 
 
-def _from_app(name: str) -> Callable[[Request], Awaitable[Any]]:
+def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
     # A coroutine function: FastAPI runs plain ones in a thread.
     async def read(request: Request) -> Any:
         return getattr(request.app.state, name)
@@ -23,9 +23,9 @@ def _from_app(name: str) -> Callable[[Request], Awaitable[Any]]:
     return read
 
 
-Builds = Annotated[BuildEnv, Depends(_from_app("build_env"))]
-Containers = Annotated[ContainersEnv, Depends(_from_app("containers_env"))]
-Images = Annotated[ImagesEnv, Depends(_from_app("images_env"))]
-Volumes = Annotated[VolumesEnv, Depends(_from_app("volumes_env"))]
-System = Annotated[SystemEnv, Depends(_from_app("system_env"))]
-BuildKit = Annotated[DeferredBuildServer, Depends(_from_app("build_server"))]
+Builds = Annotated[BuildEnv, Depends(_from_app_state("build_env"))]
+Containers = Annotated[ContainersEnv, Depends(_from_app_state("containers_env"))]
+Images = Annotated[ImagesEnv, Depends(_from_app_state("images_env"))]
+Volumes = Annotated[VolumesEnv, Depends(_from_app_state("volumes_env"))]
+System = Annotated[SystemEnv, Depends(_from_app_state("system_env"))]
+BuildKit = Annotated[DeferredBuildServer, Depends(_from_app_state("build_server"))]

@@ -36,7 +36,7 @@ from engine.images.save import save
 from engine.images.search import search
 from engine.images.tag import tag
 from engine.routes.envs import Images
-from engine.routes.progress import ProgressFeed, streamed
+from engine.routes.progress import ProgressFeed, stream_progress
 
 router = APIRouter()
 
@@ -91,7 +91,7 @@ async def pull_lines(
     async def fetch(feed: ProgressFeed) -> None:
         await pull(env, name, tag, platform, auth, feed)
 
-    return await streamed(env.clock, fetch)
+    return await stream_progress(env.clock, fetch)
 
 
 async def import_lines(
@@ -102,7 +102,7 @@ async def import_lines(
     async def take(feed: ProgressFeed) -> None:
         feed.say((await import_image(env, chunks, order)).id)
 
-    return await streamed(env.clock, take)
+    return await stream_progress(env.clock, take)
 
 
 def _order(env: Images, query: Query) -> ImportOrder:
@@ -139,7 +139,7 @@ async def load_lines(
             for name in names or [f" ID: {each.image.id}"]:
                 feed.show(f"Loaded image{name}\n")
 
-    return await streamed(env.clock, take)
+    return await stream_progress(env.clock, take)
 
 
 @router.get("/images/get")
@@ -211,7 +211,7 @@ async def push_lines(
     async def send(feed: ProgressFeed) -> None:
         await push(env, name, tag, platform, auth, feed)
 
-    return await streamed(env.clock, send)
+    return await stream_progress(env.clock, send)
 
 
 @router.delete("/images/{name:path}")

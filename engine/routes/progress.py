@@ -22,7 +22,7 @@ _INTERVAL_NS = 100_000_000
 
 
 class ProgressFeed:
-    """Fulfils `Progress`.
+    """Implements `Progress`.
 
     It collects lines until the client reads them; of each bar it keeps only the last position. So
     its size is bounded by the number of layers, however slowly the client reads.
@@ -94,7 +94,7 @@ class ProgressFeed:
         self._news.set()
 
 
-async def streamed(
+async def stream_progress(
     clock: Clock, work: Callable[[ProgressFeed], Awaitable[None]]
 ) -> AsyncIterator[bytes]:
     """Return the work's progress lines, once the first exists; the work continues meanwhile.

@@ -11,7 +11,7 @@ from engine.events.stream import EventQuery, EventStream
 from engine.routes.buildx import is_from_buildx
 from engine.routes.envs import System
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
-from engine.system.info import for_builder, in_version, info
+from engine.system.info import for_api_version, for_buildx, info
 from engine.system.version import version
 
 router = APIRouter()
@@ -52,8 +52,8 @@ async def get_info(request: Request, env: System) -> Answer:
     """Describe the engine and its machine."""
     shown = await info(env)
     if is_from_buildx(request):
-        shown = for_builder(shown)
-    return Answer(in_version(shown, version_of(request)))
+        shown = for_buildx(shown)
+    return Answer(for_api_version(shown, version_of(request)))
 
 
 @router.get("/events")
@@ -66,7 +66,7 @@ async def get_events(request: Request, env: System, query: Query) -> StreamAnswe
     wanted = EventQuery(
         since_ns=query.timestamp_ns("since"),
         until_ns=query.timestamp_ns("until"),
-        wanted=query.filters(),
+        filters=query.filters(),
         legacy=is_old,
         is_sequence=media_type == _SEQUENCE,
         hides_image_create=version_of(request) < _IMAGE_CREATE_SINCE,

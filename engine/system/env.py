@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from engine.events.bus import EventBus
-from engine.ports.cluster import Cluster, NoCluster
+from engine.ports.cluster import ClusterProvider, NoCluster
 from engine.ports.host import Host
 from engine.settings import LiveSettings
 from process.clock import Clock
@@ -51,4 +51,4 @@ class SystemEnv:
     version: str
     counts: Callable[[], Counts]
     usages: Mapping[UsageKind, Callable[[Version], Awaitable[Usage]]] = field(default_factory=dict)
-    cluster: Cluster = field(default_factory=NoCluster)
+    cluster: ClusterProvider = field(default_factory=NoCluster)

@@ -25,7 +25,7 @@ from api.versions import DOCKER_RELEASE, Version
 from engine.core.images.registry_endpoints import is_range
 from engine.core.logs.log_options import DRIVERS as LOG_DRIVERS
 from engine.core.networks.network_options import DRIVERS as NETWORK_DRIVERS
-from engine.ports.host import Machine
+from engine.ports.host import HostInfo
 from engine.settings import DEFAULT_POOLS, Settings
 from engine.system.env import SystemEnv
 from process.times import to_api_time
@@ -46,7 +46,7 @@ _FIREWALL_SINCE = (1, 49)
 _LEAN_SINCE = (1, 50)
 
 
-def in_version(shown: SystemInfo, version: Version) -> SystemInfo:
+def for_api_version(shown: SystemInfo, version: Version) -> SystemInfo:
     """Return the description in the form of an API version."""
     if version < _SECURITY_OPTION_PAIRS_SINCE:
         names = [text.partition(",")[0].removeprefix("name=") for text in shown.SecurityOptions]
@@ -77,7 +77,7 @@ def without_runtime_status(shown: SystemInfo) -> SystemInfo:
 _LOADS_INDEXES = ["driver-type", "io.containerd.snapshotter.v1"]
 
 
-def for_builder(shown: SystemInfo) -> SystemInfo:
+def for_buildx(shown: SystemInfo) -> SystemInfo:
     """Return the description with the values that let buildx load multi-platform images.
 
     Buildx assumes that only containerd's snapshotters can store them. Other clients derive the
@@ -88,7 +88,7 @@ def for_builder(shown: SystemInfo) -> SystemInfo:
 
 async def info(env: SystemEnv) -> SystemInfo:
     """Return the values of `docker info`; counts are current, facts of the machine cached."""
-    machine = await env.host.machine()
+    machine = await env.host.info()
     settings = env.settings.current
     counts = env.counts()
     now_ns = env.clock.now_ns()
@@ -117,7 +117,7 @@ async def info(env: SystemEnv) -> SystemInfo:
         OomKillDisable=machine.limits.oom_kill_disable,
         IPv4Forwarding=forwarding,
         Debug=settings.debug,
-        NFd=env.host.open_files() if settings.debug else 0,
+        NFd=env.host.count_open_files() if settings.debug else 0,
         NGoroutines=len(asyncio.all_tasks()) if settings.debug else 0,
         SystemTime=to_api_time(now_ns),
         LoggingDriver=settings.log_driver,
@@ -162,7 +162,7 @@ async def _runtimes(env: SystemEnv, settings: Settings) -> dict[str, Runtime]:
     """Return the runtimes that are installed, and the default one in any case."""
     runtimes = {}
     for name, binary in settings.runtimes.items():
-        if name == settings.default_runtime or env.host.has_program(binary.path):
+        if name == settings.default_runtime or env.host.has_binary(binary.path):
             features = await env.host.runtime_features((binary.path, *binary.args))
             status = {_FEATURES: features} if features else UNSET
             runtimes[name] = Runtime(binary.path, list(binary.args) or UNSET, status)
@@ -183,7 +183,7 @@ def _registries(settings: Settings) -> RegistryServiceConfig:
     )
 
 
-def _security(settings: Settings, machine: Machine) -> list[str]:
+def _security(settings: Settings, machine: HostInfo) -> list[str]:
     profile = settings.seccomp_profile or "builtin"
     options = [f"name=seccomp,profile={profile}"]
     if settings.id_maps is not None:
@@ -195,7 +195,7 @@ def _security(settings: Settings, machine: Machine) -> list[str]:
     return options
 
 
-def _warnings(machine: Machine, *, is_forwarding: bool) -> list[str]:
+def _warnings(machine: HostInfo, *, is_forwarding: bool) -> list[str]:
     present: Mapping[str, bool] = {
         "No memory limit support": machine.limits.memory,
         "No swap limit support": machine.limits.swap,

@@ -10,7 +10,7 @@ from engine.system.env import SystemEnv
 
 async def publish_reload(env: SystemEnv) -> None:
     """Publish the daemon's event: its id, its name and its present settings."""
-    machine = await env.host.machine()
+    machine = await env.host.info()
     attributes = {"name": env.host.hostname(), **_shown(env.settings.current)}
     env.events.publish("daemon", "reload", machine.engine_id, attributes)
 

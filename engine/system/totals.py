@@ -15,7 +15,7 @@ from engine.system.env import Usage
 _ACTIVE = frozenset({"running", "paused", "restarting"})
 
 
-def of_volumes(volumes: Sequence[Volume]) -> Usage:
+def sum_volumes(volumes: Sequence[Volume]) -> Usage:
     """Sum volumes with usage data; those without containers can be reclaimed."""
     counted = [(each.UsageData.RefCount, each.UsageData.Size) for each in volumes if each.UsageData]
     return Usage(
@@ -26,7 +26,7 @@ def of_volumes(volumes: Sequence[Volume]) -> Usage:
     )
 
 
-def of_build_cache(entries: Sequence[BuildCache]) -> Usage:
+def sum_build_cache(entries: Sequence[BuildCache]) -> Usage:
     """Sum entries of the build cache, including those that images share."""
     own = [each for each in entries if not each.Shared]
     return Usage(
@@ -37,7 +37,7 @@ def of_build_cache(entries: Sequence[BuildCache]) -> Usage:
     )
 
 
-def of_containers(containers: Sequence[ContainerSummary]) -> Usage:
+def sum_containers(containers: Sequence[ContainerSummary]) -> Usage:
     """Sum the writable trees of containers with sizes; stopped ones can be reclaimed."""
     sizes = [
         (each.State in _ACTIVE, 0 if each.SizeRw is UNSET else each.SizeRw) for each in containers
@@ -50,7 +50,7 @@ def of_containers(containers: Sequence[ContainerSummary]) -> Usage:
     )
 
 
-def of_images(images: Sequence[ImageSummary], layers_size: int, used_size: int) -> Usage:
+def sum_images(images: Sequence[ImageSummary], layers_size: int, used_size: int) -> Usage:
     """Sum images with their numbers of containers; shared layers count once.
 
     `layers_size` is the bytes of all layers, `used_size` of the layers of images with containers;

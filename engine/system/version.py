@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.types.system import ComponentVersion, PlatformName, SystemVersion
 from api.versions import CURRENT, DOCKER_RELEASE, MINIMUM, OWN_COMPONENT, spell
-from engine.ports.host import Machine
+from engine.ports.host import HostInfo
 from engine.system.env import SystemEnv
 
 NEWEST_API = spell(CURRENT)
@@ -13,7 +13,7 @@ OLDEST_API = spell(MINIMUM)
 
 async def version(env: SystemEnv) -> SystemVersion:
     """Return versions. `GoVersion`, which clients print, names Python's instead."""
-    machine = await env.host.machine()
+    machine = await env.host.info()
     language = f"none (Python {machine.python})"
     engine = {
         "ApiVersion": NEWEST_API,
@@ -43,7 +43,7 @@ async def version(env: SystemEnv) -> SystemVersion:
     )
 
 
-def _tools(env: SystemEnv, machine: Machine) -> list[ComponentVersion]:
+def _tools(env: SystemEnv, machine: HostInfo) -> list[ComponentVersion]:
     named = (
         (env.settings.current.default_runtime, machine.runtime),
         ("conmon", machine.monitor),

@@ -21,5 +21,7 @@ async def copy_up(
     """
     async with env.store.lock(volume):
         record = env.store.get(volume)
-        alone = len(env.store.mounters(volume)) <= 1 and not record.options and not subpath
-        await env.disk.copy_up(volume, subpath, container_root, destination, alone=alone)
+        is_exclusive = len(env.store.mounters(volume)) <= 1 and not record.options and not subpath
+        await env.disk.copy_up(
+            volume, subpath, container_root, destination, is_exclusive=is_exclusive
+        )

@@ -78,7 +78,7 @@ async def _make(
         labels=None if labels is None else dict(labels),
         options=dict(options or {}),
     )
-    if await env.disk.is_taken(name):
+    if await env.disk.has_files(name):
         raise ForeignVolume(name, str(env.disk.mountpoint(name).parent))
     # Directory first: one without a record is empty and harmless, a record without one is not.
     await env.disk.create(name)

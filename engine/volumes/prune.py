@@ -11,19 +11,19 @@ from engine.volumes.env import VolumesEnv
 from engine.volumes.remove import remove
 
 
-async def prune(env: VolumesEnv, wanted: Filters, *, is_all: bool = False) -> VolumesPruneResponse:
+async def prune(env: VolumesEnv, filters: Filters, *, is_all: bool = False) -> VolumesPruneResponse:
     """Remove unused anonymous volumes; with the filter `all` or `is_all`, all unused ones.
 
     API versions before 1.42 set `is_all`. A volume that gets a user meanwhile is kept.
     Errors:  InvalidFilter.
     """
-    wanted.check(PRUNE_KEYS)
-    every = wanted.flag("all") or (is_all and "all" not in wanted)
+    filters.check(PRUNE_KEYS)
+    every = filters.flag("all") or (is_all and "all" not in filters)
     removed: list[str] = []
     freed = 0
     for record in env.store.all():
         is_anonymous = ANONYMOUS_LABEL in (record.labels or {})
-        if not (every or is_anonymous) or not passes_label_filters(record.labels or {}, wanted):
+        if not (every or is_anonymous) or not passes_label_filters(record.labels or {}, filters):
             continue
         if env.store.holders(record.name):
             continue

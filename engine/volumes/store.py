@@ -8,7 +8,7 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from api.errors import NoSuchVolume
-from engine.ports.records import Change, Records
+from engine.ports.records import RecordChange, Records
 from engine.volumes.record import VolumeRecord
 
 
@@ -61,7 +61,9 @@ class VolumeStore:
         before = self._volumes.get(record.name)
         self._volumes[record.name] = record
         try:
-            await self._records.apply([Change("volume", record.name, msgspec.json.encode(record))])
+            await self._records.apply(
+                [RecordChange("volume", record.name, msgspec.json.encode(record))]
+            )
         except BaseException:
             if before is None:
                 del self._volumes[record.name]
@@ -71,7 +73,7 @@ class VolumeStore:
 
     async def drop(self, name: str) -> None:
         """Delete a volume's record; does nothing if there is none."""
-        await self._records.apply([Change("volume", name, None)])
+        await self._records.apply([RecordChange("volume", name, None)])
         self._volumes.pop(name, None)
 
     def lock(self, name: str) -> asyncio.Lock:

@@ -51,7 +51,7 @@ def events_in(body: bytes) -> list[dict[str, Any]]:
 
 def newest(env: SystemEnv) -> str:
     """Return the time of the last event, as a query has it."""
-    seconds, nanos = divmod(env.events.past(None, None)[-1].timeNano, 10**9)
+    seconds, nanos = divmod(env.events.history(None, None)[-1].timeNano, 10**9)
     return f"{seconds}.{nanos:09d}"
 
 
@@ -163,7 +163,7 @@ async def test_events_come_in_the_form_that_the_client_accepts(
 async def test_history_is_told_between_since_and_until(client: Client, env: SystemEnv) -> None:
     for action in ("create", "start", "die"):
         env.events.publish("container", action, "abc", {})
-    start, die = (each.timeNano for each in env.events.past(None, None)[1:])
+    start, die = (each.timeNano for each in env.events.history(None, None)[1:])
 
     span = f"since={start // 10**9}.{start % 10**9:09d}&until={die // 10**9}.{die % 10**9:09d}"
     reply = await client.request("GET", f"/events?{span}")

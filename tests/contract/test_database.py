@@ -15,7 +15,7 @@ from sqlalchemy import Connection, create_engine, text
 from api.errors import Internal
 from engine.adapters.database import open_records
 from engine.adapters.migrate import STEPS, migrate
-from engine.ports.records import Change
+from engine.ports.records import RecordChange
 
 _WRITE_FOREVER = """
 import asyncio, sys
@@ -37,7 +37,7 @@ asyncio.run(main())
 
 async def test_records_survive_reopening(tmp_path: Path) -> None:
     first = await open_records(tmp_path / "engine.db")
-    await first.apply([Change("volume", "data", b"{}")])
+    await first.apply([RecordChange("volume", "data", b"{}")])
     await first.close()
 
     second = await open_records(tmp_path / "engine.db")
@@ -69,13 +69,13 @@ async def test_acknowledged_records_survive_sigkill(tmp_path: Path) -> None:
 
 async def test_cancelled_caller_does_not_lose_its_change(tmp_path: Path) -> None:
     records = await open_records(tmp_path / "engine.db")
-    caller = asyncio.create_task(records.apply([Change("volume", "data", b"{}")]))
+    caller = asyncio.create_task(records.apply([RecordChange("volume", "data", b"{}")]))
     await asyncio.sleep(0)
 
     caller.cancel()
     with pytest.raises(asyncio.CancelledError):
         await caller
-    await records.apply([Change("volume", "other", b"{}")])
+    await records.apply([RecordChange("volume", "other", b"{}")])
 
     assert {"data", "other"} == set(await records.load("volume"))
     await records.close()
@@ -95,7 +95,7 @@ async def test_damaged_file_is_refused_and_kept(tmp_path: Path, damage: bytes) -
 async def test_damage_inside_is_found_at_start(tmp_path: Path) -> None:
     path = tmp_path / "engine.db"
     records = await open_records(path)
-    await records.apply([Change("image", str(turn), b"x" * 3000) for turn in range(100)])
+    await records.apply([RecordChange("image", str(turn), b"x" * 3000) for turn in range(100)])
     await records.close()
     with path.open("r+b") as file:
         file.seek(path.stat().st_size // 2)
@@ -121,7 +121,7 @@ async def test_missing_steps_are_applied_once(tmp_path: Path) -> None:
 
     path = tmp_path / "engine.db"
     records = await open_records(path)
-    await records.apply([Change("volume", "data", b"{}")])
+    await records.apply([RecordChange("volume", "data", b"{}")])
     await records.close()
     engine = create_engine(f"sqlite:///{path}")
     steps = (*STEPS, second_step)

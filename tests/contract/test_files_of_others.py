@@ -98,7 +98,7 @@ async def test_only_directories_with_files_of_ours_are_known_as_containers(tmp_p
     _make(tmp_path / "containers" / docker, "hosts", "config.v2.json", f"{docker}-json.log")
     _make(tmp_path / "containers", "notes/todo", "readme")
 
-    assert {ours} == await DiskContainerFiles(tmp_path).known()
+    assert {ours} == await DiskContainerFiles(tmp_path).list_ids()
 
 
 async def test_a_strange_file_among_the_blobs_stays(tmp_path: Path) -> None:
@@ -125,10 +125,10 @@ async def test_files_in_the_place_of_a_volume_are_seen(
 ) -> None:
     _make(tmp_path, *names)
 
-    assert is_taken == await LocalVolumeDisk(tmp_path).is_taken("db")
+    assert is_taken == await LocalVolumeDisk(tmp_path).has_files("db")
 
 
 async def test_a_volume_whose_making_was_cut_short_can_be_made(tmp_path: Path) -> None:
     (tmp_path / "db" / "_data").mkdir(parents=True)
 
-    assert not await LocalVolumeDisk(tmp_path).is_taken("db")
+    assert not await LocalVolumeDisk(tmp_path).has_files("db")

@@ -93,7 +93,7 @@ async def test_growth_wakes_the_follower(files: LogFiles, path: Path) -> None:
     append(path, lines("a"))
     cursor = await files.open(path, follow=True)
     await read_all(cursor)
-    waiting = asyncio.create_task(cursor.changed(10))
+    waiting = asyncio.create_task(cursor.wait_for_change(10))
 
     append(path, lines("b"))
     await waiting
@@ -109,7 +109,7 @@ async def test_follower_survives_rotation_without_loss(files: LogFiles, path: Pa
     await read_all(cursor)
     old = rotate(path)
     append(old, lines("b"))
-    waiting = asyncio.create_task(cursor.changed(10))
+    waiting = asyncio.create_task(cursor.wait_for_change(10))
 
     append(path, lines("c"))
     await waiting
@@ -138,7 +138,7 @@ async def test_several_followers_of_one_log(files: LogFiles, path: Path) -> None
     second = await files.open(path, follow=True)
     first.close()
     await read_all(second)
-    waiting = asyncio.create_task(second.changed(10))
+    waiting = asyncio.create_task(second.wait_for_change(10))
 
     append(path, lines("b"))
     await waiting
@@ -153,9 +153,9 @@ async def test_changed_returns_when_the_time_is_over_and_when_woken(
     """`until` in the future, and a container's exit, end the wait."""
     cursor = await files.open(path, follow=True)
 
-    await cursor.changed(0.001)
+    await cursor.wait_for_change(0.001)
     cursor.wake()
-    await cursor.changed(10)
+    await cursor.wait_for_change(10)
 
     cursor.close()
 

@@ -26,11 +26,11 @@ async def files() -> AsyncIterator[tuple[DiskLogFiles, DiskLogRotator]]:
 async def _rotated(rotator: DiskLogRotator, path: Path, text: str, **how: object) -> None:
     """Write a log, set it aside, and do what the monitor does."""
     _write(path, text)
-    await rotator.set_aside(path)
-    assert await rotator.is_due(path)
+    await rotator.rotate(path)
+    assert await rotator.is_reopen_pending(path)
     path.with_name(f"{path.name}.tmp").rename(path)
-    assert not await rotator.is_due(path)
-    await rotator.settle(path, int(str(how.get("keep", 9))), compress=bool(how.get("compress")))
+    assert not await rotator.is_reopen_pending(path)
+    await rotator.prune(path, int(str(how.get("keep", 9))), compress=bool(how.get("compress")))
 
 
 def _write(path: Path, text: str) -> None:
@@ -153,7 +153,7 @@ async def test_what_the_monitors_end_cut_is_cleared_away(
     path = tmp_path / "x.log"
     await _rotated(rotator, path, "one\n")
     path.write_text("two\n")
-    await rotator.set_aside(path)
+    await rotator.rotate(path)
 
     await rotator.finish(path, 1)
 
@@ -170,7 +170,7 @@ async def test_a_rotation_that_the_monitors_end_cut_is_completed(
     for text in ("one\n", "two\n"):
         await _rotated(rotator, path, text)
     path.write_text("three\n")
-    await rotator.set_aside(path)
+    await rotator.rotate(path)
 
     await rotator.finish(path, 3)
 
@@ -209,8 +209,8 @@ async def test_growth_is_told_once_asked_for(
     _, rotator = files
     path = tmp_path / "x.log"
     path.touch()
-    rotator.expect_growth(path).cancel()
-    grown = rotator.expect_growth(path)
+    rotator.watch_growth(path).cancel()
+    grown = rotator.watch_growth(path)
 
     with path.open("a") as log:
         log.write("x")

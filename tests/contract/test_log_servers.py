@@ -68,7 +68,7 @@ async def test_the_journal_keeps_fields_and_long_messages(
     lines = [LogLine(b"stdout", STAMP, b"one"), LogLine(b"stderr", STAMP, b"two")]
     messages = deque(message for line in lines for message in write(line))
 
-    link = await servers.connect([LogServer(network="unixgram", path=path, by_file=True)])
+    link = await servers.connect([LogServer(network="unixgram", path=path, accepts_memfd=True)])
     await link.send(messages)
     link.close()
 
@@ -194,9 +194,9 @@ async def test_marks_are_kept_beside_the_log(servers: LogServers, tmp_path: Path
     """And nothing is made anew for a container that is gone."""
     path = tmp_path / "x.log"
 
-    assert await servers.load_mark(path) == b""
-    await servers.save_mark(path, b"mark")
-    assert await servers.load_mark(path) == b"mark"
+    assert await servers.load_checkpoint(path) == b""
+    await servers.save_checkpoint(path, b"mark")
+    assert await servers.load_checkpoint(path) == b"mark"
 
-    await servers.save_mark(tmp_path / "gone" / "x.log", b"mark")
+    await servers.save_checkpoint(tmp_path / "gone" / "x.log", b"mark")
     assert not (tmp_path / "gone").exists()

@@ -7,7 +7,7 @@ import os
 import socket
 
 from engine.adapters.runtime.conmon_stream import ConmonStream
-from engine.adapters.runtime.late_output import PATIENCE_S, LateOutput
+from engine.adapters.runtime.late_output import TIMEOUT_S, LateOutput
 
 
 async def test_output_is_read_although_the_monitor_left_input_unread() -> None:
@@ -34,6 +34,6 @@ async def test_late_output_ends_as_soon_as_nobody_can_write() -> None:
     os.close(out_writer)
     os.close(err_writer)
 
-    async with asyncio.timeout(PATIENCE_S / 2):
+    async with asyncio.timeout(TIMEOUT_S / 2):
         assert (2, b"last") == await late.read()
         assert await late.read() is None

@@ -28,7 +28,7 @@ def child() -> Iterator[subprocess.Popen[bytes]]:
 
 async def test_members_hold_a_process_and_its_child(child: subprocess.Popen[bytes]) -> None:
     """A child stays in its parent's control group."""
-    members = await HostProcesses().members(os.getpid())
+    members = await HostProcesses().list_pids(os.getpid())
 
     assert {os.getpid(), child.pid} <= members
 
@@ -38,13 +38,13 @@ async def test_a_process_that_is_gone_has_no_members(child: subprocess.Popen[byt
     child.kill()
     child.wait()
 
-    assert await HostProcesses().members(child.pid) == frozenset()
+    assert await HostProcesses().list_pids(child.pid) == frozenset()
 
 
 @pytest.mark.skipif(shutil.which("ps") is None, reason="needs ps")
 async def test_listing_is_what_ps_prints() -> None:
     """With the columns asked for."""
-    listing = await HostProcesses().listing(["-eo", "pid,ppid"])
+    listing = await HostProcesses().run_ps(["-eo", "pid,ppid"])
 
     table = select_processes(listing, {os.getpid()})
     assert table.rows == [[str(os.getpid()), str(os.getppid())]]
@@ -54,7 +54,7 @@ async def test_listing_is_what_ps_prints() -> None:
 async def test_arguments_that_ps_refuses_are_the_callers_fault() -> None:
     """400 with the words of `ps`."""
     with pytest.raises(InvalidArgument, match="ps: "):
-        await HostProcesses().listing(["--nosuch"])
+        await HostProcesses().run_ps(["--nosuch"])
 
 
 async def test_without_ps_the_default_columns_are_read_from_proc(
@@ -67,12 +67,12 @@ async def test_without_ps_the_default_columns_are_read_from_proc(
 
     monkeypatch.setattr(processes, "_run_ps", missing)
 
-    table = select_processes(await HostProcesses().listing(["-ef"]), {os.getpid()})
+    table = select_processes(await HostProcesses().run_ps(["-ef"]), {os.getpid()})
 
     assert table.titles == list(PLAIN_TITLES)
     assert [row[1] for row in table.rows] == [str(os.getpid())]
     with pytest.raises(InvalidArgument, match="has no ps"):
-        await HostProcesses().listing(["aux"])
+        await HostProcesses().run_ps(["aux"])
 
 
 @pytest.fixture
@@ -94,9 +94,9 @@ async def test_a_command_line_of_several_lines_stays_one_row(
     async def missing(_: object) -> str:
         raise FileNotFoundError
 
-    listings = [await HostProcesses().listing(["-ef"])]
+    listings = [await HostProcesses().run_ps(["-ef"])]
     monkeypatch.setattr(processes, "_run_ps", missing)
-    listings.append(await HostProcesses().listing(["-ef"]))
+    listings.append(await HostProcesses().run_ps(["-ef"]))
 
     for listing in listings:
         (row,) = select_processes(listing, {wordy_child.pid}).rows

@@ -14,16 +14,16 @@ from engine.containers.env import ContainersEnv
 from engine.containers.live import LiveContainers
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
-from engine.core.containers.container_state import State, Status
-from engine.core.runtime.kernel_features import Facts
+from engine.core.containers.container_state import LifecycleState, Status
+from engine.core.runtime.kernel_features import KernelFeatures
 from engine.ports.logs import LogFiles
-from engine.ports.runtime import Monitored
+from engine.ports.runtime import MonitoredProcess
 from engine.settings import LiveSettings, Settings
 from tests.fakes.clock import FakeClock
 from tests.fakes.monitor import FakeMonitor
 from tests.fakes.records import FakeRecords
 
-FACTS = Facts(
+FEATURES = KernelFeatures(
     cgroup_version=2,
     controllers=frozenset(),
     capabilities=frozenset({"CAP_CHOWN", "CAP_SYS_ADMIN"}),
@@ -103,7 +103,7 @@ class World:
                 logs=logs,
                 rootfs=EmptyRootfs(),
                 bundles=ExecDirectories(),
-                facts=SimpleNamespace(facts=lambda: FACTS),
+                kernel=SimpleNamespace(features=lambda: FEATURES),
             ),
         )
 
@@ -125,13 +125,13 @@ class World:
             host_config=host_config or HostConfig(),
             path="sh",
             args=[],
-            state=State(status=status, pid=7),
+            state=LifecycleState(status=status, pid=7),
             log_path=str(self.log_path),
         )
         self.store.set(record)
         self.store.reserve_name(record.name, record.id)
         if record.state.has_process:
-            self.live.of(record.id).monitored = Monitored(self.bundle, 6, 1, 7)
+            self.live.of(record.id).monitored = MonitoredProcess(self.bundle, 6, 1, 7)
         return record
 
     def become(self, status: Status) -> None:

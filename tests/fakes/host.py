@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from engine.ports.host import Limits, Machine, ToolVersion
+from engine.ports.host import HostInfo, SupportedLimits, ToolVersion
 
-MACHINE = Machine(
+MACHINE = HostInfo(
     engine_id="7d1f0d1e-6a5c-4c1a-9a53-000000000001",
     kernel="6.1.0-test",
     operating_system="Debian GNU/Linux 12 (bookworm)",
@@ -17,7 +17,7 @@ MACHINE = Machine(
     memory_bytes=8 << 30,
     backing_filesystem="extfs",
     cgroup_version=2,
-    limits=Limits(
+    limits=SupportedLimits(
         memory=True,
         swap=True,
         oom_kill_disable=False,
@@ -38,11 +38,11 @@ MACHINE = Machine(
 class FakeHost:
     """Fulfils `Host`."""
 
-    def __init__(self, machine: Machine = MACHINE, *, is_forwarding: bool = True) -> None:
+    def __init__(self, machine: HostInfo = MACHINE, *, is_forwarding: bool = True) -> None:
         self._machine = machine
         self._is_forwarding = is_forwarding
 
-    async def machine(self) -> Machine:
+    async def info(self) -> HostInfo:
         """Return the facts."""
         return self._machine
 
@@ -58,15 +58,15 @@ class FakeHost:
         """Return what the test wants."""
         return self._is_forwarding
 
-    def has_program(self, path: str) -> bool:
+    def has_binary(self, path: str) -> bool:
         """Have runc alone."""
         return path == "runc"
 
-    def open_files(self) -> int:
+    def count_open_files(self) -> int:
         """Return a number."""
         return 42
 
 
-def machine_without(*limits: str) -> Machine:
+def machine_without(*limits: str) -> HostInfo:
     """Return a machine whose kernel lacks these limits."""
     return replace(MACHINE, limits=replace(MACHINE.limits, **dict.fromkeys(limits, False)))

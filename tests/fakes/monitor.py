@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 
 from api.errors import SkepError
-from engine.ports.runtime import ExecOrder, Monitored, MonitorExit, MonitorOrder, MonitorStream
+from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorExit, MonitorSpec, MonitorStream
 from tests.fakes.monitor_stream import FakeMonitorStream
 
 
@@ -15,7 +15,7 @@ class FakeMonitor:
 
     def __init__(self) -> None:
         self.failure: SkepError | None = None
-        self.execs: list[ExecOrder] = []
+        self.execs: list[ExecSpec] = []
         self.streams: dict[Path, list[FakeMonitorStream]] = {}
         self.sizes: list[tuple[Path, int, int]] = []
         self.running: dict[Path, asyncio.Future[MonitorExit]] = {}
@@ -30,11 +30,11 @@ class FakeMonitor:
             MonitorExit(exit_code, oom_killed=False, finished_ns=finished_ns)
         )
 
-    async def create(self, order: MonitorOrder) -> Monitored:
+    async def create(self, order: MonitorSpec) -> MonitoredProcess:
         """Create a container's process."""
         return self._begin(order.bundle)
 
-    async def exec(self, order: ExecOrder) -> tuple[Monitored, MonitorStream | None]:
+    async def exec(self, order: ExecSpec) -> tuple[MonitoredProcess, MonitorStream | None]:
         """Run a process in a container."""
         self.execs.append(order)
         if self.failure is not None:
@@ -63,23 +63,23 @@ class FakeMonitor:
     def reopen_log(self, directory: Path) -> None:
         """Do nothing: there is no log."""
 
-    def has_unread_orders(self, directory: Path) -> bool:
+    def has_unread_commands(self, directory: Path) -> bool:
         """Have read all."""
         return False
 
-    def adopt(self, directory: Path) -> Monitored | None:
+    def adopt(self, directory: Path) -> MonitoredProcess | None:
         """Find nothing: there was no earlier daemon."""
 
-    async def wait(self, monitored: Monitored) -> MonitorExit:
+    async def wait(self, monitored: MonitoredProcess) -> MonitorExit:
         """Wait until the test ends the process."""
         return await asyncio.shield(self.running[monitored.directory])
 
     def last_exit(self, directory: Path) -> MonitorExit | None:
         """Know of no exit."""
 
-    def _begin(self, directory: Path) -> Monitored:
+    def _begin(self, directory: Path) -> MonitoredProcess:
         if self.failure is not None:
             raise self.failure
         self._pid += 1
         self.running[directory] = asyncio.get_running_loop().create_future()
-        return Monitored(directory, self._pid, 1, self._pid)
+        return MonitoredProcess(directory, self._pid, 1, self._pid)

@@ -16,7 +16,7 @@ from engine.containers.store import ContainerStore
 from engine.core.errors import RuntimeFailed
 from engine.core.images.manifest import Platform
 from engine.core.runtime.cdi import CdiSpec
-from engine.core.runtime.kernel_features import Device, Facts
+from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, LayerRecord
@@ -29,7 +29,7 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.state import OverlayState
 from engine.ports.name_server import QueryHandler
 from engine.ports.network import BridgeSpec, LinkSpec, UserNamespace
-from engine.ports.runtime import Monitored, MonitorExit, MonitorOrder, MonitorStream
+from engine.ports.runtime import MonitoredProcess, MonitorExit, MonitorSpec, MonitorStream
 from engine.settings import LiveSettings, RuntimeBinary, Settings
 from engine.volumes.env import VolumesEnv
 from engine.volumes.store import VolumeStore
@@ -46,7 +46,7 @@ from tests.fakes.pinned_paths import FakePinnedPaths
 from tests.fakes.records import FakeRecords
 from tests.fakes.volume_disk import FakeVolumeDisk
 
-FACTS = Facts(
+FEATURES = KernelFeatures(
     cgroup_version=2,
     controllers=frozenset({"cpu", "cpuset", "memory", "pids", "blkio"}),
     capabilities=frozenset({"CAP_CHOWN", "CAP_KILL", "CAP_NET_BIND_SERVICE"}),
@@ -77,7 +77,7 @@ class Machine:
         self.failing: set[str] = set()
         self.effects_left: int | None = None
         self.steps: list[str] = []
-        self.processes: dict[str, Monitored] = {}
+        self.processes: dict[str, MonitoredProcess] = {}
         self.exits: dict[str, MonitorExit] = {}
         self.records = FakeRecords(self._spend)
         self.texts: dict[str, str] = {}
@@ -178,7 +178,7 @@ class _Runtime:
     def kill_group(self, pid: int) -> None:
         self.signals.append(9)
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         return self._machine.keys("state")
 
 
@@ -188,23 +188,23 @@ class _Monitor:
         self._waiting: dict[str, asyncio.Future[MonitorExit]] = {}
         self.refusal: RuntimeFailed | None = None
 
-    async def create(self, order: MonitorOrder) -> Monitored:
+    async def create(self, order: MonitorSpec) -> MonitoredProcess:
         self._machine.take("state", order.container_id)
         if self.refusal is not None:
             self._machine.give("state", order.container_id)
             raise self.refusal
         pid = 100 + len(self._machine.steps)
-        monitored = Monitored(order.bundle, pid, 1, pid + 1)
+        monitored = MonitoredProcess(order.bundle, pid, 1, pid + 1)
         self._machine.processes[order.container_id] = monitored
         return monitored
 
     async def attach(self, directory: Path) -> MonitorStream:
         return FakeMonitorStream()
 
-    def adopt(self, directory: Path) -> Monitored | None:
+    def adopt(self, directory: Path) -> MonitoredProcess | None:
         return self._machine.processes.get(directory.name)
 
-    async def wait(self, monitored: Monitored) -> MonitorExit:
+    async def wait(self, monitored: MonitoredProcess) -> MonitorExit:
         key = monitored.directory.name
         if key in self._machine.exits:
             return self._machine.exits.pop(key)
@@ -246,7 +246,7 @@ class _Bundles:
     async def remove(self, container_id: str) -> None:
         self._machine.give("bundle", container_id)
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         return self._machine.keys("bundle")
 
 
@@ -271,10 +271,10 @@ class _Files:
     async def remove(self, container_id: str) -> None:
         self._machine.give("files", container_id)
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         return self._machine.keys("files")
 
-    async def missing(self, paths: Sequence[str]) -> list[str]:
+    async def missing_paths(self, paths: Sequence[str]) -> list[str]:
         return [each for each in paths if each not in self.present]
 
     async def resolve_sockets(self, paths: Sequence[str]) -> dict[str, str]:
@@ -289,10 +289,10 @@ class _Files:
     def host_hosts(self) -> str:
         return "127.0.0.1 localhost\n"
 
-    def text(self, path: Path) -> str:
+    def read_text(self, path: Path) -> str:
         return self.written.get(str(path), "")
 
-    def init_program(self) -> str:
+    def find_init_binary(self) -> str:
         return "/usr/bin/catatonit"
 
     def hostname(self) -> str:
@@ -307,24 +307,24 @@ class _Rootfs:
         return
 
 
-class _Facts:
-    def facts(self) -> Facts:
-        return FACTS
+class _Kernel:
+    def features(self) -> KernelFeatures:
+        return FEATURES
 
-    async def devices(self) -> Sequence[Device]:
+    async def list_devices(self) -> Sequence[Device]:
         return []
 
-    async def device(self, path: str) -> Sequence[Device]:
+    async def find_devices(self, path: str) -> Sequence[Device]:
         return [Device(path, "c", 1, 3)]
 
     def is_slice_active(self, path: str) -> bool:
         return path == "/apps.slice/apps-limited.slice"
 
-    async def handlers(self) -> Sequence[str]:
+    async def binfmt_handlers(self) -> Sequence[str]:
         """Return no handlers."""
         return ()
 
-    async def device_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
+    async def cdi_specs(self, directories: Sequence[Path]) -> Sequence[CdiSpec]:
         return []
 
     async def propagation(self, path: str) -> tuple[str, str]:
@@ -547,13 +547,13 @@ class Daemon:
             rootfs=cast("Any", _Rootfs()),
             bundles=cast("Any", self.bundles),
             files=cast("Any", self.files),
-            facts=_Facts(),
+            kernel=_Kernel(),
             logs=cast("Any", _NoLogs()),
             log_rotator=cast("Any", None),
             log_delivery=cast("Any", None),
             processes=cast("Any", None),
             stats=cast("Any", None),
-            trees=cast("Any", None),
+            archiver=cast("Any", None),
         )
 
     async def boot(self) -> None:
@@ -574,7 +574,7 @@ class Daemon:
 
     def actions(self) -> list[str]:
         """Return the container events so far, without the names of signals."""
-        return [each.Action for each in self.events.past(None, None) if each.Type == "container"]
+        return [each.Action for each in self.events.history(None, None) if each.Type == "container"]
 
 
 class _NoLogs:

@@ -18,7 +18,7 @@ class FakePinnedPaths:
         self.held.setdefault(container_id, {})[number] = str(base / subpath)
         return Path("/exec/mounts") / container_id / str(number)
 
-    async def place(self, container_id: str, number: int) -> Path:
+    async def create_mount_point(self, container_id: str, number: int) -> Path:
         """Return a place."""
         self.held.setdefault(container_id, {})[number] = ""
         return Path("/exec/mounts") / container_id / str(number)
@@ -27,6 +27,6 @@ class FakePinnedPaths:
         """Forget what was held."""
         self.held.pop(container_id, None)
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         """Return the containers that hold something."""
         return set(self.held)

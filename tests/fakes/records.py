@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from api.errors import Internal
-from engine.ports.records import Change, Kind
+from engine.ports.records import RecordChange, RecordKind
 
 
 class FakeRecords:
@@ -19,11 +19,11 @@ class FakeRecords:
         self.documents: dict[tuple[str, str], bytes] = {}
         self.is_failing = False
 
-    async def load(self, kind: Kind) -> dict[str, bytes]:
+    async def load(self, kind: RecordKind) -> dict[str, bytes]:
         """Return every document of a kind by key."""
         return {key: each for (its, key), each in self.documents.items() if its == kind}
 
-    async def apply(self, changes: Sequence[Change]) -> None:
+    async def apply(self, changes: Sequence[RecordChange]) -> None:
         """Write all changes or none."""
         if self.is_failing:
             raise Internal("database or disk is full")

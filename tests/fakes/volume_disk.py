@@ -23,7 +23,7 @@ class FakeVolumeDisk:
         """Return where a volume would be."""
         return Path("/data/volumes") / name / "_data"
 
-    async def is_taken(self, name: str) -> bool:
+    async def has_files(self, name: str) -> bool:
         """Tell whether somebody else's files are there."""
         return name in self.foreign
 
@@ -49,10 +49,10 @@ class FakeVolumeDisk:
         self.mounted.pop(name, None)
 
     async def copy_up(
-        self, name: str, subpath: str, root: Path, destination: str, *, alone: bool
+        self, name: str, subpath: str, root: Path, destination: str, *, is_exclusive: bool
     ) -> None:
         """Note what was asked for."""
-        self.copies.append((name, subpath, str(root / destination.lstrip("/")), alone))
+        self.copies.append((name, subpath, str(root / destination.lstrip("/")), is_exclusive))
 
     async def usage(self, name: str) -> int:
         """Every volume takes 4096 bytes here."""

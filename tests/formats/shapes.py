@@ -52,6 +52,7 @@ FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
 
 # Class names are not stored. This maps a renamed class to its name in tests/data/formats.
 RENAMED: Mapping[str, str] = {
+    "LifecycleState": "State",
     "MemberAddress": "Seat",
     "PortRequest": "Wanted",
     "VxlanTunnel": "Tunnel",

@@ -30,7 +30,7 @@ from typing import TypeVar, TypeVarTuple
 import structlog
 
 from api.errors import Internal, InvalidArgument, NotFound, SkepError
-from engine.adapters.ext4_topdir import spread_children
+from engine.adapters.ext4_topdir import set_topdir_flag
 from engine.adapters.images import docker_layout
 from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.images.unlisted import is_settled, settle
@@ -68,7 +68,7 @@ class OverlaySnapshotter:
         self._roots = data_root / "roots"
         for directory in (self._layers, self._links, self._roots):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            spread_children(directory)
+            set_topdir_flag(directory)
         self._let_pass(self._roots)
         self._trash = Trash(data_root / "trash")
         self._processes = UnpackProcesses(ids)

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from engine.adapters.openat2 import open_in_root
-from engine.adapters.tree_copy import dress
+from engine.adapters.tree_copy import copy_metadata
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY
 _ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG})
@@ -75,7 +75,7 @@ def _inherit(tree: int, lower: int, name: str) -> None:
         under = _opened(lower, place.removeprefix(top))
         if under is not None:
             try:
-                dress(under, opened, os.fstat(under))
+                copy_metadata(under, opened, os.fstat(under))
             finally:
                 os.close(under)
     finally:

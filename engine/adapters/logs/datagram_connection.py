@@ -28,8 +28,8 @@ _FULL_S = 10.0
 _SEALS = fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SEAL
 
 
-class DatagramLink:
-    """Fulfils `LogLink` for udp and unixgram; a message that fits no datagram is left out."""
+class DatagramConnection:
+    """Implements `LogLink` for udp and unixgram; a message that fits no datagram is left out."""
 
     def __init__(
         self, server: LogServer, connected: socket.socket, lane: ThreadPoolExecutor
@@ -41,7 +41,7 @@ class DatagramLink:
         self._room.register(connected, select.POLLOUT)
 
     @classmethod
-    async def connect(cls, server: LogServer, lane: ThreadPoolExecutor) -> DatagramLink:
+    async def connect(cls, server: LogServer, lane: ThreadPoolExecutor) -> DatagramConnection:
         """Return a link that sends in the threads of `lane`. Errors: OSError."""
         if server.network == "unixgram":
             return cls(server, _socket(socket.AF_UNIX, server.path), lane)
@@ -79,14 +79,16 @@ class DatagramLink:
             except OSError as error:
                 # A unix socket may call a long message a lack of buffers.
                 is_long = error.errno == errno.EMSGSIZE
-                if not is_long and not (self._server.by_file and error.errno == errno.ENOBUFS):
+                if not is_long and not (
+                    self._server.accepts_memfd and error.errno == errno.ENOBUFS
+                ):
                     raise
                 self._send_long(messages[0])
             messages.popleft()
         return False
 
     def _send_long(self, message: bytes) -> None:
-        if not self._server.by_file:
+        if not self._server.accepts_memfd:
             log.warning("log.line_too_long", server=str(self._server), bytes=len(message))
             return
         file = os.memfd_create("log", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)

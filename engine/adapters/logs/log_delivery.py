@@ -11,11 +11,11 @@ from typing import Any, TypeVar
 
 from api.errors import Internal, Unavailable
 from api.trust import trust_as_named
-from engine.adapters.logs.datagram_connection import DatagramLink
+from engine.adapters.logs.datagram_connection import DatagramConnection
 from engine.adapters.logs.log_growth import LogGrowth
-from engine.adapters.logs.stream_connection import StreamLink
+from engine.adapters.logs.stream_connection import StreamConnection
 from engine.core.logs.log_server import LogServer, TlsOptions
-from engine.ports.log_delivery import LogLink
+from engine.ports.log_delivery import LogConnection
 from process.atomic_files import replace_file_unsynced
 from process.tasks import run_to_completion
 
@@ -26,13 +26,13 @@ T = TypeVar("T")
 
 
 class LogServers:
-    """Fulfils `LogDelivery`."""
+    """Implements `LogDelivery`."""
 
     def __init__(self) -> None:
         self._growth = LogGrowth(notes_moves=True)
         self._lane = ThreadPoolExecutor(_LANE_THREADS, thread_name_prefix="log-send")
 
-    async def connect(self, servers: Sequence[LogServer]) -> LogLink:
+    async def connect(self, servers: Sequence[LogServer]) -> LogConnection:
         """Return a link to the first server that answers; see the port."""
         for server in servers[:-1]:
             try:
@@ -41,15 +41,15 @@ class LogServers:
                 continue
         return await self._connect(servers[-1])
 
-    def expect_growth(self, log: Path) -> asyncio.Future[None]:
+    def watch_growth(self, log: Path) -> asyncio.Future[None]:
         """Return a future of the next growth or rotation; see the port."""
         return self._growth.expect(log)
 
-    async def load_mark(self, log: Path) -> bytes:
-        """Return what `save_mark` kept of this log, b"" for nothing."""
+    async def load_checkpoint(self, log: Path) -> bytes:
+        """Return what `save_checkpoint` kept of this log, b"" for nothing."""
         return await self._run(_load, _mark_path(log))
 
-    async def save_mark(self, log: Path, mark: bytes) -> None:
+    async def save_checkpoint(self, log: Path, mark: bytes) -> None:
         """Keep a mark beside the log, whole or not at all. Errors: Internal."""
         await self._run(_save, _mark_path(log), mark)
 
@@ -58,13 +58,13 @@ class LogServers:
         self._growth.close()
         self._lane.shutdown(wait=False, cancel_futures=True)
 
-    async def _connect(self, server: LogServer) -> LogLink:
+    async def _connect(self, server: LogServer) -> LogConnection:
         try:
             async with asyncio.timeout(_CONNECT_S):
                 if server.network in {"udp", "unixgram"}:
-                    return await DatagramLink.connect(server, self._lane)
+                    return await DatagramConnection.connect(server, self._lane)
                 tls = await self._run(_context, server.tls) if server.tls else None
-                return await StreamLink.connect(server, tls)
+                return await StreamConnection.connect(server, tls)
         except TimeoutError as error:
             raise Unavailable(f"dial {server}: i/o timeout") from error
         except OSError as error:

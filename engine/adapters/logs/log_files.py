@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 from engine.adapters.logs.log_segments import Segment, open_segments
 from engine.adapters.logs.log_watch import LogWatch
 from engine.core.logs.log_tail import tail_offset
-from engine.ports.logs import LogCursor, LogPlace
+from engine.ports.logs import FilePosition, LogCursor
 
 READ_BYTES = 1 << 19
 _LANE_THREADS = 4
@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 
 class DiskLogFiles:
-    """Fulfils `LogFiles`. Hold `renaming` while renaming the files of a log."""
+    """Implements `LogFiles`. Hold `renaming` while renaming the files of a log."""
 
     def __init__(self, renaming: threading.Lock | None = None) -> None:
         self._renaming = renaming or threading.Lock()
@@ -53,7 +53,7 @@ class DiskLogFiles:
 
 
 class DiskLogCursor:
-    """Fulfils `LogCursor`; file descriptors are touched in the lane only, one call at a time."""
+    """Implements `LogCursor`; file descriptors are touched in the lane only, one call at a time."""
 
     def __init__(
         self,
@@ -82,20 +82,20 @@ class DiskLogCursor:
         """Go to the first of the last `lines` lines."""
         await self._run(lambda: self._seek_tail(lines))
 
-    async def seek(self, place: LogPlace) -> None:
+    async def seek(self, position: FilePosition) -> None:
         """Go to a place of an earlier cursor, or to the oldest record if its file is gone."""
-        await self._run(lambda: self._seek(place))
+        await self._run(lambda: self._seek(position))
 
     @property
-    def place(self) -> LogPlace | None:
+    def position(self) -> FilePosition | None:
         """Return where the next read goes on, None before the first."""
-        return LogPlace(self._files[0].inode, self._offset) if self._files else None
+        return FilePosition(self._files[0].inode, self._offset) if self._files else None
 
     async def read(self, render: Callable[[bytes], bytes]) -> bytes | None:
         """Return the next rendered block, None at the present end."""
         return await self._run(lambda: self._read(render))
 
-    async def changed(self, timeout_s: float | None) -> None:
+    async def wait_for_change(self, timeout_s: float | None) -> None:
         """Return once there may be more to read."""
         if not self._watched:
             timeout_s = min(_UNWATCHED_POLL_S, timeout_s or _UNWATCHED_POLL_S)
@@ -131,27 +131,27 @@ class DiskLogCursor:
             self._files.pop().close()
 
     def _seek_tail(self, lines: int) -> None:
-        goes_on = False
+        is_continued = False
         for index in range(len(self._files) - 1, -1, -1):
             segment = self._files[index]
-            segment.unfold(self._path.parent)
+            segment.decompress(self._path.parent)
             size = os.fstat(segment.fd).st_size
             read_at = _reader(segment.fd)
-            self._offset, found = tail_offset(read_at, size, lines, goes_on=goes_on)
+            self._offset, found = tail_offset(read_at, size, lines, is_continued=is_continued)
             lines -= found
-            goes_on = goes_on or size > 0
+            is_continued = is_continued or size > 0
             # The first line of a file may have begun in the one before it.
-            if self._offset > 0 or not (goes_on or lines > 0):
+            if self._offset > 0 or not (is_continued or lines > 0):
                 for _ in range(index):
                     self._files.pop(0).close()
                 return
 
-    def _seek(self, place: LogPlace) -> None:
-        if not any(segment.inode == place.inode for segment in self._files):
+    def _seek(self, position: FilePosition) -> None:
+        if not any(segment.inode == position.inode for segment in self._files):
             return
-        while self._files[0].inode != place.inode:
+        while self._files[0].inode != position.inode:
             self._files.pop(0).close()
-        self._offset = place.offset
+        self._offset = position.offset
 
     def _read(self, render: Callable[[bytes], bytes]) -> bytes | None:
         while True:
@@ -159,7 +159,7 @@ class DiskLogCursor:
                 self._open_files()
                 if not self._files:
                     return None
-            self._files[0].unfold(self._path.parent)
+            self._files[0].decompress(self._path.parent)
             data = os.pread(self._files[0].fd, READ_BYTES, self._offset)
             if data:
                 self._offset += len(data)

@@ -18,7 +18,7 @@ from typing import TypeVar
 
 from api.errors import Internal
 from engine.adapters.logs.log_growth import LogGrowth
-from engine.adapters.logs.log_segments import aside_numbers, compress
+from engine.adapters.logs.log_segments import compress, rotated_files
 
 T = TypeVar("T")
 
@@ -27,7 +27,7 @@ _LOG_MODE = 0o640
 
 
 class DiskLogRotator:
-    """Fulfils `LogRotator`; readers that hold `renaming` see the files between two renames."""
+    """Implements `LogRotator`; readers that hold `renaming` see the files between two renames."""
 
     def __init__(self, renaming: threading.Lock) -> None:
         self._renaming = renaming
@@ -35,7 +35,7 @@ class DiskLogRotator:
         self._looks = ThreadPoolExecutor(_LANE_THREADS, thread_name_prefix="log-size")
         self._folds = ThreadPoolExecutor(_LANE_THREADS, thread_name_prefix="log-fold")
 
-    def expect_growth(self, path: Path) -> asyncio.Future[None]:
+    def watch_growth(self, path: Path) -> asyncio.Future[None]:
         """Return a future of the next growth."""
         return self._growth.expect(path)
 
@@ -43,15 +43,15 @@ class DiskLogRotator:
         """Return the bytes of the present log, 0 if there is none."""
         return await _run(self._looks, lambda: _size(path))
 
-    async def set_aside(self, path: Path) -> None:
+    async def rotate(self, path: Path) -> None:
         """Rename `X` to `X.1` and the older ones out of its way. Errors: Internal."""
         await _run(self._looks, lambda: self._set_aside(path))
 
-    async def is_due(self, path: Path) -> bool:
+    async def is_reopen_pending(self, path: Path) -> bool:
         """Return whether a log was set aside and its monitor has not made a new one yet."""
         return await _run(self._looks, lambda: _is_due(path))
 
-    async def settle(self, path: Path, keep: int, *, compress: bool) -> None:
+    async def prune(self, path: Path, keep: int, *, compress: bool) -> None:
         """Delete all but the newest rotated files; compress these if asked. Errors: Internal."""
         await _run(self._folds, lambda: self._settle(path, keep, is_compressing=compress))
 
@@ -68,7 +68,7 @@ class DiskLogRotator:
     def _set_aside(self, path: Path) -> None:
         with self._renaming:
             os.close(os.open(_next(path), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, _LOG_MODE))
-            aside = aside_numbers(path)
+            aside = rotated_files(path)
             first_free = next(n for n in range(1, len(aside) + 2) if n not in aside)
             for number in range(first_free - 1, 0, -1):
                 aside[number].rename(_numbered(path, aside[number], number + 1))
@@ -94,7 +94,7 @@ class DiskLogRotator:
     def _drop_oldest(self, path: Path, keep: int) -> list[Path]:
         """Delete all aside but the newest, which are returned."""
         with self._renaming:
-            aside = aside_numbers(path)
+            aside = rotated_files(path)
             row = [aside[number] for number in sorted(aside)]
             for each in row[keep:]:
                 each.unlink(missing_ok=True)

@@ -27,7 +27,7 @@ _LEVEL = 1  # logs shrink well at any level; the machine has containers to run
 
 @dataclass(slots=True)
 class Segment:
-    """An open file of a log; `unfold` makes a compressed one readable at any offset."""
+    """An open file of a log; `decompress` makes a compressed one readable at any offset."""
 
     fd: int
     device: int
@@ -42,7 +42,7 @@ class Segment:
         """Close the file."""
         os.close(self.fd)
 
-    def unfold(self, directory: Path) -> None:
+    def decompress(self, directory: Path) -> None:
         """Decompress into a nameless file; a damaged rest is left out. Errors: OSError."""
         if not self.is_compressed:
             return
@@ -60,7 +60,7 @@ class Segment:
         self.fd, self.is_compressed = plain, False
 
 
-def aside_numbers(path: Path) -> dict[int, Path]:
+def rotated_files(path: Path) -> dict[int, Path]:
     """Return the files that were set aside by number, 1 is the newest; a plain one wins."""
     found: dict[int, Path] = {}
     with contextlib.suppress(FileNotFoundError), os.scandir(path.parent) as entries:
@@ -76,7 +76,7 @@ def aside_numbers(path: Path) -> dict[int, Path]:
 
 def open_segments(path: Path) -> list[Segment]:
     """Open all files of a log, oldest first."""
-    aside = aside_numbers(path)
+    aside = rotated_files(path)
     opened: list[Segment] = []
     for each in [*(aside[number] for number in sorted(aside, reverse=True)), path]:
         segment = open_segment(each)

@@ -14,8 +14,8 @@ _PIECE_BYTES = 1 << 16
 _TAKE_S = 30.0
 
 
-class StreamLink:
-    """Fulfils `LogLink` for tcp, with and without TLS, and unix."""
+class StreamConnection:
+    """Implements `LogLink` for tcp, with and without TLS, and unix."""
 
     def __init__(
         self, server: LogServer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -25,7 +25,7 @@ class StreamLink:
         self._writer = writer
 
     @classmethod
-    async def connect(cls, server: LogServer, tls: ssl.SSLContext | None) -> StreamLink:
+    async def connect(cls, server: LogServer, tls: ssl.SSLContext | None) -> StreamConnection:
         """Return a link. Errors: OSError."""
         if server.network == "unix":
             reader, writer = await asyncio.open_unix_connection(server.path)

@@ -11,7 +11,7 @@ from api.errors import InvalidArgument
 from api.types.registry import AuthConfig
 from engine.adapters.registry.registry_retry import with_retry_after
 from engine.adapters.registry.registry_session import RegistrySession, read_limited, translated
-from engine.adapters.ttl_cache import ShortMemory
+from engine.adapters.ttl_cache import TtlCache
 from engine.core.images.auth import (
     Challenge,
     Token,
@@ -42,7 +42,7 @@ class Authorizer:
 
     def __init__(self, session: RegistrySession) -> None:
         self._session = session
-        self._headers: ShortMemory[str, str] = ShortMemory(float("inf"))
+        self._headers: TtlCache[str, str] = TtlCache(float("inf"))
 
     def known(self, endpoint: Endpoint, scope: str, auth: AuthConfig | None) -> str | None:
         """Return the Authorization header that a registry accepted before, if it is still valid."""

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import structlog
 
 from api.references import DEFAULT_DOMAIN
-from engine.adapters.ttl_cache import ShortMemory
+from engine.adapters.ttl_cache import TtlCache
 from engine.core.images.registry_endpoints import Endpoint, endpoints, hosts, is_insecure
 from engine.settings import LiveSettings
 
@@ -26,7 +26,7 @@ class RegistryHosts:
         self._settings = settings
         self._lookup = lookup
         self._answered: dict[str, Endpoint] = {}
-        self._failed: ShortMemory[str, bool] = ShortMemory(_FAILURE_LIFE_S)
+        self._failed: TtlCache[str, bool] = TtlCache(_FAILURE_LIFE_S)
 
     async def of(self, domain: str, *, mirrors: bool = True) -> list[Endpoint]:
         """Return the endpoints to try; of the registry's own, only one that answered, if any."""

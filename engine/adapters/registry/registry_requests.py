@@ -22,7 +22,7 @@ from engine.adapters.registry.registry_session import (
     read_head,
     translated,
 )
-from engine.adapters.ttl_cache import ShortMemory
+from engine.adapters.ttl_cache import TtlCache
 from engine.core.images.auth import is_inward
 from engine.core.images.registry_endpoints import Endpoint
 from engine.core.images.registry_errors import (
@@ -68,7 +68,7 @@ class RegistryRequests:
         self.session = RegistrySession()
         self.hosts = RegistryHosts(settings, self.session.addresses)
         self.authorizer = Authorizer(self.session)
-        self._challenges: ShortMemory[Endpoint, list[str]] = ShortMemory(_CHALLENGES_LIFE_S)
+        self._challenges: TtlCache[Endpoint, list[str]] = TtlCache(_CHALLENGES_LIFE_S)
 
     async def close(self) -> None:
         """Close all connections."""

@@ -16,7 +16,7 @@ from api.errors import InvalidArgument
 from api.exact_url import exact_url
 from api.url_credentials import redact_credentials
 from engine.adapters.registry.registry_certificates import ROOTS, RegistryCertificates
-from engine.adapters.ttl_cache import ShortMemory
+from engine.adapters.ttl_cache import TtlCache
 from engine.core.images.proxies import proxy_for, read_proxies
 from engine.core.images.registry_endpoints import Endpoint
 from engine.core.images.registry_errors import RegistryRefused, RegistryUnreachable
@@ -47,7 +47,7 @@ class RegistrySession:
         )
         self._certificates = RegistryCertificates(ROOTS)
         self._proxies = read_proxies(os.environ)
-        self._addresses: ShortMemory[str, list[str]] = ShortMemory(_ADDRESSES_LIFE_S)
+        self._addresses: TtlCache[str, list[str]] = TtlCache(_ADDRESSES_LIFE_S)
 
     async def close(self) -> None:
         """Close all connections."""

@@ -19,7 +19,7 @@ from process.tasks import finish_in_thread
 
 
 class BundleDirectories:
-    """Fulfils `Bundles`."""
+    """Implements `Bundles`."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._root = settings.current.exec_root / "containers"
@@ -50,7 +50,7 @@ class BundleDirectories:
         directory = self.directory(container_id)
         await finish_in_thread(shutil.rmtree, directory, ignore_errors=True)
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         """Return the containers that have a bundle."""
         return await asyncio.to_thread(_names, self._root)
 

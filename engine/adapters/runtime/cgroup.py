@@ -15,7 +15,7 @@ MOUNT = Path("/sys/fs/cgroup")
 _EXTENDED_S = 0.008
 
 
-class QuickMoves:
+class MigrationWarmup:
     """Speeds up the moves of processes between control groups that a runtime makes.
 
     After a pause, the kernel delays the first move by a grace period of 6 to 16 ms, but not the

@@ -16,27 +16,32 @@ from typing import TypeVar
 
 from api.errors import Conflict, Internal, InvalidArgument, SkepError
 from engine.adapters.mounts import own_working_directory
-from engine.adapters.runtime.mount_namespace import OpenView, ViewGone, in_own_thread, open_view
+from engine.adapters.runtime.mount_namespace import (
+    ContainerGone,
+    OpenView,
+    in_own_thread,
+    open_view,
+)
 from engine.adapters.runtime.rootfs import RootfsFiles
 from engine.adapters.trees import start
-from engine.adapters.trees.changes import Survey, pack_changes
-from engine.adapters.trees.extract import place
+from engine.adapters.trees.changes import ChangeScanner, pack_changes
+from engine.adapters.trees.extract import extract
 from engine.adapters.trees.pack import Packer
-from engine.adapters.trees.tarwriter import SmallOutput, TooMuch
-from engine.adapters.trees.worker import NAMESPACE, enter, failure
+from engine.adapters.trees.tarwriter import MemoryOutput, SizeLimitExceeded
+from engine.adapters.trees.worker import NAMESPACE, chroot_into, format_error
 from engine.adapters.unpacking.source import Stream, compression
-from engine.core.containers.container_path import NotADirectoryPath, PathMissing, TreeReadOnly
+from engine.core.containers.container_path import NotADirectoryPath, PathMissing, TargetReadOnly
 from engine.core.errors import NoSpaceLeft
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.archiver import (
     Chunks,
+    ExtractRequest,
+    FileChange,
+    FileInfo,
     LayerPaths,
-    LiveTree,
-    PathFacts,
-    PlaceOrder,
-    StillTree,
-    TreeChange,
-    TreeView,
+    RootfsView,
+    RunningRootfs,
+    StoppedRootfs,
 )
 from process.streams import send
 from process.tasks import run_to_completion
@@ -53,21 +58,21 @@ _END_S = 10.0
 _CHANGES_S = 600.0
 
 
-class ContainerTrees:
-    """Fulfils `Trees`. `rootfs` creates mount points in stopped containers."""
+class ChrootArchiver:
+    """Implements `Trees`. `rootfs` creates mount points in stopped containers."""
 
     def __init__(self, rootfs: RootfsFiles) -> None:
         self._rootfs = rootfs
         found = importlib.util.find_spec("zstandard")
         self._zstd = str(Path(found.origin).parent.parent) if found and found.origin else ""
 
-    async def stat(self, view: TreeView, path: str) -> PathFacts:
+    async def stat(self, view: RootfsView, path: str) -> FileInfo:
         """Return the facts of an absolute path, without following a link at its end."""
         opened, facts = await self._within(view, path, lambda: _facts(path))
         opened.close()
         return facts
 
-    async def pack(self, view: TreeView, path: str, name: str) -> tuple[PathFacts, Chunks]:
+    async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, Chunks]:
         """Return the facts of a path, and a tar of it whose entries begin with `name`."""
         opened, (facts, content) = await self._within(
             view, path, lambda: (_facts(path), _pack_small(path, name, view.ids))
@@ -78,12 +83,14 @@ class ContainerTrees:
         opened.close()
         return facts, _Kept(content)
 
-    async def pack_tree(self, view: TreeView) -> Chunks:
+    async def pack_rootfs(self, view: RootfsView) -> Chunks:
         """Return a tar of the whole tree."""
         opened, _ = await self._within(view, "/", lambda: None)
         return await _packing(opened, "tree", _text(view.ids), str(opened.root))
 
-    async def place(self, view: TreeView, order: PlaceOrder, chunks: AsyncIterator[bytes]) -> None:
+    async def extract(
+        self, view: RootfsView, order: ExtractRequest, chunks: AsyncIterator[bytes]
+    ) -> None:
         """Unpack a tar (plain or compressed) while it arrives.
 
         In a running container with a user namespace, this has only the privileges of the
@@ -92,7 +99,7 @@ class ContainerTrees:
         """
         head = await _first(chunks)
         error: str | None
-        is_watched = isinstance(view, LiveTree) and view.ids is not None
+        is_watched = isinstance(view, RunningRootfs) and view.ids is not None
         if len(head) <= _SMALL and compression(head) == "" and not is_watched:
             opened, error = await self._within(
                 view, order.path, lambda: _place_small(order, head, view.ids)
@@ -104,7 +111,7 @@ class ContainerTrees:
             raise _translated(error, order.path)
 
     async def _place_large(
-        self, view: TreeView, order: PlaceOrder, chunks: AsyncIterator[bytes]
+        self, view: RootfsView, order: ExtractRequest, chunks: AsyncIterator[bytes]
     ) -> str | None:
         opened, _ = await self._within(view, order.path, lambda: None)
         try:
@@ -112,7 +119,7 @@ class ContainerTrees:
             namespace = "" if opened.user is None else f"{NAMESPACE}{opened.user}"
             process = await _start(
                 opened, "place", namespace or _text(view.ids), str(opened.root), order.path,
-                "1" if order.keep_kinds else "0", owner, self._zstd, stdin=PIPE,
+                "1" if order.no_overwrite_dir_non_dir else "0", owner, self._zstd, stdin=PIPE,
             )  # fmt: skip
             try:
                 await _feed(process, chunks)
@@ -123,7 +130,7 @@ class ContainerTrees:
         finally:
             opened.close()
 
-    async def changes(self, layers: LayerPaths) -> list[TreeChange]:
+    async def changes(self, layers: LayerPaths) -> list[FileChange]:
         """Return the differences from the layers below, parents first."""
         chunks = await _packing(None, "changes", *_arguments(layers))
         try:
@@ -132,7 +139,7 @@ class ContainerTrees:
         finally:
             await chunks.aclose()
         return [
-            TreeChange(line[1:].decode(errors="replace"), int(line[:1]))
+            FileChange(line[1:].decode(errors="replace"), int(line[:1]))
             for line in text.split(b"\0")[:-1]
         ]
 
@@ -152,7 +159,7 @@ class ContainerTrees:
             raise _translated(error, "")
 
     async def _within(
-        self, view: TreeView, path: str, work: Callable[[], Result]
+        self, view: RootfsView, path: str, work: Callable[[], Result]
     ) -> tuple[OpenView, Result]:
         """Open a tree, and run quick work in a thread whose root it is; return both.
 
@@ -173,9 +180,9 @@ class ContainerTrees:
         except OSError as error:
             raise _refusal(error, path) from error
 
-    async def _make_places(self, view: TreeView) -> None:
+    async def _make_places(self, view: RootfsView) -> None:
         """Create the mount points, as a start would, in a container that never started."""
-        if isinstance(view, StillTree):
+        if isinstance(view, StoppedRootfs):
             for bind in view.binds:
                 is_file = await asyncio.to_thread(os.path.isfile, bind.source)
                 await self._rootfs.make_mount_point(view.root, bind.destination, is_file=is_file)
@@ -293,19 +300,19 @@ async def _kill(process: Process) -> None:
             await process.wait()
 
 
-def _facts(path: str) -> PathFacts:
+def _facts(path: str) -> FileInfo:
     found = os.lstat(path)
     target = os.path.realpath(path) if stat.S_ISLNK(found.st_mode) else ""
-    return PathFacts(found.st_size, found.st_mode, found.st_mtime_ns, target)
+    return FileInfo(found.st_size, found.st_mode, found.st_mtime_ns, target)
 
 
 def _pack_small(path: str, name: str, ids: IdMaps | None) -> bytes | None:
     """Return the tar of a path; None if it is too large, or if the worker must report an error."""
-    output = SmallOutput(_SMALL)
+    output = MemoryOutput(_SMALL)
     try:
         Packer(output, ids).path(path, os.fsencode(name))
         return output.content()
-    except (TooMuch, OSError):
+    except (SizeLimitExceeded, OSError):
         return None
 
 
@@ -319,13 +326,13 @@ def _write_small_layer(layers: LayerPaths, file: int) -> bool:
         own_working_directory()
         for path in (layers.upper, *layers.lowers):
             opened.append(os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
-        enter(opened[0])
-        survey = Survey(frozenset(map(os.fsencode, layers.placeholders)), _FEW_ENTRIES)
-        survey.look(opened[0], opened[1:])
-        output = SmallOutput(_SMALL)
-        pack_changes(Packer(output, layers.ids), opened[0], survey)
+        chroot_into(opened[0])
+        scanner = ChangeScanner(frozenset(map(os.fsencode, layers.placeholders)), _FEW_ENTRIES)
+        scanner.scan(opened[0], opened[1:])
+        output = MemoryOutput(_SMALL)
+        pack_changes(Packer(output, layers.ids), opened[0], scanner)
         content = output.content()
-    except (TooMuch, OSError):
+    except (SizeLimitExceeded, OSError):
         return False
     finally:
         for each in opened:
@@ -335,14 +342,20 @@ def _write_small_layer(layers: LayerPaths, file: int) -> bool:
     return True
 
 
-def _place_small(order: PlaceOrder, content: bytes, ids: IdMaps | None) -> str | None:
+def _place_small(order: ExtractRequest, content: bytes, ids: IdMaps | None) -> str | None:
     """Unpack a small tar; return an error in the worker's form."""
     os.umask(0)  # of this thread only, like its root
     source = Stream(iter((content,)))
     try:
-        place(source, order.path, keep_kinds=order.keep_kinds, owner=order.owner, ids=ids)
+        extract(
+            source,
+            order.path,
+            no_overwrite_dir_non_dir=order.no_overwrite_dir_non_dir,
+            owner=order.owner,
+            ids=ids,
+        )
     except (OSError, ValueError) as error:
-        return failure(error)
+        return format_error(error)
     return None
 
 
@@ -371,7 +384,7 @@ def _arguments(layers: LayerPaths) -> list[str]:
 
 
 def _refusal(error: OSError, path: str) -> SkepError:
-    if isinstance(error, ViewGone):
+    if isinstance(error, ContainerGone):
         return Conflict("the container ended meanwhile")
     if error.errno in {errno.ENOENT, errno.ELOOP}:
         return PathMissing(path)
@@ -389,7 +402,7 @@ def _translated(words: str, path: str) -> SkepError:
         case "missing":
             return PathMissing(path) if text.startswith(f"{path}:") else InvalidArgument(text)
         case "readonly":
-            return TreeReadOnly()
+            return TargetReadOnly()
         case "invalid" | "busy":
             return InvalidArgument(text)
         case "space":

@@ -25,11 +25,16 @@ import structlog
 
 from api.errors import Internal
 from engine.adapters.runtime import pidfd
-from engine.adapters.runtime.cgroup import QuickMoves, has_oom_kill, memory_cgroup
+from engine.adapters.runtime.cgroup import MigrationWarmup, has_oom_kill, memory_cgroup
 from engine.adapters.runtime.conmon_stream import ConmonStream, connect
-from engine.adapters.runtime.late_output import LateOutput, output_pipes
-from engine.adapters.runtime.monitor_cgroup import enter_group
-from engine.adapters.runtime.runtime_command import global_arguments, name_of, program, state_root
+from engine.adapters.runtime.late_output import LateOutput, open_output_pipes
+from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
+from engine.adapters.runtime.runtime_command import (
+    find_binary,
+    global_arguments,
+    name_of,
+    state_root,
+)
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.runtime_errors import (
     create_failure,
@@ -37,7 +42,7 @@ from engine.core.runtime.runtime_errors import (
     exit_code_of,
     last_error,
 )
-from engine.ports.runtime import ExecOrder, Monitored, MonitorExit, MonitorOrder
+from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorExit, MonitorSpec
 from engine.settings import LiveSettings, RuntimeBinary
 from process.tasks import finish_in_thread, run_to_completion
 
@@ -73,14 +78,14 @@ class _Spawned:
 
 
 class Conmon:
-    """Fulfils `Monitor`."""
+    """Implements `Monitor`."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
-        self._moves = QuickMoves()
+        self._moves = MigrationWarmup()
         self._waits: dict[tuple[int, int], asyncio.Task[MonitorExit]] = {}
 
-    async def create(self, order: MonitorOrder) -> Monitored:
+    async def create(self, order: MonitorSpec) -> MonitoredProcess:
         """Create a container; see the port."""
         target = f"k8s-file:{order.log_path}" if order.log_path else "none"
         arguments = [
@@ -96,7 +101,7 @@ class Conmon:
         _check_create(order, report)
         return _identify(order.bundle, spawned.pid, report.data)
 
-    async def exec(self, order: ExecOrder) -> tuple[Monitored, ConmonStream]:
+    async def exec(self, order: ExecSpec) -> tuple[MonitoredProcess, ConmonStream]:
         """Run a process in a container; see the port."""
         arguments = [
             *self._arguments(order.runtime, order.container_id, order.directory),
@@ -110,7 +115,7 @@ class Conmon:
             try:
                 if not order.tty:
                     ours = (spawned.reports, spawned.attached, spawned.go)
-                    pipes = output_pipes(spawned.pid, ours, stdin=order.stdin)
+                    pipes = open_output_pipes(spawned.pid, ours, stdin=order.stdin)
                     stream.follow(LateOutput(pipes))
                 os.write(spawned.go, b"\0")
                 report = await self._report(spawned)
@@ -146,7 +151,7 @@ class Conmon:
         """Order the monitor to reopen its log file."""
         _control(directory, "2 0 0\n")
 
-    def has_unread_orders(self, directory: Path) -> bool:
+    def has_unread_commands(self, directory: Path) -> bool:
         """Return whether the monitor's pipe has unread orders; False if the monitor is gone."""
         try:
             pipe = os.open(directory / "ctl", os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -158,14 +163,16 @@ class Conmon:
             os.close(pipe)
         return int.from_bytes(waiting, sys.byteorder) > 0
 
-    def adopt(self, directory: Path) -> Monitored | None:
+    def adopt(self, directory: Path) -> MonitoredProcess | None:
         """Find the monitor that an earlier daemon started; None if it is gone."""
         identity = _read_identity(directory)
         if identity is None or pidfd.start_time(identity.monitor_pid) != identity.monitor_start:
             return None
-        return Monitored(directory, identity.monitor_pid, identity.monitor_start, identity.pid)
+        return MonitoredProcess(
+            directory, identity.monitor_pid, identity.monitor_start, identity.pid
+        )
 
-    async def wait(self, monitored: Monitored) -> MonitorExit:
+    async def wait(self, monitored: MonitoredProcess) -> MonitorExit:
         """Return once the process has ended and the log holds all its output.
 
         Several callers may wait at once.
@@ -188,11 +195,11 @@ class Conmon:
             return None
         return MonitorExit(code, _ran_out_of_memory(directory), finished_ns)
 
-    async def _wait(self, monitored: Monitored) -> MonitorExit:
+    async def _wait(self, monitored: MonitoredProcess) -> MonitorExit:
         descriptor = pidfd.open_process(monitored.monitor_pid, monitored.monitor_start)
         if descriptor is not None:
             try:
-                await pidfd.ended(descriptor)
+                await pidfd.wait_and_reap(descriptor)
             finally:
                 os.close(descriptor)
         seen = self.last_exit(monitored.directory)
@@ -205,9 +212,9 @@ class Conmon:
         exec_root = self._settings.current.exec_root
         state_root(exec_root, runtime).mkdir(mode=0o700, parents=True, exist_ok=True)
         arguments = [
-            program(self._settings.current.monitor_path),
+            find_binary(self._settings.current.monitor_path),
             *("--api-version", "1", "--sync", "--no-sync-log", "--full-attach"),
-            *("-c", container_id, "-u", container_id, "-r", program(runtime.path)),
+            *("-c", container_id, "-u", container_id, "-r", find_binary(runtime.path)),
             *("-b", str(directory), "-p", str(directory / "pid")),
             *("--exit-dir", str(directory), "--persist-dir", str(directory)),
             *("--log-level", "error"),
@@ -250,7 +257,7 @@ class Conmon:
         """Read the result of the start; after a failure the monitor has ended when this returns."""
         if group := self._settings.current.monitor_cgroup:
             try:
-                await finish_in_thread(enter_group, group, spawned.pid)
+                await finish_in_thread(move_to_cgroup, group, spawned.pid)
             except OSError as error:
                 log.warning("monitor.not_moved", cgroup=group, reason=str(error))
         try:
@@ -339,7 +346,7 @@ async def _end(pid: int) -> None:
     try:
         with contextlib.suppress(OSError):
             signal.pidfd_send_signal(descriptor, signal.SIGKILL)
-        await pidfd.ended(descriptor)
+        await pidfd.wait_and_reap(descriptor)
     finally:
         os.close(descriptor)
 
@@ -352,13 +359,13 @@ def _words(directory: Path, report: _Report) -> str:
     return last_error(logged, report.message)
 
 
-def _check_create(order: MonitorOrder, report: _Report) -> None:
+def _check_create(order: MonitorSpec, report: _Report) -> None:
     if report.data <= 0:
         words = _words(order.bundle, report)
         raise RuntimeFailed(create_failure(words, name_of(order.runtime)), exit_code_of(words))
 
 
-def _check_exec(order: ExecOrder, report: _Report) -> None:
+def _check_exec(order: ExecSpec, report: _Report) -> None:
     if report.data <= 0:
         words = _words(order.directory, report)
         raise RuntimeFailed(exec_failure(words, name_of(order.runtime)), _exec_code(words))
@@ -369,11 +376,11 @@ def _exec_code(words: str) -> int:
     return 126 if code == 128 else code
 
 
-def _identify(directory: Path, monitor_pid: int, pid: int) -> Monitored:
+def _identify(directory: Path, monitor_pid: int, pid: int) -> MonitoredProcess:
     started = pidfd.start_time(monitor_pid) or 0
     identity = _Identity(monitor_pid, started, pid, memory_cgroup(pid))
     (directory / _IDENTITY).write_bytes(msgspec.json.encode(identity))
-    return Monitored(directory, monitor_pid, started, pid)
+    return MonitoredProcess(directory, monitor_pid, started, pid)
 
 
 def _read_identity(directory: Path) -> _Identity | None:

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from api.errors import Internal
 from engine.adapters.runtime.late_output import LateOutput
-from engine.adapters.runtime.pidfd import has_ended, settle
+from engine.adapters.runtime.pidfd import has_ended, resolve_future
 
 _PACKET = 65536
 _STDIN_PACKET = 32768
@@ -31,7 +31,7 @@ _SOCKET_BUFFER = 1 << 20
 
 
 class ConmonStream:
-    """Fulfils `MonitorStream`."""
+    """Implements `MonitorStream`."""
 
     def __init__(self, connection: socket.socket) -> None:
         self._socket = connection
@@ -110,7 +110,7 @@ class ConmonStream:
             os.close(self._process)
         self._wake()
         if self._writer is not None:
-            settle(self._writer)
+            resolve_future(self._writer)
 
     def _take(self) -> None:
         taken = 0
@@ -193,13 +193,13 @@ class ConmonStream:
 
     def _wake(self) -> None:
         if self._arrival is not None:
-            settle(self._arrival)
+            resolve_future(self._arrival)
 
     async def _writable(self) -> None:
         self._writer = self._loop.create_future()
         writer = self._writer
         descriptor = self._socket.fileno()
-        self._loop.add_writer(descriptor, settle, writer)
+        self._loop.add_writer(descriptor, resolve_future, writer)
         try:
             await writer
         finally:

@@ -33,7 +33,7 @@ _PROGRAM_PATH = "/usr/libexec/docker:/usr/local/sbin:/usr/local/bin:/usr/sbin:/u
 
 
 class DiskContainerFiles:
-    """Fulfils engine.ports.container_files.ContainerFiles under `<data root>/containers`."""
+    """Implements engine.ports.container_files.ContainerFiles under `<data root>/containers`."""
 
     def __init__(
         self,
@@ -81,11 +81,11 @@ class DiskContainerFiles:
         """Return the mount path of `open_shm`."""
         return self.directory(container_id) / "shm"
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         """Return the containers that have a directory; foreign directories are logged."""
         return await asyncio.to_thread(_known, self._root)
 
-    async def missing(self, paths: Sequence[str]) -> list[str]:
+    async def missing_paths(self, paths: Sequence[str]) -> list[str]:
         """Return those host paths that do not exist."""
         return await asyncio.to_thread(
             lambda: [each for each in paths if not os.path.lexists(each)]
@@ -112,13 +112,6 @@ class DiskContainerFiles:
         """Create missing host directories with their parents. Errors: Internal."""
         await finish_in_thread(_make_directories, paths, self._owner)
 
-    async def size(self, path: Path) -> int:
-        """Return the size of a file in bytes, 0 if it does not exist."""
-        try:
-            return (await asyncio.to_thread(os.stat, path)).st_size
-        except OSError:
-            return 0
-
     def host_resolv_conf(self) -> str:
         """Return the host's resolver configuration, "" if it has none."""
         return _text(self._resolv_conf)
@@ -127,11 +120,11 @@ class DiskContainerFiles:
         """Return the host's /etc/hosts, "" if it has none."""
         return _text(self._hosts)
 
-    def text(self, path: Path) -> str:
+    def read_text(self, path: Path) -> str:
         """Return a small file of the host, "" if it cannot be read."""
         return _text(path)
 
-    def init_program(self) -> str:
+    def find_init_binary(self) -> str:
         """Return the path of a static init program for containers, "" if the host has none."""
         found = (shutil.which(name, path=_PROGRAM_PATH) for name in INIT_PROGRAMS)
         return next((path for path in found if path), "")

@@ -13,9 +13,9 @@ import stat
 from collections.abc import Collection
 from contextlib import suppress
 
-from engine.adapters.runtime.pidfd import settle
+from engine.adapters.runtime.pidfd import resolve_future
 
-PATIENCE_S = 2.0
+TIMEOUT_S = 2.0
 # The default capacity of a pipe: one read empties it.
 _PIPE_BYTES = 1 << 20
 _STDOUT = 1
@@ -33,7 +33,7 @@ class LateOutput:
     async def read(self) -> tuple[int, bytes] | None:
         """Return (stream, payload); None once all pipes are closed, or the time is over."""
         if self._until_s is None:
-            self._until_s = self._loop.time() + PATIENCE_S
+            self._until_s = self._loop.time() + TIMEOUT_S
         while self._pipes:
             left_s = self._until_s - self._loop.time()
             for number, descriptor in list(self._pipes.items()):
@@ -59,7 +59,7 @@ class LateOutput:
     async def _readable(self, timeout_s: float) -> None:
         arrival: asyncio.Future[None] = self._loop.create_future()
         for descriptor in self._pipes.values():
-            self._loop.add_reader(descriptor, settle, arrival)
+            self._loop.add_reader(descriptor, resolve_future, arrival)
         try:
             await asyncio.wait({arrival}, timeout=timeout_s)
         finally:
@@ -67,7 +67,7 @@ class LateOutput:
                 self._loop.remove_reader(descriptor)
 
 
-def output_pipes(monitor_pid: int, others: Collection[int], *, stdin: bool) -> list[int]:
+def open_output_pipes(monitor_pid: int, others: Collection[int], *, stdin: bool) -> list[int]:
     """Open the pipes that a monitor created for a command without a terminal: stdout, stderr.
 
     The monitor has created its pipes in the order stdin, stdout, stderr, and has no others except

@@ -13,7 +13,7 @@ from engine.adapters.runtime.cgroup import MOUNT, hierarchies
 _INHERITED = ("cpuset.cpus", "cpuset.mems")
 
 
-def enter_group(group: str, pid: int, mount: Path = MOUNT) -> None:
+def move_to_cgroup(group: str, pid: int, mount: Path = MOUNT) -> None:
     """Move a process into a group, which is created if missing. Errors: OSError."""
     for hierarchy in hierarchies(mount):
         directory = hierarchy

@@ -18,7 +18,7 @@ from typing import TypeVar
 
 from engine.adapters.mounts import own_mounts
 from engine.adapters.openat2 import open_in_root
-from engine.ports.archiver import Bind, LiveTree, StillTree, TreeView
+from engine.ports.archiver import BindMount, RootfsView, RunningRootfs, StoppedRootfs
 from process import linux
 from process.tasks import run_to_completion
 
@@ -27,7 +27,7 @@ Result = TypeVar("Result")
 _NOT_MOUNTED = frozenset({errno.EINVAL, errno.ENOENT, errno.ENOTDIR})
 
 
-class ViewGone(OSError):
+class ContainerGone(OSError):
     """The container ended before its tree was entered."""
 
 
@@ -50,7 +50,7 @@ class OpenView:
             os.close(self.user)
 
 
-def open_view(view: TreeView) -> OpenView:
+def open_view(view: RootfsView) -> OpenView:
     """Make the tree the calling thread's root, and return descriptors of it.
 
     Call it only in a separate thread (`in_own_thread`), since it cannot be reversed.
@@ -59,7 +59,7 @@ def open_view(view: TreeView) -> OpenView:
     proc = os.open("/proc", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     user = None
     try:
-        if isinstance(view, LiveTree):
+        if isinstance(view, RunningRootfs):
             user = _namespace(view.pid, "user") if view.ids else None
             _enter(view)
         else:
@@ -79,10 +79,10 @@ def _namespace(pid: int, kind: str) -> int:
     try:
         return os.open(f"/proc/{pid}/ns/{kind}", os.O_RDONLY | os.O_CLOEXEC)
     except OSError as error:
-        raise ViewGone(errno.ESRCH, "the container is gone") from error
+        raise ContainerGone(errno.ESRCH, "the container is gone") from error
 
 
-def _enter(view: LiveTree) -> None:
+def _enter(view: RunningRootfs) -> None:
     """Copy a container's mounts into a private namespace, without the hidden ones.
 
     Mounts from a user namespace are locked in the copy. Hidden ones are covered instead, by the
@@ -97,7 +97,9 @@ def _enter(view: LiveTree) -> None:
     finally:
         os.close(namespace)
     if os.stat("/").st_dev != device:
-        raise ViewGone(errno.ESRCH, "the container is gone")  # another process has reused its pid
+        raise ContainerGone(
+            errno.ESRCH, "the container is gone"
+        )  # another process has reused its pid
     own_mounts()
     for place, cover in covers.items():
         if cover is not None:
@@ -131,7 +133,7 @@ def _picked(root: Path, place: str) -> int | None:
         os.close(found)
 
 
-def _assemble(view: StillTree) -> None:
+def _assemble(view: StoppedRootfs) -> None:
     """Add the mounts to a stopped container's tree, and detach the host's mounts."""
     own_mounts()
     if not os.path.ismount(view.root):  # a plain directory: only a mount can become the root
@@ -150,7 +152,7 @@ def _assemble(view: StillTree) -> None:
     os.chdir("/")
 
 
-def _bind(root: int, bind: Bind) -> None:
+def _bind(root: int, bind: BindMount) -> None:
     """Add one bind mount; skip it if its source or its destination is gone."""
     remounts = [linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY] if bind.read_only else []
     for flags in (linux.MS_BIND | linux.MS_REC, *remounts):

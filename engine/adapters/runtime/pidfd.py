@@ -53,24 +53,24 @@ def has_ended(descriptor: int) -> bool:
     return bool(poller.poll(0))
 
 
-async def ended(descriptor: int) -> None:
+async def wait_and_reap(descriptor: int) -> None:
     """Return once the process has ended; a child of ours is reaped. The descriptor stays open."""
-    await readable(descriptor)
+    await wait_for_exit(descriptor)
     reap(descriptor)
 
 
-async def readable(descriptor: int) -> None:
+async def wait_for_exit(descriptor: int) -> None:
     """Return when the process has ended, without reaping it."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[None] = loop.create_future()
-    loop.add_reader(descriptor, settle, future)
+    loop.add_reader(descriptor, resolve_future, future)
     try:
         await future
     finally:
         loop.remove_reader(descriptor)
 
 
-def settle(future: asyncio.Future[None]) -> None:
+def resolve_future(future: asyncio.Future[None]) -> None:
     """Complete the future, unless it was cancelled."""
     if not future.done():
         future.set_result(None)

@@ -26,13 +26,13 @@ _V1_CONTROLLERS = ("pids", "devices", "memory", "cpu")
 
 
 class HostProcesses:
-    """Fulfils `Processes`."""
+    """Implements `Processes`."""
 
-    async def members(self, pid: int) -> frozenset[int]:
+    async def list_pids(self, pid: int) -> frozenset[int]:
         """Return the processes in the control group of `pid` and below."""
         return await asyncio.to_thread(_members, pid)
 
-    async def listing(self, arguments: Sequence[str]) -> str:
+    async def run_ps(self, arguments: Sequence[str]) -> str:
         """Return the output of `ps`; without `ps` on the host, the default columns only."""
         try:
             return await _run_ps(arguments)

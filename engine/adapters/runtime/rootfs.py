@@ -19,7 +19,7 @@ _MODE = 0o755
 
 
 class RootfsFiles:
-    """Fulfils `Rootfs`. Created files belong to `owner`, the host's ids of the container's root."""
+    """Implements `Rootfs`. New files belong to `owner`, the host IDs of the container's root."""
 
     def __init__(self, owner: tuple[int, int] = (0, 0)) -> None:
         self._owner = owner

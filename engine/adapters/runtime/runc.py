@@ -21,9 +21,14 @@ import msgspec
 from api.errors import Internal
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.freezer import set_frozen
-from engine.adapters.runtime.runtime_command import global_arguments, name_of, program, state_root
+from engine.adapters.runtime.runtime_command import (
+    find_binary,
+    global_arguments,
+    name_of,
+    state_root,
+)
 from engine.core.errors import RuntimeFailed
-from engine.core.runtime.block_limits import group_lines
+from engine.core.runtime.block_limits import cgroup_writes
 from engine.core.runtime.runtime_errors import exit_code_of, last_error
 from engine.settings import LiveSettings, RuntimeBinary
 from process.tasks import finish_in_thread
@@ -52,7 +57,7 @@ class _State(msgspec.Struct):
 
 
 class Runc:
-    """Fulfils `Runtime`, for runc and programs with the same command line (crun)."""
+    """Implements `Runtime`, for runc and programs with the same command line (crun)."""
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
@@ -108,7 +113,7 @@ class Runc:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(target, signal.SIGKILL)
 
-    async def known(self) -> set[str]:
+    async def list_ids(self) -> set[str]:
         """Return the ids of all containers for which any runtime has state."""
         return await asyncio.to_thread(_known, self._settings.current.exec_root / "runtime")
 
@@ -126,7 +131,7 @@ class Runc:
     async def _run(self, runtime: RuntimeBinary, *command: str) -> None:
         exec_root = self._settings.current.exec_root
         process = await asyncio.create_subprocess_exec(
-            program(runtime.path),
+            find_binary(runtime.path),
             *global_arguments(exec_root, runtime, None),
             *("--log-format", "json"),
             *command,
@@ -170,7 +175,7 @@ async def _open_gate(fifo: Path) -> bool:
         return False
     loop = asyncio.get_running_loop()
     ready: asyncio.Future[None] = loop.create_future()
-    loop.add_reader(descriptor, pidfd.settle, ready)
+    loop.add_reader(descriptor, pidfd.resolve_future, ready)
     try:
         async with asyncio.timeout(_START_TIMEOUT_S):
             await ready
@@ -210,7 +215,7 @@ def _sweep(directory: Path) -> bool:
 def _limit_devices(paths: Mapping[str, str], block: Mapping[str, Any]) -> None:
     """Set the limits of block devices, which runc before 1.2 does not update."""
     group = Path(paths.get("blkio") or paths.get("", ""))
-    for name, line in group_lines(block, unified="blkio" not in paths):
+    for name, line in cgroup_writes(block, unified="blkio" not in paths):
         try:
             (group / name).write_text(line)
         except OSError as error:

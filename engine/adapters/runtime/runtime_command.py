@@ -11,7 +11,7 @@ from engine.settings import RuntimeBinary
 
 
 @lru_cache(maxsize=64)
-def program(path: str) -> str:
+def find_binary(path: str) -> str:
     """Return the absolute path of a program. Errors: RuntimeFailed if it does not exist."""
     found = shutil.which(path)
     if found is None:

@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from engine.ports.stats import Counted, Counters
+from engine.ports.stats import Counters, StatsTarget
 
 _CGROUPS = Path("/sys/fs/cgroup")
 _LONGEST_BYTES = 1 << 20
@@ -39,16 +39,16 @@ _V2_FILES = (
 
 
 class KernelStatsFiles:
-    """Fulfils `StatsFiles`."""
+    """Implements `StatsFiles`."""
 
     def __init__(self) -> None:
         self._groups: dict[str, tuple[int, dict[str, Path]]] = {}
 
-    async def read(self, containers: Sequence[Counted]) -> dict[str, Counters]:
+    async def read(self, containers: Sequence[StatsTarget]) -> dict[str, Counters]:
         """Return the counters by container id, for containers whose process still runs."""
         return await asyncio.to_thread(self._read, containers)
 
-    def _read(self, containers: Sequence[Counted]) -> dict[str, Counters]:
+    def _read(self, containers: Sequence[StatsTarget]) -> dict[str, Counters]:
         cpu_stat = _text("/proc/stat") or ""
         found = {}
         for each in containers:
@@ -59,7 +59,7 @@ class KernelStatsFiles:
                 found[each.container_id] = counters
         return found
 
-    def _counters(self, counted: Counted, cpu_stat: str) -> Counters | None:
+    def _counters(self, counted: StatsTarget, cpu_stat: str) -> Counters | None:
         paths = self._paths(counted)
         net_dev = _text(f"/proc/{counted.pid}/net/dev")
         if not paths or net_dev is None:
@@ -75,16 +75,16 @@ class KernelStatsFiles:
             cpu_stat=cpu_stat,
         )
 
-    def _paths(self, counted: Counted) -> dict[str, Path]:
+    def _paths(self, counted: StatsTarget) -> dict[str, Path]:
         """Return the files by name, cached for the life of the process."""
         known = self._groups.get(counted.container_id)
         if known is None or known[0] != counted.pid:
-            paths = group_files(_text(f"/proc/{counted.pid}/cgroup") or "", counted.container_id)
+            paths = cgroup_files(_text(f"/proc/{counted.pid}/cgroup") or "", counted.container_id)
             known = self._groups[counted.container_id] = (counted.pid, paths)
         return known[1]
 
 
-def group_files(membership: str, container_id: str) -> dict[str, Path]:
+def cgroup_files(membership: str, container_id: str) -> dict[str, Path]:
     """Return the paths of counter files, from the text of /proc/PID/cgroup.
 
     If the process moved to a group below the container's, the container's group is used.

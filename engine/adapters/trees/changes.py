@@ -9,18 +9,18 @@ from __future__ import annotations
 import os
 import stat
 
-from engine.adapters.trees.pack import DIRECTORY, Packer, listing, open_passing
-from engine.adapters.trees.tarwriter import TooMuch
+from engine.adapters.trees.pack import DIRECTORY, Packer, list_entries, open_if_present
+from engine.adapters.trees.tarwriter import SizeLimitExceeded
 
 MODIFIED, ADDED, DELETED = 0, 1, 2
 _MAX_DEPTH = 900
 
 
-class Survey:
+class ChangeScanner:
     """The changes: (path, kind), parents first, names in order.
 
     `kept` also contains the parents of changed paths; `opaque` the directories that hide others.
-    More than `limit` entries raise `TooMuch`; 0 is no limit.
+    More than `limit` entries raise `SizeLimitExceeded`; 0 is no limit.
     """
 
     def __init__(self, placeholders: frozenset[bytes], limit: int = 0) -> None:
@@ -31,15 +31,15 @@ class Survey:
         self.kept: set[bytes] = set()
         self.opaque: set[bytes] = set()
 
-    def look(self, upper: int, lowers: list[int], path: bytes = b"", depth: int = 0) -> bool:
+    def scan(self, upper: int, lowers: list[int], path: bytes = b"", depth: int = 0) -> bool:
         """Compare one directory; return whether entries were added or deleted in it."""
         if depth > _MAX_DEPTH:
             raise OSError(40, "directories nest too deep", path[:200])
         grew = False
-        entries = listing(upper)
+        entries = list_entries(upper)
         self._seen += len(entries)
         if self._limit and self._seen > self._limit:
-            raise TooMuch
+            raise SizeLimitExceeded
         for item, found in entries:
             below = path + b"/" + os.fsencode(item)
             existing = _existing(lowers, item)
@@ -65,7 +65,7 @@ class Survey:
         existing: os.stat_result | None,
         depth: int,
     ) -> bool:
-        opened = open_passing(item, DIRECTORY, upper)
+        opened = open_if_present(item, DIRECTORY, upper)
         if opened is None:
             return False
         under: list[int] = []
@@ -76,7 +76,7 @@ class Survey:
                 under = _descend(lowers, item)
             elif existing is not None:
                 self.opaque.add(path)
-            grew = self.look(opened, under, path, depth + 1)
+            grew = self.scan(opened, under, path, depth + 1)
             changed_below = len(self.changes) > place
             if existing is not None:
                 own = _differs(found, existing) or path in self.opaque
@@ -111,24 +111,24 @@ class Survey:
         self.kept.add(path)
 
 
-def pack_changes(packer: Packer, upper: int, survey: Survey, path: bytes = b"") -> None:
+def pack_changes(packer: Packer, upper: int, scanner: ChangeScanner, path: bytes = b"") -> None:
     """Write a layer: the surveyed changes, whiteouts and opaque marks as in the OCI image spec."""
-    for item, found in listing(upper):
+    for item, found in list_entries(upper):
         below = path + b"/" + os.fsencode(item)
-        if below not in survey.kept:
+        if below not in scanner.kept:
             continue
         name = below[1:]
         if is_whiteout(found):
             packer.whiteout(path[1:] + (b"/" if path else b"") + b".wh." + os.fsencode(item), found)
         elif stat.S_ISDIR(found.st_mode):
-            opened = open_passing(item, DIRECTORY, upper)
+            opened = open_if_present(item, DIRECTORY, upper)
             if opened is None:
                 continue
             try:
                 packer.directory(opened, name + b"/")
-                if below in survey.opaque:
+                if below in scanner.opaque:
                     packer.whiteout(name + b"/.wh..wh..opq", found)
-                pack_changes(packer, opened, survey, below)
+                pack_changes(packer, opened, scanner, below)
             finally:
                 os.close(opened)
         else:
@@ -167,7 +167,7 @@ def _descend(lowers: list[int], item: str) -> list[int]:
             found = os.stat(item, dir_fd=lower, follow_symlinks=False)
         except OSError:
             continue
-        below = open_passing(item, DIRECTORY, lower) if stat.S_ISDIR(found.st_mode) else None
+        below = open_if_present(item, DIRECTORY, lower) if stat.S_ISDIR(found.st_mode) else None
         if below is None:
             break
         opened.append(below)

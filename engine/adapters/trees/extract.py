@@ -15,23 +15,24 @@ from engine.adapters.unpacking.tar import Entry
 from engine.core.runtime.id_maps import IdMaps
 
 
-class Overwrites(tar.TarError):
+class OverwriteRefused(tar.TarError):
     """A directory would replace a file, or the reverse."""
 
 
-def place(
+def extract(
     source: Stream,
     directory: str,
     *,
-    keep_kinds: bool,
+    no_overwrite_dir_non_dir: bool,
     owner: tuple[int, int] | None,
     ids: IdMaps | None = None,
 ) -> None:
-    """Unpack all entries below a directory, which becomes the working directory.
+    """Extract all entries into a directory, which becomes the working directory.
 
-    `keep_kinds` forbids replacing a directory by a file, or the reverse; `owner` replaces the tar's
-    owners. With `ids`, owners are ids of a user namespace.
-    Errors:  TarError, Overwrites, OSError; entries written so far stay.
+    `no_overwrite_dir_non_dir` forbids replacing a directory with a file, or the reverse. `owner`
+    overrides the owners in the tar. With `ids`, owners are IDs inside a user namespace.
+
+    Errors:  TarError, OverwriteRefused, OSError; entries that were already written remain.
     """
     try:
         os.chdir(directory)
@@ -42,7 +43,7 @@ def place(
         path = tree.clean(entry.name)
         if path == b".":
             continue
-        if keep_kinds:
+        if no_overwrite_dir_non_dir:
             _check_kind(path, entry)
         if owner is not None:
             entry.uid, entry.gid = owner
@@ -63,4 +64,4 @@ def _check_kind(path: bytes, entry: Entry) -> None:
         return
     kinds = ("directory", "non-directory") if is_directory else ("non-directory", "directory")
     shown = path[:200].decode(errors="replace")
-    raise Overwrites(f'cannot overwrite {kinds[0]} "{shown}" with {kinds[1]} "{shown}"')
+    raise OverwriteRefused(f'cannot overwrite {kinds[0]} "{shown}" with {kinds[1]} "{shown}"')

@@ -10,8 +10,8 @@ import os
 import stat
 
 from engine.adapters.trees import tarwriter
-from engine.adapters.trees.tarwriter import Member, TarOutput
-from engine.core.runtime.file_capabilities import capability_inside
+from engine.adapters.trees.tarwriter import TarMember, TarOutput
+from engine.core.runtime.file_capabilities import capability_to_container
 from engine.core.runtime.id_maps import IdMaps
 
 DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -54,11 +54,11 @@ class Packer:
             raise OSError(errno.ELOOP, "directories nest too deep", name[:200])
         if name:
             self.directory(directory, name)
-        for item, found in listing(directory):
+        for item, found in list_entries(directory):
             if not stat.S_ISDIR(found.st_mode):
                 self.leaf(directory, item, name + os.fsencode(item), found)
                 continue
-            below = open_passing(item, DIRECTORY, directory)
+            below = open_if_present(item, DIRECTORY, directory)
             if below is not None:
                 try:
                     self.tree(below, name + os.fsencode(item) + b"/", depth + 1)
@@ -96,7 +96,7 @@ class Packer:
         self._output.add(member)
 
     def _file(self, parent: int, item: str, name: bytes) -> None:
-        opened = open_passing(item, _READ, parent)
+        opened = open_if_present(item, _READ, parent)
         if opened is None:
             return
         try:
@@ -125,8 +125,8 @@ class Packer:
             member.device = os.major(found.st_rdev), os.minor(found.st_rdev)
         self._output.add(member)
 
-    def _member(self, name: bytes, kind: bytes, found: os.stat_result) -> Member:
-        member = Member(name, kind, found)
+    def _member(self, name: bytes, kind: bytes, found: os.stat_result) -> TarMember:
+        member = TarMember(name, kind, found)
         if self._ids is not None:
             member.uid, member.gid = self._ids.inside(member.uid, member.gid)
         return member
@@ -134,11 +134,11 @@ class Packer:
     def _carried(self, descriptor: int) -> dict[str, bytes]:
         kept = _attributes(descriptor)
         if self._ids is not None and _CAPABILITY in kept:
-            kept[_CAPABILITY] = capability_inside(kept[_CAPABILITY], self._ids.root[0])
+            kept[_CAPABILITY] = capability_to_container(kept[_CAPABILITY], self._ids.root[0])
         return kept
 
 
-def listing(directory: int) -> list[tuple[str, os.stat_result]]:
+def list_entries(directory: int) -> list[tuple[str, os.stat_result]]:
     """Return the entries of an open directory, sorted by the bytes of their names."""
     found = []
     with os.scandir(directory) as items:
@@ -151,7 +151,7 @@ def listing(directory: int) -> list[tuple[str, os.stat_result]]:
     return found
 
 
-def open_passing(item: str, flags: int, parent: int) -> int | None:
+def open_if_present(item: str, flags: int, parent: int) -> int | None:
     """Open an entry; return None if it is gone or has changed its type."""
     try:
         return os.open(item, flags, dir_fd=parent)

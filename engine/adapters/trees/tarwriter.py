@@ -20,7 +20,7 @@ _NAME_BYTES = 100
 _BUFFER = 256 << 10
 
 
-class Member:
+class TarMember:
     """The header of one entry; times in seconds since the epoch."""
 
     __slots__ = (
@@ -40,7 +40,7 @@ class Member:
         self.xattrs: dict[str, bytes] = {}
 
 
-def header(member: Member) -> bytes:
+def encode_header(member: TarMember) -> bytes:
     """Return the blocks before a member's content."""
     records = b""
     name, link = member.name, member.link
@@ -58,7 +58,7 @@ def header(member: Member) -> bytes:
     return about + records + bytes(-len(records) % BLOCK) + packed
 
 
-def _numbers(member: Member) -> bytes:
+def _numbers(member: TarMember) -> bytes:
     records = b""
     if member.uid > _MAX_ID:
         records += _record(b"uid", b"%d" % member.uid)
@@ -71,7 +71,7 @@ def _numbers(member: Member) -> bytes:
     return records
 
 
-def _pack(member: Member, name: bytes, link: bytes) -> bytes:
+def _pack(member: TarMember, name: bytes, link: bytes) -> bytes:
     major, minor = member.device
     return _summed(
         _HEADER.pack(
@@ -116,7 +116,7 @@ def _record(key: bytes, value: bytes) -> bytes:
     return b"%d %s=%s\n" % (length, key, value)
 
 
-class TooMuch(Exception):
+class SizeLimitExceeded(Exception):
     """The content exceeds the limit in memory."""
 
 
@@ -127,13 +127,13 @@ class TarOutput:
         self._descriptor = descriptor
         self._buffer = bytearray()
 
-    def add(self, member: Member) -> None:
+    def add(self, member: TarMember) -> None:
         """Write a member without content, or the header of one whose content follows."""
-        self._buffer += header(member)
+        self._buffer += encode_header(member)
         if len(self._buffer) >= _BUFFER:
             self.flush()
 
-    def add_file(self, member: Member, descriptor: int) -> None:
+    def add_file(self, member: TarMember, descriptor: int) -> None:
         """Write a member with the content of an open file: always `member.size` bytes.
 
         A file that shrinks meanwhile is filled with zeros, one that grows is cut.
@@ -192,18 +192,18 @@ class TarOutput:
             size -= os.write(self._descriptor, zeros[: min(size, len(zeros))])
 
 
-class SmallOutput(TarOutput):
-    """Collects a small tar in memory; `TooMuch` beyond the limit."""
+class MemoryOutput(TarOutput):
+    """Collects a small tar in memory; `SizeLimitExceeded` beyond the limit."""
 
     def __init__(self, limit: int) -> None:
         super().__init__(-1)
         self._limit = limit
         self._written = bytearray()
 
-    def add_file(self, member: Member, descriptor: int) -> None:
+    def add_file(self, member: TarMember, descriptor: int) -> None:
         """Write a member with its content, unless it is too large."""
         if len(self._written) + member.size > self._limit:
-            raise TooMuch
+            raise SizeLimitExceeded
         super().add_file(member, descriptor)
 
     def flush(self) -> None:
@@ -211,7 +211,7 @@ class SmallOutput(TarOutput):
         self._written += self._buffer
         self._buffer = bytearray()
         if len(self._written) > self._limit:
-            raise TooMuch
+            raise SizeLimitExceeded
 
     def content(self) -> bytes:
         """Return the whole tar."""

@@ -6,7 +6,7 @@ The verbs and their arguments:
   place IDS ROOT PATH KEEP OWNER ZSTD unpack the tar on stdin into PATH; OWNER is uid:gid or ""
   changes PLACEHOLDERS UPPER LOWER... changes on stdout: kind, path, NUL
   layer IDS PLACEHOLDERS UPPER LOWER...  a layer's tar of the changes on stdout
-IDS is the text of the maps of the tree's user namespace, "" for the host's; for `place` it may be
+IDS is the text of the maps of the tree's user namespace, "" for the host's; for `extract` it may be
 ns:N, the descriptor of that namespace, which the process enters as its root. ROOT is a descriptor
 of the directory to be locked into. An error is a line "KIND TEXT" on stderr and the exit code 1.
 All modules are loaded before the process leaves the host's file system.
@@ -49,7 +49,7 @@ def main() -> int:
     except BrokenPipeError:
         return 1  # The daemon has ended, or stopped reading.
     except (OSError, MemoryError, ValueError) as error:
-        os.write(2, (failure(error)[:1000] + "\n").encode(errors="replace"))
+        os.write(2, (format_error(error)[:1000] + "\n").encode(errors="replace"))
     else:
         return 0
     return 1
@@ -60,7 +60,7 @@ def _pack(ids: str, root: str, path: str, name: str) -> None:
     from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 the path was just set
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 the path was just set
 
-    enter(int(root))
+    chroot_into(int(root))
     output = TarOutput(1)
     Packer(output, IdMaps.from_text(ids)).path(path, os.fsencode(name))
     output.finish()
@@ -71,7 +71,7 @@ def _tree(ids: str, root: str) -> None:
     from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 the path was just set
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 the path was just set
 
-    enter(int(root))
+    chroot_into(int(root))
     output = TarOutput(1)
     Packer(output, IdMaps.from_text(ids)).tree(os.open("/", os.O_RDONLY | os.O_DIRECTORY), b"")
     output.finish()
@@ -80,7 +80,7 @@ def _tree(ids: str, root: str) -> None:
 def _place(ids: str, root: str, path: str, keep: str, owner: str, zstd: str) -> None:
     import resource  # noqa: PLC0415 only here
 
-    from engine.adapters.trees.extract import place  # noqa: PLC0415 the path was just set
+    from engine.adapters.trees.extract import extract  # noqa: PLC0415 the path was just set
     from engine.adapters.unpacking import source  # noqa: PLC0415 the path was just set
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 the path was just set
 
@@ -92,14 +92,14 @@ def _place(ids: str, root: str, path: str, keep: str, owner: str, zstd: str) -> 
     if ids.startswith(NAMESPACE):
         _become_root_of(int(ids.removeprefix(NAMESPACE)))
         ids = ""
-    enter(int(root))
+    chroot_into(int(root))
     rest = iter((head,))
     chunks = source.decompressed(lambda count: next(rest, b"") or os.read(0, count), zstd)
     uid, colon, gid = owner.partition(":")
-    place(
+    extract(
         source.Stream(chunks),
         path,
-        keep_kinds=keep == "1",
+        no_overwrite_dir_non_dir=keep == "1",
         owner=(int(uid), int(gid)) if colon else None,
         ids=IdMaps.from_text(ids),
     )
@@ -119,11 +119,11 @@ def _become_root_of(namespace: int) -> None:
 
 
 def _changes(placeholders: str, upper: str, *lowers: str) -> None:
-    from engine.adapters.trees.changes import Survey  # noqa: PLC0415 the path was just set
+    from engine.adapters.trees.changes import ChangeScanner  # noqa: PLC0415 the path was just set
 
-    survey = Survey(_places(placeholders))
-    survey.look(*_open_all(upper, lowers))
-    text = b"".join(b"%d%s\0" % (kind, path) for path, kind in survey.changes)
+    scanner = ChangeScanner(_places(placeholders))
+    scanner.scan(*_open_all(upper, lowers))
+    text = b"".join(b"%d%s\0" % (kind, path) for path, kind in scanner.changes)
     view = memoryview(text)
     while view:
         view = view[os.write(1, view) :]
@@ -135,11 +135,11 @@ def _layer(ids: str, placeholders: str, upper: str, *lowers: str) -> None:
     from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 the path was just set
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 the path was just set
 
-    survey = changes.Survey(_places(placeholders))
+    scanner = changes.ChangeScanner(_places(placeholders))
     root, below = _open_all(upper, lowers)
-    survey.look(root, below)
+    scanner.scan(root, below)
     output = TarOutput(1)
-    changes.pack_changes(Packer(output, IdMaps.from_text(ids)), root, survey)
+    changes.pack_changes(Packer(output, IdMaps.from_text(ids)), root, scanner)
     output.finish()
 
 
@@ -150,11 +150,11 @@ def _places(text: str) -> frozenset[bytes]:
 def _open_all(upper: str, lowers: tuple[str, ...]) -> tuple[int, list[int]]:
     flags = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
     opened = [os.open(each, flags) for each in (upper, *lowers)]
-    enter(opened[0])
+    chroot_into(opened[0])
     return opened[0], opened[1:]
 
 
-def enter(root: int) -> None:
+def chroot_into(root: int) -> None:
     """Lock the process, or a thread with its own working directory, into an open directory."""
     os.fchdir(root)
     os.chroot(".")
@@ -162,7 +162,7 @@ def enter(root: int) -> None:
     os.umask(0)
 
 
-def failure(error: Exception) -> str:
+def format_error(error: Exception) -> str:
     """Return the line that reports an error: its kind, a blank, a text."""
     if isinstance(error, MemoryError):
         return "invalid the tar needs too much memory to unpack"

@@ -14,7 +14,7 @@ import stat
 
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.tar import Entry, Source, TarError
-from engine.core.runtime.file_capabilities import capability_outside
+from engine.core.runtime.file_capabilities import capability_to_host
 from engine.core.runtime.id_maps import IdMaps, NotMapped
 
 TYPE_CHECKING = False  # the module typing costs a process milliseconds
@@ -109,7 +109,7 @@ class Tree:
         except NotMapped as error:
             raise TarError(f"{_shown(entry.name)}: {error}") from None
         if _CAPABILITY in entry.xattrs:
-            held = capability_outside(entry.xattrs[_CAPABILITY], self._ids.root[0])
+            held = capability_to_host(entry.xattrs[_CAPABILITY], self._ids.root[0])
             entry.xattrs = {**entry.xattrs, _CAPABILITY: held}
 
     def _make_once(self, path: bytes, entry: Entry) -> None:

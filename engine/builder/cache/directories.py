@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from engine.builder.cache.record import COPY_OF, CacheFolderRecord
 from engine.builder.mounts import Access, StepMounts
-from engine.ports.records import Change, Records
+from engine.ports.records import RecordChange, Records
 from process.clock import Clock
 from process.tasks import run_to_completion
 
@@ -104,7 +104,7 @@ class CacheFolders:
         """Forget and delete directories, but those that a command works with."""
         names = [name for name in names if not self.is_used(name)]
         self._retired.update(names)  # so that no command takes one while it is deleted
-        await self._records.apply([Change("build folder", name, None) for name in names])
+        await self._records.apply([RecordChange("build folder", name, None) for name in names])
         for name in names:
             self._folders.pop(name, None)
             self._retired.discard(name)
@@ -174,4 +174,4 @@ class CacheFolders:
     async def _write(self, record: CacheFolderRecord) -> None:
         self._folders[record.folder] = record
         document = msgspec.json.encode(record)
-        await self._records.apply([Change("build folder", record.folder, document)])
+        await self._records.apply([RecordChange("build folder", record.folder, document)])

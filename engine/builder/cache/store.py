@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from engine.builder.cache.record import StepRecord
 from engine.images.record import ImageRecord
 from engine.images.store import ImageStore
-from engine.ports.records import Change, Records
+from engine.ports.records import RecordChange, Records
 
 # How old the time of a layer's last use may become on disk.
 _USE_NS = 60 * 10**9
@@ -141,7 +141,9 @@ class BuildCache:
             async with self._writing:
                 for record in gone:
                     self._synced.pop(record.id, None)
-                await self._records.apply([Change("build step", each.id, None) for each in gone])
+                await self._records.apply(
+                    [RecordChange("build step", each.id, None) for each in gone]
+                )
         return list(dict.fromkeys(freed))
 
     @contextmanager
@@ -195,7 +197,9 @@ class BuildCache:
     async def _write(self, records: Sequence[StepRecord]) -> None:
         if not records:
             return
-        changes = [Change("build step", each.id, msgspec.json.encode(each)) for each in records]
+        changes = [
+            RecordChange("build step", each.id, msgspec.json.encode(each)) for each in records
+        ]
         # After a power cut, a record without its files would put empty files into images.
         if any(self._synced.get(each.id) != each.blob for each in records):
             await self._records.sync_files()

@@ -51,7 +51,7 @@ class Heard:
 
 async def platforms_here(env: BuildEnv) -> list[Platform]:
     """Return the platforms whose commands run here, this machine's own first."""
-    handlers = read_handlers(await env.containers.facts.handlers())
+    handlers = read_handlers(await env.containers.kernel.binfmt_handlers())
     own = env.images.platform
     return [own, *(each for each in emulated(handlers) if not fits(each, own))]
 
@@ -67,7 +67,9 @@ async def explain(
     platform = platform_of(beginning)
     if platform is None or fits(platform, env.images.platform):
         return
-    taking = [each for each in read_handlers(await env.facts.handlers()) if each.takes(beginning)]
+    taking = [
+        each for each in read_handlers(await env.kernel.binfmt_handlers()) if each.takes(beginning)
+    ]
     if not taking:
         raise ForeignCommand(name, platform, f"which this machine does not run: {_INSTALL}")
     if not any(each.is_fixed for each in taking):

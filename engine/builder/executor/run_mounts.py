@@ -98,7 +98,7 @@ class _Making:
     async def _tree(self, tree: Tree, *, writable: bool) -> Path:
         if writable:
             return await self._env.snapshotter.begin(self._scratch(), self._env.cache.places(tree))
-        view = await self._pins.place(self._key, self._number())
+        view = await self._pins.create_mount_point(self._key, self._number())
         reading = self._env.snapshotter.reading(self._env.cache.places(tree), view)
         await self._undo.enter_async_context(reading)
         return view
@@ -137,7 +137,7 @@ class _Making:
             value = content.decode(errors="surrogateescape")
             self.shown.variables.append(f"{mount.variable}={value}")
         if mount.target:
-            place = await self._pins.place(self._key, self._number())
+            place = await self._pins.create_mount_point(self._key, self._number())
             access = Access(mount.uid, mount.gid, mount.mode)
             (path,) = await self._env.mounts.hide(place, [(content, access)])
             spec = SpecMount(destination=mount.target, source=str(path), read_only=True)
@@ -153,7 +153,7 @@ class _Making:
         async def exchange(sent: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             return await self._executor.client.forward_ssh_agent(agent_id, sent)
 
-        place = await self._pins.place(self._key, self._number())
+        place = await self._pins.create_mount_point(self._key, self._number())
         access = Access(mount.uid, mount.gid, mount.mode)
         listening = self._env.mounts.listen(place, access, exchange)
         path = await self._undo.enter_async_context(listening)

@@ -20,7 +20,7 @@ from engine.builder.executor.runc import Output, StepOrder
 from engine.builder.executor.step_container import container_of, etc_files, spec_of
 from engine.builder.plan.steps import RunCommand
 from engine.builder.snapshots.mount_points import Place
-from engine.containers.oci_spec import Rooted, find_user
+from engine.containers.oci_spec import MountedRootfs, find_user
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
 from engine.core.errors import RuntimeFailed
@@ -61,7 +61,7 @@ async def run_command(
         sandbox = await undo.enter_async_context(executor.sandboxes.lend(container))
         layers = executor.env.cache.places(below)
         root = await executor.env.snapshotter.begin(tree_id, layers, [*_PLACES, *shown.places])
-        rooted = Rooted(root, await _user(executor, container, root))
+        rooted = MountedRootfs(root, await _user(executor, container, root))
         heard = Heard(output)
         try:
             code = await _run(executor, container, rooted, sandbox, shown, command, heard)
@@ -85,7 +85,7 @@ async def _user(executor: Executor, container: ContainerRecord, root: Path) -> U
 async def _run(
     executor: Executor,
     container: ContainerRecord,
-    rooted: Rooted,
+    rooted: MountedRootfs,
     sandbox: Sandbox | None,
     shown: Shown,
     command: RunCommand,

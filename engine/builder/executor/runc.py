@@ -15,8 +15,13 @@ import structlog
 
 from api.errors import Internal
 from engine.adapters.runtime import pidfd
-from engine.adapters.runtime.cgroup import QuickMoves
-from engine.adapters.runtime.runtime_command import global_arguments, name_of, program, state_root
+from engine.adapters.runtime.cgroup import MigrationWarmup
+from engine.adapters.runtime.runtime_command import (
+    find_binary,
+    global_arguments,
+    name_of,
+    state_root,
+)
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.runtime_errors import exit_code_of, last_error
 from engine.settings import LiveSettings, RuntimeBinary
@@ -50,14 +55,14 @@ class ForegroundRunner:
 
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
-        self._moves = QuickMoves()
+        self._moves = MigrationWarmup()
 
     async def run(self, order: StepOrder, output: Output) -> int:
         """Return the exit code, once all output was handed over."""
         process = await self._started(order)
         pipes = [_Pipe(each, number, output) for number, each in enumerate(process.pipes, 1)]
         try:
-            await pidfd.readable(process.descriptor)
+            await pidfd.wait_for_exit(process.descriptor)
             code = pidfd.exit_code(process.descriptor)
             for pipe in pipes:
                 await pipe.drained()
@@ -98,7 +103,7 @@ class ForegroundRunner:
         exec_root = self._settings.current.exec_root
         state_root(exec_root, order.runtime).mkdir(mode=0o700, parents=True, exist_ok=True)
         arguments = [
-            program(order.runtime.path),
+            find_binary(order.runtime.path),
             *global_arguments(exec_root, order.runtime, order.bundle / _LOG),
             *("run", "--bundle", str(order.bundle), "--pid-file", str(order.bundle / _PID)),
             order.container_id,
@@ -158,7 +163,7 @@ class _Pipe:
             self._output(self._stream, content)
         else:
             self._loop.remove_reader(self._descriptor)
-            pidfd.settle(self._ended)
+            pidfd.resolve_future(self._ended)
 
     async def drained(self) -> None:
         """Return when all writers are gone and all was handed on."""
@@ -195,7 +200,7 @@ async def _end(process: _Process, bundle: Path) -> None:
         _kill_first(bundle, process.pid)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_LOOK_S):
-                await pidfd.readable(process.descriptor)
+                await pidfd.wait_for_exit(process.descriptor)
     pidfd.reap(process.descriptor)
 
 

@@ -16,9 +16,9 @@ from engine.builder.plan.steps import RunCommand
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import resolv_conf_text
 from engine.containers.host_checks import check_host, default_cgroupns_mode
-from engine.containers.oci_spec import Rooted, spec_input
+from engine.containers.oci_spec import MountedRootfs, spec_input
 from engine.containers.record import ContainerRecord
-from engine.core.containers.container_state import State
+from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.etc_files import hosts_file
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.oci_spec import build_spec
@@ -93,7 +93,7 @@ def container_of(
     path, *args = command.arguments
     return ContainerRecord(
         id=container_id, name="", created_ns=0, image_id="", image_ref="", chain_ids=[],
-        config=config, host_config=host, path=path, args=args, state=State(),
+        config=config, host_config=host, path=path, args=args, state=LifecycleState(),
         asked_endpoints=endpoints, runtime=host.Runtime,
     )  # fmt: skip
 
@@ -101,7 +101,7 @@ def container_of(
 async def spec_of(
     env: ContainersEnv,
     container: ContainerRecord,
-    rooted: Rooted,
+    rooted: MountedRootfs,
     sandbox: Sandbox | None,
     mounts: Sequence[SpecMount],
 ) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.requests import Built, BuiltImage, Export
 from engine.builder.snapshots.views import viewing
 from engine.core.images.platform import write_platform
-from engine.ports.archiver import StillTree
+from engine.ports.archiver import StoppedRootfs
 
 
 async def export_folder(env: BuildEnv, built: Built, asked: Export, client: BuildClient) -> None:
@@ -38,11 +38,11 @@ async def _tar(
 ) -> AsyncGenerator[bytes, None]:
     trees = env.archiver
     async with mount_with_attestations(env, built, image, asked.attributes) as files:
-        tree = StillTree(files.root, ids=env.packed_ids)
+        tree = StoppedRootfs(files.root, ids=env.packed_ids)
         if folder:
             _, chunks = await trees.pack(tree, "/", folder)
         else:
-            chunks = await trees.pack_tree(tree)
+            chunks = await trees.pack_rootfs(tree)
         try:
             async for chunk in chunks:
                 yield chunk

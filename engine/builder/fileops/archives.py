@@ -13,7 +13,7 @@ import resource
 import stat
 
 from engine.adapters.mounts import own_mounts
-from engine.adapters.trees.extract import place
+from engine.adapters.trees.extract import extract
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.source import (
     Stream,
@@ -106,7 +106,7 @@ class Unpacker:
             resource.setrlimit(resource.RLIMIT_DATA, (_MEMORY_BYTES, _MEMORY_BYTES))
             self._enter()
             chunks = decompressed(lambda count: os.read(archive, count))
-            place(Stream(chunks), directory, keep_kinds=False, owner=owner, ids=ids)
+            extract(Stream(chunks), directory, no_overwrite_dir_non_dir=False, owner=owner, ids=ids)
         except OSError as error:
             text = f"{error.errno or 0} {_shown(error)}"
         except (ValueError, MemoryError) as error:

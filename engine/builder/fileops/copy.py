@@ -15,7 +15,7 @@ from engine.adapters.tree_copy import copy_content
 from engine.builder.fileops.layer_directory import Place, Refused, Way
 from engine.builder.fileops.select_sources import DIRECTORY, MAX_DEPTH, READ, Pick, Rules, open_pick
 from engine.builder.fileops.xattrs import CAPABILITY, attributes, set_attribute
-from engine.core.runtime.file_capabilities import capability_outside
+from engine.core.runtime.file_capabilities import capability_to_host
 
 TYPE_CHECKING = False  # the module typing costs a process milliseconds
 if TYPE_CHECKING:
@@ -88,7 +88,7 @@ class Look:
         os.fchown(target, *self.owner(found))
         for name, value in attributes(source).items():
             if name == CAPABILITY and self._ids:
-                value = capability_outside(value, self._ids.root[0])  # noqa: PLW2901
+                value = capability_to_host(value, self._ids.root[0])  # noqa: PLW2901
             set_attribute(target, name, value)
         os.fchmod(target, self.mode(found))
         os.utime(target, ns=(found.st_atime_ns, found.st_mtime_ns))

@@ -31,7 +31,7 @@ from engine.builder.dockerfile.instructions import (
     SimpleInstruction,
 )
 from engine.builder.plan.state import StageState
-from engine.core.containers.health import span_text
+from engine.core.containers.health import format_duration
 
 _PORT_BYTES = 200
 
@@ -136,6 +136,7 @@ def _health_text(health: HealthConfig) -> str:
         "StartInterval": health.StartInterval,
     }
     shown = " ".join(
-        f"{name}:{'0s' if span in {0, UNSET} else span_text(span)}" for name, span in spans.items()
+        f"{name}:{'0s' if span in {0, UNSET} else format_duration(span)}"
+        for name, span in spans.items()
     )
     return f"{{Test:[{' '.join(test)}] {shown} Retries:{health.Retries or 0}}}"

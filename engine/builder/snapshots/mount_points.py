@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from engine.adapters.openat2 import open_in_root
-from engine.adapters.tree_copy import dress
+from engine.adapters.tree_copy import copy_metadata
 
 _LINKS = 40
 _MODE = 0o755
@@ -117,7 +117,7 @@ def _dress(tree: int, path: str, made: Path) -> None:
     source = open_in_root(tree, path, _DIRECTORY)
     target = os.open(made, _DIRECTORY)
     try:
-        dress(source, target, os.fstat(source))
+        copy_metadata(source, target, os.fstat(source))
     finally:
         os.close(source)
         os.close(target)

@@ -14,7 +14,7 @@ from engine.builder.fileops.file_tree import FileTree
 async def viewing(env: BuildEnv, tree: Sequence[str]) -> AsyncIterator[FileTree]:
     """Lend a read-only mount of a tree. Errors: NotFound (a layer), Internal."""
     key = new_id()
-    view = await env.pins.place(key, 0)
+    view = await env.pins.create_mount_point(key, 0)
     try:
         async with env.snapshotter.reading(env.cache.places(tree), view) as layers:
             yield FileTree(view, tuple(reversed(layers)))

@@ -182,7 +182,7 @@ class SourceFetcher:
         """Return a socket behind which the client's ssh agent is."""
         pins, key = self._env.pins, new_id()
         undo.push_async_callback(pins.release, key)
-        place = await pins.place(key, 0)
+        place = await pins.create_mount_point(key, 0)
 
         async def exchange(sent: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             return await self._client.forward_ssh_agent(_AGENT, sent)

@@ -25,7 +25,7 @@ from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.fileops.xattrs import drop_attributes
 from engine.builder.plan.options import CONTEXT
 from engine.core.images.auth import registry_domain
-from engine.ports.archiver import PlaceOrder, StillTree, Trees
+from engine.ports.archiver import Archiver, ExtractRequest, StoppedRootfs
 from engine.ports.registry import Registry
 from process.tasks import finish_in_thread
 
@@ -37,7 +37,7 @@ _TAR = "the build context must be a tar, plain or compressed with gzip, bzip2, x
 class UploadedContexts:
     """Fulfils `BuildUploads`. `root` is ours alone, on the file system of the layers."""
 
-    def __init__(self, root: Path, trees: Trees) -> None:
+    def __init__(self, root: Path, trees: Archiver) -> None:
         """Begin with no contexts: those of an earlier daemon are deleted."""
         root.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._root = root
@@ -79,9 +79,9 @@ class UploadedContexts:
             text = head + await _read_head(chunks, SMALL_FILE_BYTES + 1 - len(head))
             await finish_in_thread((files / "Dockerfile").write_bytes, text)
             return
-        order = PlaceOrder("/", owner=(0, 0) if is_classic else None)
+        order = ExtractRequest("/", owner=(0, 0) if is_classic else None)
         try:
-            await self._trees.place(StillTree(files), order, _joined(head, chunks))
+            await self._trees.extract(StoppedRootfs(files), order, _joined(head, chunks))
         except InvalidArgument as error:
             raise InvalidArgument(f"{_TAR}: {error.message}") from error
         await finish_in_thread(drop_attributes, str(files))

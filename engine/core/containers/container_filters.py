@@ -13,7 +13,7 @@ from api.filters import Filters, InvalidFilter, has_labels
 from api.name_patterns import fits_any
 from engine.core.containers.container_state import Status
 
-Wanted = Mapping[str, Collection[str]]
+ContainerFilters = Mapping[str, Collection[str]]
 
 _ORDER_KEYS = frozenset({"before", "since"})
 _PORT_KEYS = frozenset({"expose", "publish"})
@@ -24,7 +24,7 @@ _PORTS = 65536
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Facet:
+class FilterAttributes:
     """The attributes of a container that filters compare.
 
     `images` are the ids of its image and of those that it was made from. `volumes` are names,
@@ -47,69 +47,69 @@ class Facet:
 
 
 @dataclass(frozen=True, slots=True)
-class Resolved:
+class ResolvedFilters:
     """Filter values that name other objects, looked up before: image ids, creation times."""
 
     images: Collection[str] = field(default=())
 
 
-def check_list(wanted: Wanted) -> None:
+def check_list(filters: ContainerFilters) -> None:
     """Accept the filters of GET /containers/json. Errors: InvalidFilter, InvalidArgument."""
-    _check_keys(wanted, _ORDER_KEYS | _PORT_KEYS | _TESTS.keys())
-    for value in wanted.get("status", ()):
+    _check_keys(filters, _ORDER_KEYS | _PORT_KEYS | _TESTS.keys())
+    for value in filters.get("status", ()):
         if value not in _STATUSES:
             raise InvalidArgument(
                 f"invalid filter 'status={value}': invalid value for state ({value}): must be one "
                 f"of {', '.join(sorted(_STATUSES))}"
             )
-    for value in wanted.get("health", ()):
+    for value in filters.get("health", ()):
         if value not in _HEALTH:
             raise InvalidFilter(f"health={value}")
-    for value in wanted.get("exited", ()):
+    for value in filters.get("exited", ()):
         _number(value, f"exited={value}")
     for key in _PORT_KEYS:
-        for value in wanted.get(key, ()):
+        for value in filters.get(key, ()):
             _port_range(value)
-    _wants_tasks(wanted.get("is-task", ()))
+    _wants_tasks(filters.get("is-task", ()))
 
 
-def check_prune(wanted: Wanted) -> None:
+def check_prune(filters: ContainerFilters) -> None:
     """Accept the filters of POST /containers/prune. Errors: InvalidFilter."""
-    _check_keys(wanted, _PRUNE_KEYS)
-    if len(wanted.get("until", ())) > 1:
+    _check_keys(filters, _PRUNE_KEYS)
+    if len(filters.get("until", ())) > 1:
         raise InvalidArgument("more than one until filter specified")
 
 
-def asks_for_stopped(wanted: Wanted) -> bool:
+def includes_stopped(filters: ContainerFilters) -> bool:
     """Return whether the filters themselves select stopped containers."""
-    return bool(wanted.get("status"))
+    return bool(filters.get("status"))
 
 
-def matches(facet: Facet, wanted: Wanted, resolved: Resolved) -> bool:
+def matches(facet: FilterAttributes, filters: ContainerFilters, resolved: ResolvedFilters) -> bool:
     """Return whether a container matches every key: any value of it, but all values of labels.
 
     As in Docker, `expose` and `publish` count as one key. The caller compares `before` and `since`,
     since it knows the times.
     """
-    exposed, published = wanted.get("expose", ()), wanted.get("publish", ())
+    exposed, published = filters.get("expose", ()), filters.get("publish", ())
     if (exposed or published) and not (
         _has_port(facet.exposed, exposed) or _has_port(facet.published, published)
     ):
         return False
     return all(
         _TESTS[key](facet, values, resolved)
-        for key, values in wanted.items()
+        for key, values in filters.items()
         if values and key in _TESTS
     )
 
 
-def _check_keys(wanted: Wanted, known: Collection[str]) -> None:
-    for key in wanted:
+def _check_keys(filters: ContainerFilters, known: Collection[str]) -> None:
+    for key in filters:
         if key not in known:
             raise InvalidFilter(key)
 
 
-def _fits_name(facet: Facet, patterns: Collection[str]) -> bool:
+def _fits_name(facet: FilterAttributes, patterns: Collection[str]) -> bool:
     """Match the name with and without its leading slash."""
     return fits_any(facet.name, patterns) or fits_any(f"/{facet.name}", patterns)
 
@@ -145,8 +145,8 @@ def _port_range(text: str) -> tuple[int, int, str]:
     return low, high, protocol.lower() or "tcp"
 
 
-def _has_port(ports: Collection[str], wanted: Collection[str]) -> bool:
-    ranges = [_port_range(each) for each in wanted]
+def _has_port(ports: Collection[str], filters: Collection[str]) -> bool:
+    ranges = [_port_range(each) for each in filters]
     for port in ports:
         number, _, protocol = port.partition("/")
         for low, high, kind in ranges:
@@ -155,7 +155,7 @@ def _has_port(ports: Collection[str], wanted: Collection[str]) -> bool:
     return False
 
 
-_Test = Callable[[Facet, Collection[str], Resolved], bool]
+_Test = Callable[[FilterAttributes, Collection[str], ResolvedFilters], bool]
 _TESTS: Mapping[str, _Test] = {
     "id": lambda facet, values, _: _fits_id(facet.id, values),
     "name": lambda facet, values, _: _fits_name(facet, values),

@@ -46,7 +46,7 @@ class NotADirectoryPath(InvalidArgument):
         super().__init__(f"{path}: not a directory")
 
 
-class TreeReadOnly(Forbidden):
+class TargetReadOnly(Forbidden):
     """The target cannot be written. The text is for volumes; `RootReadOnly` is for the rest."""
 
     def __init__(self) -> None:
@@ -70,7 +70,7 @@ class PathStat(Struct, frozen=True):
     linkTarget: str  # noqa: N815  (the API's spelling)
 
 
-def absolute(path: str) -> str:
+def absolute_path(path: str) -> str:
     """Return a path from the root, cleaned, with its last `/` or `/.` kept.
 
     Errors:  InvalidArgument if it is empty or contains a zero byte.

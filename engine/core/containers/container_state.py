@@ -27,7 +27,7 @@ class Status(StrEnum):
     DEAD = "dead"
 
 
-class Event(StrEnum):
+class LifecycleEvent(StrEnum):
     """An event in a container's life cycle.
 
     `start`: a request to start; `started`: its process runs; `fail`: the start failed; `exit`: it
@@ -48,7 +48,7 @@ class Event(StrEnum):
     REMOVE_FAILED = "remove_failed"
 
 
-class State(Struct, frozen=True, kw_only=True):
+class LifecycleState(Struct, frozen=True, kw_only=True):
     """A container's state; times are nanoseconds since the epoch, 0 is never.
 
     `error` is why the last start failed. `exit_code` is 128+n after signal n.
@@ -89,70 +89,72 @@ class AlreadyStarted(NotModified):
 
 _RUNNING = frozenset({Status.RUNNING, Status.PAUSED, Status.RESTARTING})
 
-TABLE: Mapping[tuple[Status, Event], Status] = {
-    (Status.CREATED, Event.START): Status.CREATED,
-    (Status.CREATED, Event.STARTED): Status.RUNNING,
-    (Status.CREATED, Event.FAIL): Status.CREATED,
-    (Status.CREATED, Event.REMOVE): Status.REMOVING,
-    (Status.RUNNING, Event.EXIT): Status.EXITED,
-    (Status.RUNNING, Event.BACK_OFF): Status.RESTARTING,
-    (Status.RUNNING, Event.SIGNAL): Status.RUNNING,
-    (Status.RUNNING, Event.PAUSE): Status.PAUSED,
-    (Status.PAUSED, Event.EXIT): Status.EXITED,
-    (Status.PAUSED, Event.BACK_OFF): Status.RESTARTING,
-    (Status.PAUSED, Event.SIGNAL): Status.PAUSED,
-    (Status.PAUSED, Event.UNPAUSE): Status.RUNNING,
-    (Status.RESTARTING, Event.START): Status.RESTARTING,
-    (Status.RESTARTING, Event.STARTED): Status.RUNNING,
-    (Status.RESTARTING, Event.FAIL): Status.EXITED,
-    (Status.RESTARTING, Event.GIVE_UP): Status.EXITED,
-    (Status.EXITED, Event.START): Status.EXITED,
-    (Status.EXITED, Event.STARTED): Status.RUNNING,
-    (Status.EXITED, Event.FAIL): Status.EXITED,
-    (Status.EXITED, Event.BACK_OFF): Status.RESTARTING,
-    (Status.EXITED, Event.REMOVE): Status.REMOVING,
-    (Status.REMOVING, Event.REMOVE_FAILED): Status.DEAD,
-    (Status.DEAD, Event.REMOVE): Status.REMOVING,
+TRANSITIONS: Mapping[tuple[Status, LifecycleEvent], Status] = {
+    (Status.CREATED, LifecycleEvent.START): Status.CREATED,
+    (Status.CREATED, LifecycleEvent.STARTED): Status.RUNNING,
+    (Status.CREATED, LifecycleEvent.FAIL): Status.CREATED,
+    (Status.CREATED, LifecycleEvent.REMOVE): Status.REMOVING,
+    (Status.RUNNING, LifecycleEvent.EXIT): Status.EXITED,
+    (Status.RUNNING, LifecycleEvent.BACK_OFF): Status.RESTARTING,
+    (Status.RUNNING, LifecycleEvent.SIGNAL): Status.RUNNING,
+    (Status.RUNNING, LifecycleEvent.PAUSE): Status.PAUSED,
+    (Status.PAUSED, LifecycleEvent.EXIT): Status.EXITED,
+    (Status.PAUSED, LifecycleEvent.BACK_OFF): Status.RESTARTING,
+    (Status.PAUSED, LifecycleEvent.SIGNAL): Status.PAUSED,
+    (Status.PAUSED, LifecycleEvent.UNPAUSE): Status.RUNNING,
+    (Status.RESTARTING, LifecycleEvent.START): Status.RESTARTING,
+    (Status.RESTARTING, LifecycleEvent.STARTED): Status.RUNNING,
+    (Status.RESTARTING, LifecycleEvent.FAIL): Status.EXITED,
+    (Status.RESTARTING, LifecycleEvent.GIVE_UP): Status.EXITED,
+    (Status.EXITED, LifecycleEvent.START): Status.EXITED,
+    (Status.EXITED, LifecycleEvent.STARTED): Status.RUNNING,
+    (Status.EXITED, LifecycleEvent.FAIL): Status.EXITED,
+    (Status.EXITED, LifecycleEvent.BACK_OFF): Status.RESTARTING,
+    (Status.EXITED, LifecycleEvent.REMOVE): Status.REMOVING,
+    (Status.REMOVING, LifecycleEvent.REMOVE_FAILED): Status.DEAD,
+    (Status.DEAD, LifecycleEvent.REMOVE): Status.REMOVING,
 }
 
 
-def next_status(status: Status, event: Event, container_id: str) -> Status:
+def next_status(status: Status, event: LifecycleEvent, container_id: str) -> Status:
     """Return the next status. Errors: Conflict or NotModified with Docker's message."""
-    found = TABLE.get((status, event))
+    found = TRANSITIONS.get((status, event))
     if found is None:
-        raise refusal(status, event, container_id)
+        raise transition_error(status, event, container_id)
     return found
 
 
-def moved(state: State, event: Event, container_id: str, **fields: object) -> State:
+def apply_event(
+    state: LifecycleState, event: LifecycleEvent, container_id: str, **fields: object
+) -> LifecycleState:
     """Return the state after the event, with other fields changed. Errors: as `next_status`."""
     return replace(state, status=next_status(state.status, event, container_id), **fields)
 
 
-def refusal(  # noqa: PLR0911  (one row of a table each)
-    status: Status, event: Event, container_id: str
+def transition_error(  # noqa: PLR0911  (one row of a table each)
+    status: Status, event: LifecycleEvent, container_id: str
 ) -> Conflict | NotModified:
     """Return the error that explains why the event is impossible in this status."""
     match event, status:
-        case Event.START, Status.RUNNING:
+        case LifecycleEvent.START, Status.RUNNING:
             return AlreadyStarted(container_id)
-        case Event.START, Status.PAUSED:
+        case LifecycleEvent.START, Status.PAUSED:
             return Conflict("cannot start a paused container, try unpause instead")
-        case Event.START, _:
+        case LifecycleEvent.START, _:
             return Conflict("container is marked for removal and cannot be started")
-        case Event.PAUSE, Status.PAUSED:
+        case LifecycleEvent.PAUSE, Status.PAUSED:
             return Conflict(f"container {container_id} is already paused")
-        case Event.PAUSE, Status.RESTARTING:
+        case LifecycleEvent.PAUSE, Status.RESTARTING:
             return Conflict(
                 f"container {container_id} is restarting, wait until the container is running"
             )
-        case Event.UNPAUSE, _:
+        case LifecycleEvent.UNPAUSE, _:
             return Conflict(f"container {container_id} is not paused")
-        case Event.REMOVE, Status.REMOVING:
+        case LifecycleEvent.REMOVE, Status.REMOVING:
             return Conflict(f"removal of container {container_id} is already in progress")
-        case Event.REMOVE, Status.PAUSED:
+        case LifecycleEvent.REMOVE, Status.PAUSED:
             return Conflict("container is paused and must be unpaused first")
-        case Event.REMOVE, _:
+        case LifecycleEvent.REMOVE, _:
             return Conflict(
                 f"container is {status}: stop the container before removing or force remove"
             )

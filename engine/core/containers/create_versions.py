@@ -36,7 +36,7 @@ _ADDED = {
 }
 
 
-def translated(
+def upgrade_request(
     request: ContainerCreateRequest, version: Version
 ) -> tuple[ContainerCreateRequest, list[str]]:
     """Return the request in the form of the newest version, and warnings.

@@ -33,11 +33,11 @@ def hosts_file(
 
     `extra_hosts` are "name:address" or "name=address"; the address host-gateway stands for
     `gateway`.
-    Errors:  InvalidArgument as `extra_host`, and for host-gateway without a `gateway`.
+    Errors:  InvalidArgument as `parse_extra_host`, and for host-gateway without a `gateway`.
     """
     lines = list(_LOOPBACK_HOSTS)
     for entry in extra_hosts:
-        name, address = extra_host(entry)
+        name, address = parse_extra_host(entry)
         address = gateway if address == HOST_GATEWAY else address
         if not address:
             raise InvalidArgument("unable to derive the IP value for host-gateway")
@@ -67,7 +67,7 @@ def without_addresses(text: str, addresses: Iterable[str]) -> str:
     return "".join(line for line in lines if line.split(maxsplit=1)[:1] not in [[a] for a in gone])
 
 
-def extra_host(entry: str) -> tuple[str, str]:
+def parse_extra_host(entry: str) -> tuple[str, str]:
     """Return (name, address) of an --add-host entry. Errors: InvalidArgument."""
     name, found, address = entry.partition("=")
     if not found:
@@ -88,7 +88,7 @@ def check_etc_entries(extra_hosts: Sequence[str], dns: Sequence[str]) -> None:
     Errors:  InvalidArgument.
     """
     for entry in extra_hosts:
-        _, address = extra_host(entry)
+        _, address = parse_extra_host(entry)
         if not has_plain_zone(address):
             raise InvalidArgument(f"invalid IP address in add-host: {address!r}")
     for server in dns:
@@ -96,7 +96,7 @@ def check_etc_entries(extra_hosts: Sequence[str], dns: Sequence[str]) -> None:
             raise InvalidArgument(f"invalid IP address of a DNS server: {server!r}")
 
 
-def names_stub_alone(host_text: str) -> bool:
+def uses_only_systemd_stub(host_text: str) -> bool:
     """Return whether systemd-resolved, on its loopback address, is the host's only resolver.
 
     Source:  systemd-resolved.service(8): it lists its own upstream servers in another file.

@@ -93,7 +93,9 @@ def delay_ns(state: HealthState, probe: Probe, ran_ns: int) -> int:
     return probe.interval_ns
 
 
-def judged(state: HealthState, probe: Probe, result: ProbeResult, started_ns: int) -> HealthState:
+def apply_result(
+    state: HealthState, probe: Probe, result: ProbeResult, started_ns: int
+) -> HealthState:
     """Return the health after a probe of a container that was started at `started_ns`.
 
     Failures do not count during the start period, until the first success.
@@ -114,12 +116,12 @@ def judged(state: HealthState, probe: Probe, result: ProbeResult, started_ns: in
     )
 
 
-def stopped(state: HealthState | None) -> HealthState | None:
+def health_after_exit(state: HealthState | None) -> HealthState | None:
     """Return the health after the exit: a stopped container is not healthy, as clients expect."""
     return replace(state, status=HealthStatus.UNHEALTHY) if state is not None else None
 
 
-def clipped(output: bytes) -> str:
+def truncate_output(output: bytes) -> str:
     """Return the stored part of a probe's output: 4096 bytes, with dots if there was more."""
     text = output[:_OUTPUT_LIMIT].decode(errors="replace")
     return f"{text}..." if len(output) > _OUTPUT_LIMIT else text
@@ -127,11 +129,11 @@ def clipped(output: bytes) -> str:
 
 def timed_out_text(probe: Probe, output: bytes) -> str:
     """Return the stored text of a probe that timed out."""
-    text = f"Health check exceeded timeout ({span_text(probe.timeout_ns)})"
-    return f"{text}: {clipped(output)}" if output else text
+    text = f"Health check exceeded timeout ({format_duration(probe.timeout_ns)})"
+    return f"{text}: {truncate_output(output)}" if output else text
 
 
-def span_text(span_ns: int) -> str:
+def format_duration(span_ns: int) -> str:
     """Return a duration in Go's format: 1m30s, 1.5s, 300ms."""
     if span_ns < _SECOND_NS:
         return f"{span_ns / 1_000_000:g}ms"

@@ -32,9 +32,11 @@ def check(policy: RestartPolicy, *, auto_remove: bool) -> None:
         raise InvalidArgument("can't create 'AutoRemove' container with restart policy")
 
 
-def is_due(policy: RestartPolicy, *, exit_code: int, failures: int, stop_asked: bool) -> bool:
+def should_restart(
+    policy: RestartPolicy, *, exit_code: int, failures: int, stop_requested: bool
+) -> bool:
     """Return whether the policy demands a restart after an exit; `failures` includes this one."""
-    if stop_asked:
+    if stop_requested:
         return False
     match policy.Name:
         case "always" | "unless-stopped":
@@ -46,12 +48,12 @@ def is_due(policy: RestartPolicy, *, exit_code: int, failures: int, stop_asked: 
             return False
 
 
-def is_due_at_boot(
-    policy: RestartPolicy, *, exit_code: int, failures: int, stop_asked: bool
+def should_restart_at_boot(
+    policy: RestartPolicy, *, exit_code: int, failures: int, stop_requested: bool
 ) -> bool:
     """Return whether an ended container starts with the daemon: `always` even after a stop."""
-    asked = stop_asked and policy.Name != "always"
-    return is_due(policy, exit_code=exit_code, failures=failures, stop_asked=asked)
+    asked = stop_requested and policy.Name != "always"
+    return should_restart(policy, exit_code=exit_code, failures=failures, stop_requested=asked)
 
 
 def back_off_s(attempt: int) -> float:
@@ -59,6 +61,6 @@ def back_off_s(attempt: int) -> float:
     return min(_FIRST_S * 2.0 ** min(attempt, 16), _LONGEST_S)
 
 
-def has_settled(ran_ns: int) -> bool:
+def resets_back_off(ran_ns: int) -> bool:
     """Return whether a container ran long enough to reset its back-off."""
     return ran_ns >= _SETTLED_NS

@@ -39,7 +39,7 @@ class Sample(Struct, frozen=True, kw_only=True):
     networks: dict[str, NetworkStats]
 
 
-def make_sample(
+def parse_sample(
     *,
     version: int,
     files: Mapping[str, str],
@@ -106,7 +106,10 @@ def _pids(files: Mapping[str, str], version: int) -> PidsStats:
 
 
 def _cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
-    ticks, quota = pairs(files.get("cpuacct.stat", "")), pairs(files.get("cpu.stat", ""))
+    ticks, quota = (
+        parse_flat_keyed(files.get("cpuacct.stat", "")),
+        parse_flat_keyed(files.get("cpu.stat", "")),
+    )
     used = CpuUsage(
         total_usage=_number(files, "cpuacct.usage"),
         percpu_usage=[int(each) for each in files.get("cpuacct.usage_percpu", "").split()],
@@ -121,7 +124,7 @@ def _cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
 
 
 def _cpu_v2(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
-    stat = pairs(files.get("cpu.stat", ""))
+    stat = parse_flat_keyed(files.get("cpu.stat", ""))
     used = CpuUsage(
         total_usage=stat.get("usage_usec", 0) * _US_NS,
         usage_in_kernelmode=stat.get("system_usec", 0) * _US_NS,
@@ -138,7 +141,7 @@ def _memory_v1(files: Mapping[str, str], machine_bytes: int) -> MemoryStats:
     return MemoryStats(
         usage=_number(files, "memory.usage_in_bytes"),
         max_usage=_number(files, "memory.max_usage_in_bytes"),
-        stats=pairs(files.get("memory.stat", "")),
+        stats=parse_flat_keyed(files.get("memory.stat", "")),
         failcnt=_number(files, "memory.failcnt") or UNSET,
         limit=min(_number(files, "memory.limit_in_bytes") or machine_bytes, machine_bytes),
     )
@@ -148,8 +151,8 @@ def _memory_v2(files: Mapping[str, str], machine_bytes: int) -> MemoryStats:
     limit = files.get("memory.max", "max").strip()
     return MemoryStats(
         usage=_number(files, "memory.current"),
-        stats=pairs(files.get("memory.stat", "")),
-        failcnt=pairs(files.get("memory.events", "")).get("oom") or UNSET,
+        stats=parse_flat_keyed(files.get("memory.stat", "")),
+        failcnt=parse_flat_keyed(files.get("memory.events", "")).get("oom") or UNSET,
         limit=machine_bytes if limit == "max" else min(int(limit), machine_bytes),
     )
 
@@ -197,7 +200,7 @@ def _device(text: str) -> tuple[int, int]:
     return int(major), int(minor)
 
 
-def pairs(text: str) -> dict[str, int]:
+def parse_flat_keyed(text: str) -> dict[str, int]:
     """Return the numbers of a file whose lines consist of a name and a number."""
     return dict(_pairs(text.splitlines()))
 

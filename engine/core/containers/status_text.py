@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from engine.core.containers.container_state import State, Status
+from engine.core.containers.container_state import LifecycleState, Status
 
 _SECOND_NS = 1_000_000_000
 
 
 def status_text(  # noqa: PLR0911  (one row of a table each)
-    state: State, health: str, now_ns: int
+    state: LifecycleState, health: str, now_ns: int
 ) -> str:
     """Return the text; `health` is "" for a container without a check."""
     match state.status:

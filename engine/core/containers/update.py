@@ -40,7 +40,9 @@ _PIDS_SINCE = (1, 40)
 _BY_DEVICE_SINCE = (1, 55)
 
 
-def understood(asked: ContainerUpdateRequest, version: Version) -> ContainerUpdateRequest:
+def without_ignored_fields(
+    asked: ContainerUpdateRequest, version: Version
+) -> ContainerUpdateRequest:
     """Return the request without fields that its API version ignores."""
     if version < _PIDS_SINCE:
         asked = replace(asked, PidsLimit=None)
@@ -49,7 +51,7 @@ def understood(asked: ContainerUpdateRequest, version: Version) -> ContainerUpda
     return asked
 
 
-def updated(host: HostConfig, asked: ContainerUpdateRequest) -> HostConfig:
+def apply_update(host: HostConfig, asked: ContainerUpdateRequest) -> HostConfig:
     """Return the host configuration after an update, with the same checks as at creation.
 
     Errors:  Conflict if the change contradicts present limits, InvalidArgument if it contradicts

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from api.errors import InvalidArgument
 from api.filters import Filters, passes_label_filters
 from api.references import Reference
-from engine.core.timestamps import parse_moment, parse_until
+from engine.core.timestamps import parse_timestamp, parse_until
 
 LIST_FILTERS = frozenset({"dangling", "label", "label!", "before", "since", "reference", "until"})
 
@@ -28,7 +28,7 @@ class ImageFacts:
     def created_ns(self) -> int:
         """Nanoseconds since the epoch; 0 when unknown."""
         try:
-            return parse_moment(self.created) if self.created else 0
+            return parse_timestamp(self.created) if self.created else 0
         except InvalidArgument:
             return 0
 

@@ -14,9 +14,9 @@ from msgspec import msgpack
 from api.errors import InvalidArgument
 from api.go_text import read_bool, read_size
 from engine.core.logs.line_reader import LogLine
-from engine.core.logs.log_server import LogServer, TlsOptions, read_address
+from engine.core.logs.log_server import LogServer, TlsOptions, parse_address
 from engine.core.logs.log_source import LogSource, line_id
-from engine.core.timestamps import parse_moment
+from engine.core.timestamps import parse_timestamp
 from process.durations import duration_ns
 
 _SWITCHES = (
@@ -71,13 +71,13 @@ def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
     address = options.get("fluentd-address") or _DEFAULT
     whole = address if "://" in address else f"tcp://{address}"
     whole = "tcp+" + whole if whole.startswith("tls://") else whole
-    server = read_address(whole, _NETWORKS, _PORT)
+    server = parse_address(whole, _NETWORKS, _PORT)
     if server is None:
         raise InvalidArgument(f"invalid fluentd-address {address}")
     is_async = _switch(options, "fluentd-async") or _switch(options, "fluentd-async-connect")
     replies = _REPLY_BYTES if _switch(options, "fluentd-request-ack") else 0
     tls = TlsOptions() if whole.startswith("tcp+tls:") else None
-    return (replace(server, tls=tls, may_be_absent=is_async, reply_bytes=replies),)
+    return (replace(server, tls=tls, is_optional=is_async, reply_bytes=replies),)
 
 
 def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
@@ -98,7 +98,7 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
         }
         if line.ordinal:
             record |= _piece(source, line)
-        seconds, nanoseconds = divmod(parse_moment(line.stamp.decode()), _NS)
+        seconds, nanoseconds = divmod(parse_timestamp(line.timestamp.decode()), _NS)
         moment: object = seconds
         if is_precise:
             moment = msgpack.Ext(_EVENT_TIME, struct.pack(">II", seconds, nanoseconds))

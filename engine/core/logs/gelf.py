@@ -14,9 +14,9 @@ import msgspec
 
 from api.errors import InvalidArgument
 from engine.core.logs.line_reader import LogLine
-from engine.core.logs.log_server import LogServer, read_address
+from engine.core.logs.log_server import LogServer, parse_address
 from engine.core.logs.log_source import LogSource
-from engine.core.timestamps import parse_moment
+from engine.core.timestamps import parse_timestamp
 
 _RETRIES = frozenset({"gelf-tcp-max-reconnect", "gelf-tcp-reconnect-delay"})
 OPTIONS = _RETRIES | {
@@ -70,7 +70,7 @@ def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
         raise InvalidArgument("gelf-address is a required parameter")
     if not address.startswith(("udp:", "tcp:")):
         raise InvalidArgument("gelf: endpoint needs to be TCP or UDP")
-    server = read_address(address, frozenset({"udp", "tcp"}), default_port=0)
+    server = parse_address(address, frozenset({"udp", "tcp"}), default_port=0)
     if server is None or not server.port:
         raise InvalidArgument("gelf: please provide gelf-address as proto://host:port")
     return (server,)
@@ -95,7 +95,7 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
     def write(line: LogLine) -> list[bytes]:
         if not line.text:
             return []
-        moment_ms = parse_moment(line.stamp.decode()) // _MS
+        moment_ms = parse_timestamp(line.timestamp.decode()) // _MS
         message = msgspec.json.encode(
             {
                 "version": "1.1",

@@ -12,7 +12,7 @@ import struct
 from collections.abc import Callable, Mapping
 
 from engine.core.logs.line_reader import LogLine
-from engine.core.logs.log_renderer import record_stamp
+from engine.core.logs.log_renderer import record_timestamp
 from engine.core.logs.log_server import LogServer
 from engine.core.logs.log_source import LogSource, line_id
 
@@ -24,7 +24,7 @@ _PRIORITIES = {b"stdout": b"PRIORITY=6\n", b"stderr": b"PRIORITY=3\n"}
 
 def servers(_: Mapping[str, str]) -> tuple[LogServer, ...]:
     """Return the socket of the journal."""
-    return (LogServer(network="unixgram", path=SOCKET, by_file=True),)
+    return (LogServer(network="unixgram", path=SOCKET, accepts_memfd=True),)
 
 
 def writer(source: LogSource, _: Mapping[str, str]) -> Callable[[LogLine], list[bytes]]:
@@ -42,7 +42,7 @@ def writer(source: LogSource, _: Mapping[str, str]) -> Callable[[LogLine], list[
 
     def write(line: LogLine) -> list[bytes]:
         message = b"MESSAGE=" + line.text + b"\n" + _PRIORITIES[line.stream] + same
-        message += b"SYSLOG_TIMESTAMP=" + record_stamp(line.stamp) + b"Z\n"
+        message += b"SYSLOG_TIMESTAMP=" + record_timestamp(line.timestamp) + b"Z\n"
         return [message + _piece(source, line) if line.ordinal else message]
 
     return write

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-LONGEST_LINE_BYTES = 16 << 10
+MAX_LINE_BYTES = 16 << 10
 
 _STAMP = slice(0, 35)
 _STREAM = slice(36, 42)
@@ -24,46 +24,46 @@ _STREAMS = frozenset({b"stdout", b"stderr"})
 class LogLine(NamedTuple):
     """A line, or a piece of a long one.
 
-    `stream` is b"stdout" or b"stderr". `stamp` is its time with nanoseconds and zone, the first
+    `stream` is b"stdout" or b"stderr". `timestamp` is its time with nanoseconds and zone, the first
     piece's for all of them. `ordinal` counts pieces from 1, and is 0 for a whole line.
     """
 
     stream: bytes
-    stamp: bytes
+    timestamp: bytes
     text: bytes
     ordinal: int = 0
     is_last: bool = True
 
 
-class OpenLine(Struct, frozen=True, array_like=True):
+class PartialLine(Struct, frozen=True, array_like=True):
     """A line without its end; `sent` counts the pieces that went out already."""
 
-    stamp: bytes
+    timestamp: bytes
     text: bytes
     sent: int = 0
 
 
-class HeldOutput(Struct, frozen=True, array_like=True):
+class BufferedOutput(Struct, frozen=True, array_like=True):
     """Output that was read and is not sent yet: a cut record, and the open line of each stream."""
 
     cut: bytes = b""
-    stdout: OpenLine | None = None
-    stderr: OpenLine | None = None
+    stdout: PartialLine | None = None
+    stderr: PartialLine | None = None
 
 
 class LineReader:
     """Turns blocks of a log, cut anywhere, into lines; `held` lets another one go on."""
 
-    def __init__(self, held: HeldOutput | None = None) -> None:
-        held = held or HeldOutput()
+    def __init__(self, held: BufferedOutput | None = None) -> None:
+        held = held or BufferedOutput()
         self._cut = held.cut
         opened = {b"stdout": held.stdout, b"stderr": held.stderr}
         self._open = {stream: line for stream, line in opened.items() if line is not None}
 
     @property
-    def held(self) -> HeldOutput:
+    def held(self) -> BufferedOutput:
         """Return what the next reader needs in order to go on."""
-        return HeldOutput(self._cut, self._open.get(b"stdout"), self._open.get(b"stderr"))
+        return BufferedOutput(self._cut, self._open.get(b"stdout"), self._open.get(b"stderr"))
 
     def feed(self, block: bytes) -> list[LogLine]:
         """Return the lines that ended in this block; what is no record is left out."""
@@ -74,32 +74,32 @@ class LineReader:
             if stream not in _STREAMS or kind not in _KINDS:
                 continue
             text = record[_TEXT_AT:]
-            if kind == _WHOLE and stream not in self._open and len(text) <= LONGEST_LINE_BYTES:
+            if kind == _WHOLE and stream not in self._open and len(text) <= MAX_LINE_BYTES:
                 lines.append(LogLine(stream, record[_STAMP], text))
             else:
                 lines += self._joined(stream, record[_STAMP], text, ends=kind == _WHOLE)
         return lines
 
-    def rest(self) -> list[LogLine]:
+    def flush(self) -> list[LogLine]:
         """Return the lines that were never ended, now that nothing more will come."""
         held, self._open = self._open, {}
         return [
-            LogLine(stream, line.stamp, line.text, line.sent and line.sent + 1)
+            LogLine(stream, line.timestamp, line.text, line.sent and line.sent + 1)
             for stream, line in held.items()
             if line.text
         ]
 
-    def _joined(self, stream: bytes, stamp: bytes, text: bytes, *, ends: bool) -> list[LogLine]:
-        line = self._open.pop(stream, None) or OpenLine(stamp, b"")
+    def _joined(self, stream: bytes, timestamp: bytes, text: bytes, *, ends: bool) -> list[LogLine]:
+        line = self._open.pop(stream, None) or PartialLine(timestamp, b"")
         text = line.text + text
         sent = line.sent
         lines = []
-        while len(text) > LONGEST_LINE_BYTES:
+        while len(text) > MAX_LINE_BYTES:
             sent += 1
-            piece, text = text[:LONGEST_LINE_BYTES], text[LONGEST_LINE_BYTES:]
-            lines.append(LogLine(stream, line.stamp, piece, sent, is_last=False))
+            piece, text = text[:MAX_LINE_BYTES], text[MAX_LINE_BYTES:]
+            lines.append(LogLine(stream, line.timestamp, piece, sent, is_last=False))
         if ends:
-            lines.append(LogLine(stream, line.stamp, text, sent and sent + 1))
+            lines.append(LogLine(stream, line.timestamp, text, sent and sent + 1))
         else:
-            self._open[stream] = OpenLine(line.stamp, text, sent)
+            self._open[stream] = PartialLine(line.timestamp, text, sent)
         return lines

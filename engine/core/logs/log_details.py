@@ -25,14 +25,14 @@ def log_details(
     Errors:  InvalidArgument when an expression is none.
     Source:  Docker's json-file driver, `--log-opt labels=…`, `env=…`.
     """
-    chosen = chosen_details(options, labels, variables)
+    chosen = extra_attributes(options, labels, variables)
     if tag:
         chosen["tag"] = tag
     pairs = (f"{quote_plus(key)}={quote_plus(value)}" for key, value in sorted(chosen.items()))
     return ",".join(pairs).encode() + b" "
 
 
-def chosen_details(
+def extra_attributes(
     options: Mapping[str, str], labels: Mapping[str, str], variables: Sequence[str]
 ) -> dict[str, str]:
     """Return the labels and variables that the options choose. Errors: InvalidArgument."""

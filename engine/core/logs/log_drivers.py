@@ -27,7 +27,7 @@ class LogDriver:
     writer: Callable[[LogSource, Options], LineWriter]
 
 
-SENDING: Mapping[str, LogDriver] = {
+REMOTE_DRIVERS: Mapping[str, LogDriver] = {
     "fluentd": LogDriver(fluentd.OPTIONS, fluentd.check, fluentd.servers, fluentd.writer),
     "gelf": LogDriver(gelf.OPTIONS, gelf.check, gelf.servers, gelf.writer),
     "journald": LogDriver(journald.OPTIONS, journald.servers, journald.servers, journald.writer),

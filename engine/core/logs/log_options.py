@@ -14,7 +14,7 @@ from api.errors import InvalidArgument
 from api.go_text import read_bool, read_size
 from api.types.containers import LogConfig
 from engine.core.logs.log_details import compile_pattern
-from engine.core.logs.log_drivers import SENDING
+from engine.core.logs.log_drivers import REMOTE_DRIVERS
 from engine.core.logs.log_tag import check_tag
 
 _DELIVERY = frozenset({"mode", "max-buffer-size"})
@@ -26,7 +26,7 @@ _OPTIONS: Mapping[str, frozenset[str]] = {
     "json-file": _FILES | _DETAILS | _DELIVERY | _CACHE,
     "local": _FILES | _DELIVERY | _CACHE,
     "none": frozenset(),
-    **{name: driver.options | _DELIVERY | _CACHE for name, driver in SENDING.items()},
+    **{name: driver.options | _DELIVERY | _CACHE for name, driver in REMOTE_DRIVERS.items()},
 }
 DRIVERS = frozenset(_OPTIONS)
 _OTHERS = frozenset({"awslogs", "etwlogs", "gcplogs", "splunk"})
@@ -42,7 +42,7 @@ class Rotation(Struct, frozen=True):
     compress: bool
 
 
-class LogOptionRefused(InvalidArgument):
+class InvalidLogOption(InvalidArgument):
     """A value that the driver does not take."""
 
     def __init__(self, why: str) -> None:
@@ -65,8 +65,8 @@ def check_log(config: LogConfig) -> None:
     for key in options:
         if key not in _OPTIONS[driver]:
             raise InvalidArgument(_unknown(key, driver))
-    if driver in SENDING:
-        SENDING[driver].check(options)
+    if driver in REMOTE_DRIVERS:
+        REMOTE_DRIVERS[driver].check(options)
         is_readable(config)
     rotation_of(config)
     for key in ("labels-regex", "env-regex"):
@@ -77,7 +77,7 @@ def check_log(config: LogConfig) -> None:
 def rotation_of(config: LogConfig) -> Rotation | None:
     """Return how a log is rotated; None when it grows for ever, or is not kept at all.
 
-    Errors:  LogOptionRefused.
+    Errors:  InvalidLogOption.
     """
     options = config.Config or {}
     match config.Type:
@@ -85,7 +85,7 @@ def rotation_of(config: LogConfig) -> Rotation | None:
             return _json_file(options)
         case "local":
             return _local(options)
-        case driver if driver in SENDING:
+        case driver if driver in REMOTE_DRIVERS:
             return _local({key.removeprefix("cache-"): value for key, value in options.items()})
         case _:
             return None
@@ -93,7 +93,7 @@ def rotation_of(config: LogConfig) -> Rotation | None:
 
 def is_readable(config: LogConfig) -> bool:
     """Return whether `docker logs` reads the log of this driver. Errors: InvalidArgument."""
-    if config.Type not in SENDING:
+    if config.Type not in REMOTE_DRIVERS:
         return config.Type != "none"
     text = (config.Config or {}).get("cache-disabled", "")
     is_disabled = read_bool(text or "false")
@@ -108,13 +108,13 @@ def _json_file(options: Mapping[str, str]) -> Rotation | None:
     if text:
         max_bytes = decimal_size(text)
         if max_bytes <= 0:
-            raise LogOptionRefused("max-size must be a positive number")
+            raise InvalidLogOption("max-size must be a positive number")
     max_files = _count(options.get("max-file", "1"))
     if max_files < 1:
-        raise LogOptionRefused("max-file cannot be less than 1")
+        raise InvalidLogOption("max-file cannot be less than 1")
     compress = _boolean(options.get("compress", "false"))
     if compress and (max_files < 2 or not max_bytes):
-        raise LogOptionRefused(
+        raise InvalidLogOption(
             "compress cannot be true when max-file is less than 2 or max-size is not set"
         )
     return Rotation(max_bytes, max_files, compress) if max_bytes else None
@@ -125,27 +125,27 @@ def _local(options: Mapping[str, str]) -> Rotation | None:
     if text := options.get("max-size", ""):
         try:
             max_bytes = decimal_size(text)
-        except LogOptionRefused as error:
+        except InvalidLogOption as error:
             why = error.message.rpartition("driver: ")[2]
-            raise LogOptionRefused(f"invalid value for max-size: {text}: {why}") from error
+            raise InvalidLogOption(f"invalid value for max-size: {text}: {why}") from error
     max_files = _count(options.get("max-file", str(_LOCAL_MAX_FILES)))
     try:
         compress = _boolean(options.get("compress", "true"))
-    except LogOptionRefused as error:
+    except InvalidLogOption as error:
         why = error.message.rpartition("driver: ")[2]
-        raise LogOptionRefused(f"error reading compress log option: {why}") from error
+        raise InvalidLogOption(f"error reading compress log option: {why}") from error
     if compress and max_files < 2:
-        raise LogOptionRefused("compression cannot be enabled when max file count is 1")
+        raise InvalidLogOption("compression cannot be enabled when max file count is 1")
     if max_files < 1:
-        raise LogOptionRefused("max-file cannot be less than 1")
+        raise InvalidLogOption("max-file cannot be less than 1")
     return Rotation(max_bytes, max_files, compress) if max_bytes else None
 
 
 def decimal_size(text: str) -> int:
-    """Return the bytes of "10m" and the like; k is a thousand here. Errors: LogOptionRefused."""
+    """Return the bytes of "10m" and the like; k is a thousand here. Errors: InvalidLogOption."""
     found = read_size(text, 1000)
     if found is None:
-        raise LogOptionRefused(f"invalid size: '{text}'")
+        raise InvalidLogOption(f"invalid size: '{text}'")
     return found
 
 
@@ -168,7 +168,7 @@ def _check_pattern(pattern: str) -> None:
     try:
         compile_pattern(pattern)
     except InvalidArgument as error:
-        raise LogOptionRefused(error.message) from error
+        raise InvalidLogOption(error.message) from error
 
 
 def _unknown(key: str, driver: str) -> str:
@@ -181,12 +181,12 @@ def _unknown(key: str, driver: str) -> str:
 
 def _count(text: str) -> int:
     if not re.fullmatch(r"[+-]?\d{1,18}", text, re.ASCII):
-        raise LogOptionRefused(f'strconv.Atoi: parsing "{text}": invalid syntax')
+        raise InvalidLogOption(f'strconv.Atoi: parsing "{text}": invalid syntax')
     return int(text)
 
 
 def _boolean(text: str) -> bool:
     found = read_bool(text)
     if found is None:
-        raise LogOptionRefused(f'strconv.ParseBool: parsing "{text}": invalid syntax')
+        raise InvalidLogOption(f'strconv.ParseBool: parsing "{text}": invalid syntax')
     return found

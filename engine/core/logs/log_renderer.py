@@ -18,12 +18,12 @@ from msgspec import Struct
 from api.errors import InvalidArgument
 from api.frames import HEADER, Stream
 from api.types.logs import LogPosition
-from engine.core.logs.partial_lines import PieceJoiner
-from engine.core.timestamps import format_utc, parse_moment
+from engine.core.logs.partial_lines import PartialLineJoiner
+from engine.core.timestamps import format_utc, parse_timestamp
 
-STAMP_BYTES = 29
+TIMESTAMP_BYTES = 29
 PREFIX_BYTES = 45
-LONGEST_RECORD_BYTES = 1 << 20
+MAX_RECORD_BYTES = 1 << 20
 
 _ZONE = slice(29, 35)
 _KIND = slice(36, 45)
@@ -90,10 +90,10 @@ class LogRenderer:
         self._midline = {Stream.STDOUT: False, Stream.STDERR: False}
         self._headers = {kind: _Headers(stream) for kind, stream in _WHOLE.items()}
         self._stamped_headers = {
-            _UTC + b" " + kind: _Headers(stream, STAMP_BYTES + len(_STAMP_END))
+            _UTC + b" " + kind: _Headers(stream, TIMESTAMP_BYTES + len(_STAMP_END))
             for kind, stream in _WHOLE.items()
         }
-        self._joiner = PieceJoiner() if query.details and not query.raw else None
+        self._joiner = PartialLineJoiner() if query.details and not query.raw else None
         self._by_block = self._block_renderer()
 
     def feed(self, block: bytes) -> bytes:
@@ -107,7 +107,7 @@ class LogRenderer:
             block = self._joiner.feed(block)
         records = (self._carry + block if self._carry else block).split(b"\n")
         self._carry = records.pop()
-        if len(self._carry) > LONGEST_RECORD_BYTES:
+        if len(self._carry) > MAX_RECORD_BYTES:
             self._carry = b""
         if not records:
             return b""
@@ -118,18 +118,18 @@ class LogRenderer:
                 return rendered
         return self._one_by_one(records)
 
-    def rest(self) -> bytes:
+    def flush(self) -> bytes:
         """Return what was held back of a line that never ended, when nothing more will come."""
         if self._joiner is None:
             return b""
-        rest, self._joiner = self._joiner.rest(), None
+        rest, self._joiner = self._joiner.flush(), None
         return self.feed(rest)
 
     @property
     def position(self) -> LogPosition | None:
         """How far the log was read; None where nothing was, or its last record is none."""
         try:
-            moment_ns = parse_moment(self._last.decode("ascii", "replace"))
+            moment_ns = parse_timestamp(self._last.decode("ascii", "replace"))
         except InvalidArgument:
             return None
         return LogPosition(moment_ns, self._last_count)
@@ -158,8 +158,8 @@ class LogRenderer:
             return True
         if self._skip:
             return False
-        inside = first[_ZONE] == last[_ZONE] == _UTC and first[:STAMP_BYTES] >= self._since
-        return inside and (not self._until or last[:STAMP_BYTES] <= self._until)
+        inside = first[_ZONE] == last[_ZONE] == _UTC and first[:TIMESTAMP_BYTES] >= self._since
+        return inside and (not self._until or last[:TIMESTAMP_BYTES] <= self._until)
 
     def _framed_block(self, records: list[bytes]) -> bytes | None:
         headers = self._headers
@@ -181,7 +181,7 @@ class LogRenderer:
         try:
             frames = [
                 headers[record[_ZONE_KIND]][len(record)]
-                + record[:STAMP_BYTES]
+                + record[:TIMESTAMP_BYTES]
                 + _STAMP_END
                 + record[PREFIX_BYTES:]
                 for record in records
@@ -227,9 +227,9 @@ class LogRenderer:
 
     def _is_skipped(self, record: bytes) -> bool:
         """Return whether a record is one of those of the first moment that are passed over."""
-        stamp = record_stamp(record)
-        if stamp != self._since:
-            self._skip = self._skip if stamp < self._since else 0
+        timestamp = record_timestamp(record)
+        if timestamp != self._since:
+            self._skip = self._skip if timestamp < self._since else 0
             return False
         self._skip -= 1
         return True
@@ -237,24 +237,24 @@ class LogRenderer:
     def _is_in_time(self, record: bytes) -> bool:
         if not self._since and not self._until:
             return True
-        stamp = record_stamp(record)
-        if self._until and stamp > self._until:
+        timestamp = record_timestamp(record)
+        if self._until and timestamp > self._until:
             self.finished = True
             return False
-        return stamp >= self._since
+        return timestamp >= self._since
 
     def _lead(self, record: bytes) -> bytes:
         if self._query.timestamps:
-            return record_stamp(record) + _STAMP_END + self._query.details
+            return record_timestamp(record) + _STAMP_END + self._query.details
         return self._query.details
 
 
-def record_stamp(record: bytes) -> bytes:
+def record_timestamp(record: bytes) -> bytes:
     """Return the time of a record as `format_utc` writes it, whatever zone it was written in."""
     if record[_ZONE] == _UTC:
-        return record[:STAMP_BYTES]
+        return record[:TIMESTAMP_BYTES]
     try:
-        moment_ns = parse_moment(record[: _ZONE.stop].decode("ascii", "replace"))
+        moment_ns = parse_timestamp(record[: _ZONE.stop].decode("ascii", "replace"))
     except InvalidArgument:
-        return record[:STAMP_BYTES]
+        return record[:TIMESTAMP_BYTES]
     return format_utc(moment_ns).encode()

@@ -20,8 +20,8 @@ class TlsOptions:
 class LogServer:
     """Where lines go: `network` is tcp, udp, unix (a stream) or unixgram, as Go names them.
 
-    Messages too long for a unixgram go `by_file` where the server takes them so. A container
-    starts without a server that `may_be_absent`. A server that acknowledges answers each message
+    Messages too long for a unixgram go `accepts_memfd` where the server takes them so. A container
+    starts without a server that `is_optional`. A server that acknowledges answers each message
     with `reply_bytes`.
     """
 
@@ -30,8 +30,8 @@ class LogServer:
     port: int = 0
     path: str = ""
     tls: TlsOptions | None = None
-    by_file: bool = False
-    may_be_absent: bool = False
+    accepts_memfd: bool = False
+    is_optional: bool = False
     reply_bytes: int = 0
 
     def __str__(self) -> str:
@@ -40,7 +40,7 @@ class LogServer:
         return f"{self.network} {self.path or f'{host}:{self.port}'}"
 
 
-def read_address(text: str, networks: frozenset[str], default_port: int) -> LogServer | None:
+def parse_address(text: str, networks: frozenset[str], default_port: int) -> LogServer | None:
     """Return the server of `udp://host:514`, `unix:///dev/log` and the like, None for others.
 
     `tcp+tls` gives a tcp server without TLS files: the caller adds them.

@@ -31,4 +31,4 @@ class LogSource:
 
 def line_id(source: LogSource, line: LogLine) -> str:
     """Return what the pieces of one long line have in common, the same if they are sent again."""
-    return sha256(source.container_id.encode() + line.stream + line.stamp).hexdigest()
+    return sha256(source.container_id.encode() + line.stream + line.timestamp).hexdigest()

@@ -42,7 +42,7 @@ class TagContext:
     hostname: str = ""
 
 
-class BadTag(InvalidArgument):
+class InvalidTag(InvalidArgument):
     """A template that cannot be filled in."""
 
     def __init__(self, why: str) -> None:
@@ -50,26 +50,26 @@ class BadTag(InvalidArgument):
 
 
 def check_tag(template: str) -> None:
-    """Refuse a template that no container could fill in. Errors: BadTag."""
+    """Refuse a template that no container could fill in. Errors: InvalidTag."""
     if "{{" not in template:
         return
     try:
         with suppress(CallError):
             _render(template, TagContext())
     except TemplateError as error:
-        raise BadTag(error.message) from error
+        raise InvalidTag(error.message) from error
 
 
-def fill_tag(template: str, context: TagContext) -> str:
-    """Return the tag of a container. Errors: BadTag."""
+def expand_tag(template: str, context: TagContext) -> str:
+    """Return the tag of a container. Errors: InvalidTag."""
     if "{{" not in template:
         return template
     try:
         tag = _render(template, context)
     except TemplateError as error:
-        raise BadTag(error.message) from error
+        raise InvalidTag(error.message) from error
     if len(tag) > TAG_LIMIT_BYTES:
-        raise BadTag(f"the tag has {len(tag)} bytes, the limit is {TAG_LIMIT_BYTES}")
+        raise InvalidTag(f"the tag has {len(tag)} bytes, the limit is {TAG_LIMIT_BYTES}")
     return tag.decode(errors="replace")
 
 

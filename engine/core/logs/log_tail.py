@@ -11,20 +11,20 @@ _FLAG = PREFIX_BYTES - 2
 
 
 def tail_offset(
-    read_at: Callable[[int, int], bytes], size_bytes: int, lines: int, *, goes_on: bool = False
+    read_at: Callable[[int, int], bytes], size_bytes: int, lines: int, *, is_continued: bool = False
 ) -> tuple[int, int]:
     """Return (offset of the first of the last `lines` lines, number of lines found).
 
     `read_at(offset, length)` returns bytes of the log. A line may consist of several records; an
     incomplete line at the end counts as one line, an incomplete record at the end does not count.
-    `goes_on` means that a newer file continues the last line, and that it was counted there.
+    `is_continued` means that a newer file continues the last line, and that it was counted there.
     """
-    if lines <= 0 and not goes_on:
+    if lines <= 0 and not is_continued:
         return size_bytes, 0
     count = 0
     kept_from = size_bytes
     for offset, is_piece in _records_backwards(read_at, size_bytes):
-        ends_a_line = not is_piece or (count == 0 and not goes_on)
+        ends_a_line = not is_piece or (count == 0 and not is_continued)
         if ends_a_line and count == lines:
             return kept_from, count
         count += ends_a_line

@@ -6,7 +6,7 @@ that take each frame for a line, such as `docker service logs`, must get whole l
 
 from __future__ import annotations
 
-LONGEST_LINE_BYTES = 1 << 18
+MAX_LINE_BYTES = 1 << 18
 
 _KIND = slice(36, 45)
 _STREAM = slice(36, 42)
@@ -15,7 +15,7 @@ _TEXT_AT = 45
 _PIECES = (b"stdout P ", b"stderr P ")
 
 
-class PieceJoiner:
+class PartialLineJoiner:
     """Makes one record of the pieces of each line, in the place and of the moment of the last.
 
     A line of more than 256 KiB becomes several. Records are those of `logline`.
@@ -38,7 +38,7 @@ class PieceJoiner:
         joined = [each for record in records for each in self._take(record)]
         return b"".join(joined)
 
-    def rest(self) -> bytes:
+    def flush(self) -> bytes:
         """Return the lines that were never ended, now that nothing more will come."""
         held, self._held = self._held, {}
         return b"".join(_joined([*pieces, b""]) for pieces in held.values())
@@ -49,7 +49,7 @@ class PieceJoiner:
         if record[_KIND] not in _PIECES:
             return [_joined([*pieces, record])] if pieces else [record]
         pieces.append(record)
-        if sum(map(len, pieces)) > LONGEST_LINE_BYTES:
+        if sum(map(len, pieces)) > MAX_LINE_BYTES:
             return [_joined([*pieces, b""])]
         self._held[stream] = pieces
         return []

@@ -11,7 +11,7 @@ from dataclasses import replace
 from api.errors import InvalidArgument
 from api.go_text import read_bool
 from engine.core.logs.line_reader import LogLine
-from engine.core.logs.log_server import LogServer, TlsOptions, read_address
+from engine.core.logs.log_server import LogServer, TlsOptions, parse_address
 from engine.core.logs.log_source import LogSource
 
 _TLS = frozenset(
@@ -57,7 +57,7 @@ def servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
             for network in ("unixgram", "unix")
             for path in _LOCAL
         )
-    server = read_address(address, _NETWORKS, _PORT)
+    server = parse_address(address, _NETWORKS, _PORT)
     if server is None:
         raise InvalidArgument(
             f"syslog-address should be in form proto://address, got {address} "
@@ -80,26 +80,26 @@ def writer(source: LogSource, options: Mapping[str, str]) -> Callable[[LogLine],
         if not line.text:  # Docker sends no empty lines
             return []
         priority = first | _SEVERITIES[line.stream]
-        message = head(source, line.stamp, priority).encode() + line.text + b"\n"
+        message = head(source, line.timestamp, priority).encode() + line.text + b"\n"
         return [b"%d %b" % (len(message), message) if is_counted else message]
 
     return write
 
 
-def _unix(source: LogSource, stamp: bytes, priority: int) -> str:
-    return f"<{priority}>{_short_time(stamp)} {source.tag}[{source.pid}]: "
+def _unix(source: LogSource, timestamp: bytes, priority: int) -> str:
+    return f"<{priority}>{_short_time(timestamp)} {source.tag}[{source.pid}]: "
 
 
-def _rfc3164(source: LogSource, stamp: bytes, priority: int) -> str:
-    return f"<{priority}>{_short_time(stamp)} {source.host} {source.tag}[{source.pid}]: "
+def _rfc3164(source: LogSource, timestamp: bytes, priority: int) -> str:
+    return f"<{priority}>{_short_time(timestamp)} {source.host} {source.tag}[{source.pid}]: "
 
 
-def _rfc5424(source: LogSource, stamp: bytes, priority: int) -> str:
-    return _long_head(source, stamp[:19], stamp[29:], priority)
+def _rfc5424(source: LogSource, timestamp: bytes, priority: int) -> str:
+    return _long_head(source, timestamp[:19], timestamp[29:], priority)
 
 
-def _rfc5424micro(source: LogSource, stamp: bytes, priority: int) -> str:
-    return _long_head(source, stamp[:26], stamp[29:], priority)
+def _rfc5424micro(source: LogSource, timestamp: bytes, priority: int) -> str:
+    return _long_head(source, timestamp[:26], timestamp[29:], priority)
 
 
 def _long_head(source: LogSource, time: bytes, zone: bytes, priority: int) -> str:
@@ -108,9 +108,9 @@ def _long_head(source: LogSource, time: bytes, zone: bytes, priority: int) -> st
     return f"<{priority}>1 {moment} {source.host} {tag} {source.pid} {tag} - "
 
 
-def _short_time(stamp: bytes) -> str:
+def _short_time(timestamp: bytes) -> str:
     """Return `Jan  2 15:04:05`, in the zone in which the monitor wrote the time."""
-    month, day, time = int(stamp[5:7]), int(stamp[8:10]), stamp[11:19].decode()
+    month, day, time = int(timestamp[5:7]), int(timestamp[8:10]), timestamp[11:19].decode()
     return f"{_MONTHS[month - 1]} {day:2} {time}"
 
 

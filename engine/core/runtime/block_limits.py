@@ -17,7 +17,7 @@ _THROTTLES = {
 }
 
 
-def with_lifted(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:
+def with_removed_limits(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:
     """Return the limits to set, with a rate of 0 for each device whose limit was removed."""
     block = dict(after.get("blockIO", {}))
     for name in _THROTTLES:
@@ -32,7 +32,7 @@ def with_lifted(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str
     return {**after, "blockIO": block} if block else dict(after)
 
 
-def group_lines(block: Mapping[str, Any], *, unified: bool) -> Iterator[tuple[str, str]]:
+def cgroup_writes(block: Mapping[str, Any], *, unified: bool) -> Iterator[tuple[str, str]]:
     """Yield (file, line) for each device limit; `unified` means version 2. Rate 0 removes it."""
     for name, (old_file, key) in _THROTTLES.items():
         for each in block.get(name, ()):

@@ -86,7 +86,7 @@ def is_valid(spec: CdiSpec) -> bool:
     return bool(_KIND.fullmatch(spec.kind)) and bool(spec.cdi_version)
 
 
-def wanted_devices(
+def select_devices(
     requests: Iterable[DeviceRequest], specs: Sequence[CdiSpec]
 ) -> list[tuple[CdiSpec, CdiDevice]]:
     """Return the devices that match requests; a later specification overrides an earlier one.

@@ -14,7 +14,7 @@ _OF_ALL_NAMESPACES, _OF_ONE_NAMESPACE = 0x02000000, 0x03000000
 _BODY_BYTES = 16
 
 
-def capability_outside(value: bytes, root_uid: int) -> bytes:
+def capability_to_host(value: bytes, root_uid: int) -> bytes:
     """Convert a file's capabilities from the general format to that of a user namespace's root."""
     if len(value) != 4 + _BODY_BYTES:
         return value
@@ -28,8 +28,8 @@ def capability_outside(value: bytes, root_uid: int) -> bytes:
     )
 
 
-def capability_inside(value: bytes, root_uid: int) -> bytes:
-    """Reverse `capability_outside`; capabilities of another root stay unchanged."""
+def capability_to_container(value: bytes, root_uid: int) -> bytes:
+    """Reverse `capability_to_host`; capabilities of another root stay unchanged."""
     if len(value) != 8 + _BODY_BYTES:
         return value
     (magic,) = struct.unpack_from("<I", value)

@@ -19,7 +19,7 @@ class Device:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Facts:
+class KernelFeatures:
     """Features of the kernel; memory in bytes.
 
     `controllers` are cgroup controllers by their v1 names (cpu, cpuset, memory, pids, blkio,

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from api.errors import InvalidArgument
 from api.types.containers import HostConfig, ThrottleDevice, Ulimit
-from engine.core.runtime.kernel_features import Device, Facts
+from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_devices import check_device_requests
 
 _MIN_MEMORY = 6 << 20
@@ -45,7 +45,7 @@ _CPUSET = re.compile(r"(\d{1,10}(-\d{1,10})?)?(,(\d{1,10}(-\d{1,10})?)?)*")
 _MISSING = "Your kernel does not support {}. {} discarded."
 
 
-def check_limits(host: HostConfig, facts: Facts) -> tuple[HostConfig, list[str]]:
+def check_limits(host: HostConfig, features: KernelFeatures) -> tuple[HostConfig, list[str]]:
     """Return the limits with defaults filled in and unsupported ones discarded, and warnings.
 
     Errors:  InvalidArgument with Docker's message.
@@ -56,10 +56,10 @@ def check_limits(host: HostConfig, facts: Facts) -> tuple[HostConfig, list[str]]
             f"invalid CPU shares ({host.CpuShares}): value must be a positive integer"
         )
     host = _check_windows_limits(host, warnings)
-    host = _check_memory(host, facts, warnings)
-    host = _check_swap(host, facts, warnings)
-    host = _check_cpu(host, facts, warnings)
-    host = _check_rest(host, facts, warnings)
+    host = _check_memory(host, features, warnings)
+    host = _check_swap(host, features, warnings)
+    host = _check_cpu(host, features, warnings)
+    host = _check_rest(host, features, warnings)
     check_ulimits(host.Ulimits or [])
     check_device_requests(host.Devices or [], host.DeviceCgroupRules or [])
     return host, warnings
@@ -89,17 +89,17 @@ def _check_windows_limits(host: HostConfig, warnings: list[str]) -> HostConfig:
     return host
 
 
-def _check_memory(host: HostConfig, facts: Facts, warnings: list[str]) -> HostConfig:
+def _check_memory(host: HostConfig, features: KernelFeatures, warnings: list[str]) -> HostConfig:
     if host.Memory and host.Memory < _MIN_MEMORY:
         raise InvalidArgument("Minimum memory limit allowed is 6MB")
-    if host.Memory and "memory" not in facts.controllers:
+    if host.Memory and "memory" not in features.controllers:
         warnings.append(
             "Your kernel does not support memory limit capabilities or the cgroup is not mounted. "
             "Limitation discarded."
         )
         host = replace(host, Memory=0, MemorySwap=-1)
     if host.MemoryReservation:
-        if "memory" not in facts.controllers:
+        if "memory" not in features.controllers:
             warnings.append(
                 "Your kernel does not support memory soft limit capabilities or the cgroup is not "
                 "mounted. Limitation discarded."
@@ -112,7 +112,7 @@ def _check_memory(host: HostConfig, facts: Facts, warnings: list[str]) -> HostCo
                 "Minimum memory limit can not be less than memory reservation limit, see usage"
             )
     if host.OomKillDisable:
-        if not facts.has_oom_kill_disable:
+        if not features.has_oom_kill_disable:
             warnings.append(_MISSING.format("OomKillDisable", "OomKillDisable"))
             host = replace(host, OomKillDisable=None)
         elif not host.Memory:
@@ -123,10 +123,10 @@ def _check_memory(host: HostConfig, facts: Facts, warnings: list[str]) -> HostCo
     return host
 
 
-def _check_swap(host: HostConfig, facts: Facts, warnings: list[str]) -> HostConfig:
+def _check_swap(host: HostConfig, features: KernelFeatures, warnings: list[str]) -> HostConfig:
     if host.Memory > 0 and host.MemorySwap == 0:
         host = replace(host, MemorySwap=host.Memory * 2)
-    if host.Memory > 0 and host.MemorySwap != -1 and not facts.has_swap_limit:
+    if host.Memory > 0 and host.MemorySwap != -1 and not features.has_swap_limit:
         warnings.append(
             "Your kernel does not support swap limit capabilities or the cgroup is not mounted. "
             "Memory limited without swap."
@@ -147,7 +147,7 @@ def _check_swap(host: HostConfig, facts: Facts, warnings: list[str]) -> HostConf
             raise InvalidArgument(
                 f"Invalid value: {host.MemorySwappiness}, valid memory swappiness range is 0-100"
             )
-        if not facts.has_swappiness:
+        if not features.has_swappiness:
             warnings.append(
                 "Your kernel does not support memory swappiness capabilities or the cgroup is not "
                 "mounted. Memory swappiness discarded."
@@ -156,17 +156,17 @@ def _check_swap(host: HostConfig, facts: Facts, warnings: list[str]) -> HostConf
     return host
 
 
-def _check_cpu(host: HostConfig, facts: Facts, warnings: list[str]) -> HostConfig:
+def _check_cpu(host: HostConfig, features: KernelFeatures, warnings: list[str]) -> HostConfig:
     if host.NanoCpus:
         for name, value in (("CPU Period", host.CpuPeriod), ("CPU Quota", host.CpuQuota)):
             if value:
                 raise InvalidArgument(
                     f"Conflicting options: Nano CPUs and {name} cannot both be set."
                 )
-        if not 0 < host.NanoCpus <= facts.cpus * _NANO:
+        if not 0 < host.NanoCpus <= features.cpus * _NANO:
             raise InvalidArgument(
-                f"Range of CPUs is from 0.01 to {facts.cpus}.00, "
-                f"as there are only {facts.cpus} CPUs available"
+                f"Range of CPUs is from 0.01 to {features.cpus}.00, "
+                f"as there are only {features.cpus} CPUs available"
             )
     if host.CpuPeriod and not 1000 <= host.CpuPeriod <= 1_000_000:
         raise InvalidArgument(
@@ -174,19 +174,19 @@ def _check_cpu(host: HostConfig, facts: Facts, warnings: list[str]) -> HostConfi
         )
     if 0 < host.CpuQuota < 1000:
         raise InvalidArgument("CPU cfs quota can not be less than 1ms (i.e. 1000)")
-    if "cpu" not in facts.controllers and (host.NanoCpus or host.CpuQuota or host.CpuShares):
+    if "cpu" not in features.controllers and (host.NanoCpus or host.CpuQuota or host.CpuShares):
         warnings.append(
             "Your kernel does not support CPU limits or the cgroup is not mounted. "
             "CPU limits discarded."
         )
         host = replace(host, NanoCpus=0, CpuQuota=0, CpuPeriod=0, CpuShares=0)
-    _check_cpuset(host.CpusetCpus, facts.online_cpus, "cpus", "CPUs")
-    _check_cpuset(host.CpusetMems, facts.online_mems, "mems", "memory nodes")
+    _check_cpuset(host.CpusetCpus, features.online_cpus, "cpus", "CPUs")
+    _check_cpuset(host.CpusetMems, features.online_mems, "mems", "memory nodes")
     return host
 
 
-def _check_rest(host: HostConfig, facts: Facts, warnings: list[str]) -> HostConfig:
-    if host.PidsLimit and "pids" not in facts.controllers:
+def _check_rest(host: HostConfig, features: KernelFeatures, warnings: list[str]) -> HostConfig:
+    if host.PidsLimit and "pids" not in features.controllers:
         warnings.append(
             "Your kernel does not support PIDs limit capabilities or the cgroup is not mounted. "
             "PIDs limit discarded."
@@ -195,13 +195,13 @@ def _check_rest(host: HostConfig, facts: Facts, warnings: list[str]) -> HostConf
     if host.BlkioWeight:
         if not 10 <= host.BlkioWeight <= 1000:
             raise InvalidArgument("Range of blkio weight is from 10 to 1000")
-        if not facts.has_blkio_weight:
+        if not features.has_blkio_weight:
             warnings.append(
                 "Your kernel does not support Block I/O weight or the cgroup is not mounted. "
                 "Weight discarded."
             )
             host = replace(host, BlkioWeight=0)
-    if host.BlkioWeightDevice and not facts.has_blkio_weight:
+    if host.BlkioWeightDevice and not features.has_blkio_weight:
         warnings.append(
             "Your kernel does not support Block I/O weight_device or the cgroup is not mounted. "
             "Weight-device discarded."
@@ -261,7 +261,7 @@ def format_cpuset(numbers: frozenset[int]) -> str:
 
 
 def build_resources(
-    host: HostConfig, facts: Facts, block_devices: Mapping[str, Device]
+    host: HostConfig, features: KernelFeatures, block_devices: Mapping[str, Device]
 ) -> dict[str, Any]:
     """Return the limits in the runtime's format, without those that are 0 or unset.
 
@@ -270,7 +270,7 @@ def build_resources(
     return {
         name: part
         for name, part in (
-            ("memory", _memory(host, facts)),
+            ("memory", _memory(host, features)),
             ("cpu", _cpu(host)),
             ("pids", _pids(host)),
             ("blockIO", _block_io(host, block_devices)),
@@ -279,11 +279,11 @@ def build_resources(
     }
 
 
-def _memory(host: HostConfig, facts: Facts) -> dict[str, Any]:
+def _memory(host: HostConfig, features: KernelFeatures) -> dict[str, Any]:
     part: dict[str, Any] = {}
     if host.Memory > 0:
         part["limit"] = host.Memory
-        if host.MemorySwap and facts.has_swap_limit:
+        if host.MemorySwap and features.has_swap_limit:
             part["swap"] = host.MemorySwap
     if host.MemoryReservation > 0:
         part["reservation"] = host.MemoryReservation

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from api.errors import InvalidArgument
 from api.types.containers import HostConfig
-from engine.core.runtime.kernel_features import Facts
+from engine.core.runtime.kernel_features import KernelFeatures
 
 MASKED_PATHS = (
     "/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys",
@@ -54,13 +54,13 @@ def parse_security_options(
     return parsed
 
 
-def profile_warnings(options: SecurityOptions, facts: Facts) -> list[str]:
+def profile_warnings(options: SecurityOptions, features: KernelFeatures) -> list[str]:
     """Return warnings about requested profiles that do not take effect.
 
     Like Docker, Skep ignores AppArmor profiles and SELinux labels if the kernel does not use them.
     """
     warnings = []
-    if options.apparmor not in {"", "unconfined"} and not facts.has_apparmor:
+    if options.apparmor not in {"", "unconfined"} and not features.has_apparmor:
         warnings.append(
             f"AppArmor is not enabled on this host: the profile {options.apparmor} is not applied."
         )
@@ -96,13 +96,15 @@ def _boolean(value: str, option: str) -> bool:
     raise InvalidArgument(f'invalid --security-opt 2: "{option}"')
 
 
-def masked_paths(host: HostConfig, options: SecurityOptions, facts: Facts) -> list[str]:
+def masked_paths(host: HostConfig, options: SecurityOptions, features: KernelFeatures) -> list[str]:
     """Return the paths that are masked in the container; a requested empty list is kept."""
     if options.unmasked:
         return []
     if host.MaskedPaths is not None or host.Privileged:
         return list(host.MaskedPaths or [])
-    throttles = [f"/sys/devices/system/cpu/cpu{cpu}/thermal_throttle" for cpu in facts.thermal_cpus]
+    throttles = [
+        f"/sys/devices/system/cpu/cpu{cpu}/thermal_throttle" for cpu in features.thermal_cpus
+    ]
     return [*MASKED_PATHS, *throttles]
 
 

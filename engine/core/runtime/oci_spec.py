@@ -15,7 +15,7 @@ from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig, DeviceMapping, HostConfig, Ulimit
 from engine.core.runtime import capabilities, seccomp
 from engine.core.runtime.id_maps import IdMap, IdMaps, NotMapped
-from engine.core.runtime.kernel_features import Device, Facts
+from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_devices import device_nodes, device_rules, map_devices
 from engine.core.runtime.oci_limits import build_resources
 from engine.core.runtime.oci_mounts import (
@@ -79,7 +79,7 @@ class SpecInput:
     rootfs: str
     user: User
     hostname: str
-    facts: Facts
+    features: KernelFeatures
     namespaces: Namespaces
     cgroups_path: str
     own_network: bool = True
@@ -104,7 +104,7 @@ def build_spec(given: SpecInput) -> dict[str, Any]:
     """
     host = given.host_config
     options = parse_security_options(host.SecurityOpt, no_new_privileges=given.no_new_privileges)
-    bounding = _bounding(host, given.facts)
+    bounding = _bounding(host, given.features)
     mounts = list(given.mounts)
     if given.init_path:
         mounts.append(SpecMount(destination=INIT_PATH, source=given.init_path, read_only=True))
@@ -148,10 +148,10 @@ def build_exec_process(
     )
     if privileged:
         bounding = capabilities.resolve(
-            [], [], privileged=True, available=container.facts.capabilities
+            [], [], privileged=True, available=container.features.capabilities
         )
     else:
-        bounding = _bounding(host, container.facts)
+        bounding = _bounding(host, container.features)
     base = build_env(config.Env, hostname=container.hostname, tty=tty)
     process: dict[str, Any] = {
         "terminal": tty,
@@ -163,7 +163,7 @@ def build_exec_process(
         "noNewPrivileges": options.no_new_privileges,
         "rlimits": _rlimits(host.Ulimits, container.default_ulimits),
     }
-    _set_profiles(process, host, options, container.facts)
+    _set_profiles(process, host, options, container.features)
     _set_console(process, console_size, tty=tty)
     return process
 
@@ -184,9 +184,9 @@ def _process(given: SpecInput, options: SecurityOptions, bounding: list[str]) ->
         "rlimits": _rlimits(host.Ulimits, given.default_ulimits),
     }
     # Without the privilege to lower it, the inherited value is kept unless another was requested.
-    if host.OomScoreAdj or given.facts.may_raise_limits:
+    if host.OomScoreAdj or given.features.may_raise_limits:
         process["oomScoreAdj"] = host.OomScoreAdj
-    _set_profiles(process, host, options, given.facts)
+    _set_profiles(process, host, options, given.features)
     _set_console(process, host.ConsoleSize, tty=config.Tty)
     return process
 
@@ -249,9 +249,9 @@ def cgroups_path(parent: str, container_id: str, *, systemd: bool) -> str:
     return posixpath.join(clean, container_id)
 
 
-def _bounding(host: HostConfig, facts: Facts) -> list[str]:
+def _bounding(host: HostConfig, features: KernelFeatures) -> list[str]:
     return capabilities.resolve(
-        host.CapAdd, host.CapDrop, privileged=host.Privileged, available=facts.capabilities
+        host.CapAdd, host.CapDrop, privileged=host.Privileged, available=features.capabilities
     )
 
 
@@ -274,7 +274,7 @@ def _linux(given: SpecInput, options: SecurityOptions, bounding: list[str]) -> d
     linux: dict[str, Any] = {
         "cgroupsPath": given.cgroups_path,
         "namespaces": _namespaces(spaces),
-        "resources": build_resources(host, given.facts, given.block_devices),
+        "resources": build_resources(host, given.features, given.block_devices),
         "devices": [],
         "sysctl": resolve_sysctls(
             host.Sysctls or None,
@@ -284,7 +284,7 @@ def _linux(given: SpecInput, options: SecurityOptions, bounding: list[str]) -> d
             own_uts=not spaces.uts,
             **({"last_group": given.ids.groups.count - 1} if given.ids else {}),
         ),
-        "maskedPaths": masked_paths(host, options, given.facts),
+        "maskedPaths": masked_paths(host, options, given.features),
         "readonlyPaths": readonly_paths(host, options),
     }
     if given.ids is not None:
@@ -308,13 +308,13 @@ def _linux(given: SpecInput, options: SecurityOptions, bounding: list[str]) -> d
 def _seccomp(
     given: SpecInput, options: SecurityOptions, bounding: list[str]
 ) -> Mapping[str, Any] | None:
-    facts = given.facts
+    features = given.features
     if given.host_config.Privileged and not options.seccomp:
         return None
     chosen = options.seccomp or given.seccomp_profile
     if chosen == "unconfined":
         return None
-    if not facts.has_seccomp:
+    if not features.has_seccomp:
         if options.seccomp:
             raise InvalidArgument(
                 "seccomp is not enabled in your kernel, cannot run a custom seccomp profile"
@@ -322,8 +322,10 @@ def _seccomp(
         return None
     held = frozenset(bounding)
     if chosen:
-        return seccomp.parse_profile(chosen, held, facts.architecture, facts.kernel)
-    return seccomp.default_filter(held, facts.architecture, facts.kernel, x32=facts.has_x32)
+        return seccomp.parse_profile(chosen, held, features.architecture, features.kernel)
+    return seccomp.default_filter(
+        held, features.architecture, features.kernel, x32=features.has_x32
+    )
 
 
 def _namespaces(spaces: Namespaces) -> list[dict[str, str]]:
@@ -387,10 +389,10 @@ def _rlimits(
 
 
 def _set_profiles(
-    process: dict[str, Any], host: HostConfig, options: SecurityOptions, facts: Facts
+    process: dict[str, Any], host: HostConfig, options: SecurityOptions, features: KernelFeatures
 ) -> None:
     # Without AppArmor in the kernel, profiles are ignored, as in Docker; create warns.
-    if not facts.has_apparmor:
+    if not features.has_apparmor:
         return
     if options.apparmor and options.apparmor != "unconfined" and not host.Privileged:
         process["apparmorProfile"] = options.apparmor

@@ -21,7 +21,7 @@ import structlog
 
 from api.errors import Unsupported
 from engine.adapters.network.netns import enter_network
-from engine.adapters.runtime.monitor_cgroup import enter_group
+from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
 from engine.gateway.core.haproxy.config import GROUP_FILE, SCRIPT, HostCapabilities
 
 log = structlog.get_logger(__name__)
@@ -89,7 +89,7 @@ def ensure_running(directory: Path, program: str, namespace: Path, cgroup: str) 
         ) as shell:
             try:
                 if cgroup:
-                    enter_group(cgroup, shell.pid)
+                    move_to_cgroup(cgroup, shell.pid)
             except OSError as error:
                 log.warning("gateway.not_moved", cgroup=cgroup, reason=str(error))
 

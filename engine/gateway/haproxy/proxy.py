@@ -324,7 +324,7 @@ async def _has_ended(pid: int) -> bool:
         return True
     try:
         async with asyncio.timeout(_RETRY_S):
-            await pidfd.readable(descriptor)
+            await pidfd.wait_for_exit(descriptor)
     except TimeoutError:
         return False
     finally:

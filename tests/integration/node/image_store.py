@@ -59,7 +59,7 @@ class Images:
 
     def actions(self) -> list[str]:
         """Return the events so far."""
-        return [message.Action for message in self.events.past(None, None)]
+        return [message.Action for message in self.events.history(None, None)]
 
     def on_disk(self) -> dict[str, list[str]]:
         """Return what images leave on disk: blobs, layers, temporary files."""

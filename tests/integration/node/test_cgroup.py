@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from engine.adapters.runtime.cgroup import QuickMoves
-from engine.adapters.runtime.monitor_cgroup import enter_group
+from engine.adapters.runtime.cgroup import MigrationWarmup
+from engine.adapters.runtime.monitor_cgroup import move_to_cgroup
 from tests.integration.node.node import PATIENCE
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="groups belong to root")
@@ -24,7 +24,7 @@ def groups() -> str:
 
 async def test_preparing_moves_leaves_us_in_our_groups() -> None:
     before = groups()
-    moves = QuickMoves()
+    moves = MigrationWarmup()
 
     moves.prepare()
     async with asyncio.timeout(5 * PATIENCE):
@@ -35,7 +35,7 @@ async def test_preparing_moves_leaves_us_in_our_groups() -> None:
 
 async def test_a_host_without_groups_is_no_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("engine.adapters.runtime.cgroup.MOUNT", Path("/nonexistent"))
-    moves = QuickMoves()
+    moves = MigrationWarmup()
 
     moves.prepare()
 
@@ -60,7 +60,7 @@ def test_a_monitor_leaves_the_groups_of_its_daemon(sleeper: subprocess.Popen[byt
     """In every hierarchy: a pod's end kills by any of them."""
     group = f"/skep-{sleeper.pid}/monitors"
 
-    enter_group(group, sleeper.pid)
+    move_to_cgroup(group, sleeper.pid)
 
     lines = Path(f"/proc/{sleeper.pid}/cgroup").read_text().splitlines()
     assert {group} == {line.split(":", 2)[2] for line in lines}

@@ -187,10 +187,10 @@ async def test_a_full_disk_stops_compression_and_loses_nothing(small_disk: Path)
 
     try:
         path.write_bytes(text)
-        await rotator.set_aside(path)
+        await rotator.rotate(path)
         path.with_name("x.log.tmp").rename(path)
         with pytest.raises(Internal, match="No space left on device"):
-            await rotator.settle(path, 3, compress=True)
+            await rotator.prune(path, 3, compress=True)
 
         assert path.with_name("x.log.1").read_bytes() == text
         assert _aside(path) == ["1"]

@@ -88,5 +88,5 @@ async def test_a_file_is_held_as_well_and_all_is_given_back(
     await pins.release("c1")
 
     assert (held, content) == (again, "hi")
-    assert await pins.known() == set()
+    assert await pins.list_ids() == set()
     assert str(tmp_path) not in _mounted()

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from api.types.containers import ContainerConfig, HostConfig
-from engine.adapters.kernel import read_facts
+from engine.adapters.kernel import read_features
 from engine.adapters.runtime.bundles import BundleDirectories
 from engine.adapters.runtime.conmon import Conmon
 from engine.adapters.runtime.conmon_stream import ConmonStream
@@ -24,7 +24,7 @@ from engine.adapters.runtime.runc import Runc
 from engine.core.errors import RuntimeFailed
 from engine.core.runtime.oci_spec import Namespaces, SpecInput, build_exec_process, build_spec
 from engine.core.runtime.users import User
-from engine.ports.runtime import ExecOrder, Monitored, MonitorOrder
+from engine.ports.runtime import ExecSpec, MonitoredProcess, MonitorSpec
 from engine.settings import LiveSettings, RuntimeBinary, Settings
 from tests.integration.node.node import PATIENCE
 
@@ -49,7 +49,7 @@ class Box:
         self.monitor = Conmon(settings)
         self.runtime = Runc(settings)
         self.bundles = BundleDirectories(settings)
-        self.facts = read_facts()
+        self.features = read_features()
         self.inputs: dict[str, SpecInput] = {}
         self.rootfs = directory / "rootfs"
         for each in ("bin", "proc", "sys", "dev", "etc", "tmp"):
@@ -69,7 +69,7 @@ class Box:
         *,
         host: HostConfig | None = None,
         config: ContainerConfig | None = None,
-    ) -> Monitored:
+    ) -> MonitoredProcess:
         """Create a container up to its start."""
         container_id = self.id_of(name)
         config = config or ContainerConfig()
@@ -82,13 +82,13 @@ class Box:
             rootfs=str(self.rootfs),
             user=ROOT,
             hostname="box",
-            facts=self.facts,
-            namespaces=Namespaces(cgroup="" if self.facts.cgroup_version == 2 else "host"),
+            features=self.features,
+            namespaces=Namespaces(cgroup="" if self.features.cgroup_version == 2 else "host"),
             cgroups_path=f"/skep-test-e/{container_id}",
         )
         self.inputs[container_id] = given
         bundle = await self.bundles.write(container_id, build_spec(given))
-        order = MonitorOrder(
+        order = MonitorSpec(
             container_id=container_id,
             bundle=bundle,
             runtime=RUNC,
@@ -117,14 +117,14 @@ class Box:
 
     async def exec(
         self, name: str, command: Sequence[str], *, tty: bool = False, stdin: bool = False
-    ) -> tuple[Monitored, ConmonStream]:
+    ) -> tuple[MonitoredProcess, ConmonStream]:
         """Run a command in a container."""
         container_id = self.id_of(name)
         process = build_exec_process(
             container=self.inputs[container_id], command=command, user=ROOT, tty=tty
         )
         directory = await self.bundles.write_exec(container_id, "x1", process)
-        order = ExecOrder(
+        order = ExecSpec(
             container_id=container_id,
             exec_id="x1",
             directory=directory,
@@ -136,7 +136,7 @@ class Box:
 
     async def clean(self) -> None:
         """Remove all containers, running or not."""
-        for container_id in await self.runtime.known() | await self.bundles.known():
+        for container_id in await self.runtime.list_ids() | await self.bundles.list_ids():
             await self.runtime.delete(RUNC, container_id)
             await self.bundles.remove(container_id)
         for place in cgroups("skep-test-e"):
@@ -387,7 +387,7 @@ async def test_delete_leaves_no_state_and_no_cgroup(box: Box) -> None:
 
     await box.runtime.delete(RUNC, box.id_of("gone"))
 
-    assert box.id_of("gone") not in await box.runtime.known()
+    assert box.id_of("gone") not in await box.runtime.list_ids()
     assert cgroups(f"skep-test-e/{box.id_of('gone')}") == []
 
 

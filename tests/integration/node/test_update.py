@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from engine.adapters.runtime.stats_files import group_files
+from engine.adapters.runtime.stats_files import cgroup_files
 from tests.integration.node.node import Node
 
 SLEEPER = ("busybox", "sleep", "1000")
@@ -18,7 +18,7 @@ def limits_of(daemon: Node, ref: str) -> dict[str, str]:
     shown = daemon.inspect(ref)
     state: Any = shown["State"]
     membership = Path(f"/proc/{state['Pid']}/cgroup").read_text()
-    files = group_files(membership, str(shown["Id"]))
+    files = cgroup_files(membership, str(shown["Id"]))
     memory = files.get("memory.limit_in_bytes") or files["memory.max"]
     return {
         "memory": memory.read_text().strip(),

@@ -57,10 +57,10 @@ def image(tmp_path: Path) -> Path:
     return root
 
 
-async def filled(disk: LocalVolumeDisk, image: Path, *, alone: bool = True) -> Path:
+async def filled(disk: LocalVolumeDisk, image: Path, *, is_exclusive: bool = True) -> Path:
     """Return the content of a volume that /var/www was copied to."""
     await disk.create("data")
-    await disk.copy_up("data", "", image, "/var/www", alone=alone)
+    await disk.copy_up("data", "", image, "/var/www", is_exclusive=is_exclusive)
     return disk.mountpoint("data")
 
 
@@ -69,9 +69,11 @@ def mounts_on(point: Path) -> int:
     return Path("/proc/self/mountinfo").read_text().count(f" {point} ")
 
 
-@pytest.mark.parametrize("alone", [True, False])
-async def test_copy_keeps_everything(disk: LocalVolumeDisk, image: Path, alone: bool) -> None:
-    copy = await filled(disk, image, alone=alone)
+@pytest.mark.parametrize("is_exclusive", [True, False])
+async def test_copy_keeps_everything(
+    disk: LocalVolumeDisk, image: Path, is_exclusive: bool
+) -> None:
+    copy = await filled(disk, image, is_exclusive=is_exclusive)
 
     source = image / "var/www"
     for path in [source, *sorted(source.rglob("*"))]:
@@ -134,7 +136,7 @@ async def test_volume_that_holds_something_is_left_alone(
     await disk.create("data")
     (disk.mountpoint("data") / "mine").write_text("precious")
 
-    await disk.copy_up("data", "", image, "/var/www", alone=True)
+    await disk.copy_up("data", "", image, "/var/www", is_exclusive=True)
 
     assert ["mine"] == os.listdir(disk.mountpoint("data"))
 
@@ -146,7 +148,7 @@ async def test_empty_source_gives_owner_and_mode(disk: LocalVolumeDisk, tmp_path
     source.chmod(0o1770)
     await disk.create("data")
 
-    await disk.copy_up("data", "", tmp_path / "root", "/data", alone=True)
+    await disk.copy_up("data", "", tmp_path / "root", "/data", is_exclusive=True)
 
     found = disk.mountpoint("data").stat()
     assert (999, 998, 0o1770) == (found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode))
@@ -157,7 +159,7 @@ async def test_source_that_is_not_there_changes_nothing(
 ) -> None:
     await disk.create("data")
 
-    await disk.copy_up("data", "", tmp_path, "/none", alone=True)
+    await disk.copy_up("data", "", tmp_path, "/none", is_exclusive=True)
 
     assert [] == os.listdir(disk.mountpoint("data"))
 
@@ -173,7 +175,7 @@ async def test_link_in_the_image_does_not_lead_to_the_host(
     (root / "data").symlink_to(target)
     await disk.create("data")
 
-    await disk.copy_up("data", "", root, "/data", alone=True)
+    await disk.copy_up("data", "", root, "/data", is_exclusive=True)
 
     assert ["of-image"] == os.listdir(disk.mountpoint("data"))
 
@@ -196,7 +198,7 @@ async def test_interrupted_copy_leaves_the_volume_empty(
     await disk.create("data")
 
     with pytest.raises(Internal, match=r"nest deeper|too many levels"):
-        await disk.copy_up("data", "", root, "/data", alone=True)
+        await disk.copy_up("data", "", root, "/data", is_exclusive=True)
 
     assert [] == os.listdir(disk.mountpoint("data"))
     assert [] == os.listdir(disk.mountpoint("data").parents[1] / ".staging")

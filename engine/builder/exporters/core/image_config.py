@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from engine.core.images.image_config import History, ImageConfigFile, RootFS
-from engine.core.timestamps import parse_moment
+from engine.core.timestamps import parse_timestamp
 
 
 def finished(
@@ -26,10 +26,10 @@ def finished(
     history = _with_layer_times(config.history, made)
     history = _with_other_times(history)
     if epoch:
-        limit = parse_moment(epoch)
+        limit = parse_timestamp(epoch)
         history = [
             replace(each, created=epoch)
-            if not each.created or parse_moment(each.created) > limit
+            if not each.created or parse_timestamp(each.created) > limit
             else each
             for each in history
         ]

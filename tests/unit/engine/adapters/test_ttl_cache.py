@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from engine.adapters.ttl_cache import ShortMemory
+from engine.adapters.ttl_cache import TtlCache
 
 
 def test_a_value_lasts_for_its_time() -> None:
     """The memory's, or one of its own."""
     now = [100.0]
-    memory: ShortMemory[str, int] = ShortMemory(10, lambda: now[0])
+    memory: TtlCache[str, int] = TtlCache(10, lambda: now[0])
     memory.put("a", 1)
     memory.put("b", 2, 5)
 
@@ -21,7 +21,7 @@ def test_a_value_lasts_for_its_time() -> None:
 
 def test_the_oldest_make_room() -> None:
     """A client that asks for ever more costs no more memory."""
-    memory: ShortMemory[int, int] = ShortMemory(10, lambda: 0.0)
+    memory: TtlCache[int, int] = TtlCache(10, lambda: 0.0)
 
     for number in range(1000):
         memory.put(number, number)

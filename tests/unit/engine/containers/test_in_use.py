@@ -6,14 +6,15 @@ from api.types.containers import ContainerConfig, HostConfig
 from engine.containers.in_use import image_uses
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
-from engine.core.containers.container_state import State
+from engine.core.containers.container_state import LifecycleState
 from engine.images.env import ImageUse
 from tests.fakes.records import FakeRecords
 
 IMAGE = f"sha256:{'a' * 64}"
 RECORD = ContainerRecord(
     id="c", name="c", created_ns=0, image_id=IMAGE, image_ref="a", chain_ids=[],
-    config=ContainerConfig(), host_config=HostConfig(), path="true", args=[], state=State(),
+    config=ContainerConfig(), host_config=HostConfig(), path="true", args=[],
+    state=LifecycleState(),
 )  # fmt: skip
 
 

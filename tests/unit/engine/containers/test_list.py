@@ -14,10 +14,12 @@ async def test_the_listing_shows_what_runs_newest_first(daemon: Daemon) -> None:
     await run(daemon, name="new")
 
     shown = await list_containers(daemon.env)
-    everything = await list_containers(daemon.env, everything=True)
-    ancestor = await list_containers(daemon.env, everything=True, wanted={"ancestor": ["busybox"]})
+    include_stopped = await list_containers(daemon.env, include_stopped=True)
+    ancestor = await list_containers(
+        daemon.env, include_stopped=True, filters={"ancestor": ["busybox"]}
+    )
 
     assert [["/new"]] == [row.Names for row in shown]
-    assert [["/new"], ["/old"]] == [row.Names for row in everything]
-    assert everything == ancestor
+    assert [["/new"], ["/old"]] == [row.Names for row in include_stopped]
+    assert include_stopped == ancestor
     assert "Up Less than a second" == shown[0].Status

@@ -10,7 +10,7 @@ from api.types.containers import HostConfig, RestartPolicy
 from engine.containers.record import ContainerRecord
 from engine.containers.restore import shutdown
 from engine.containers.stop import stop
-from engine.core.containers.container_state import State, Status
+from engine.core.containers.container_state import LifecycleState, Status
 from engine.overlay.networks import put_overlay
 from engine.settings import Settings
 from tests.fakes.cluster import SHOP, Cluster
@@ -136,7 +136,7 @@ async def test_a_creation_cut_short_is_taken_back() -> None:
     machine = Machine()
     first = await booted(machine)
     container_id = await run(first, HostConfig(Binds=["/v"]))
-    record = replace(first.store.get(container_id), state=State())
+    record = replace(first.store.get(container_id), state=LifecycleState())
     await first.kill()
     machine.processes.clear()
     machine.held.clear()
@@ -156,7 +156,7 @@ async def test_a_removal_cut_short_is_finished_and_its_name_is_free() -> None:
     first = await booted(machine)
     container_id = await run(first)
     record = first.store.get(container_id)
-    gone = replace(record, state=State(status=Status.REMOVING))
+    gone = replace(record, state=LifecycleState(status=Status.REMOVING))
     await first.kill()
     machine.processes.clear()
     machine.records.documents["container", container_id] = msgspec.json.encode(gone)
@@ -186,7 +186,7 @@ async def test_a_start_cut_short_is_undone() -> None:
     machine = Machine()
     first = await booted(machine)
     container_id = await run(first)
-    before: ContainerRecord = replace(first.store.get(container_id), state=State())
+    before: ContainerRecord = replace(first.store.get(container_id), state=LifecycleState())
     await first.kill()
     machine.records.documents["container", container_id] = msgspec.json.encode(before)
 

@@ -5,17 +5,19 @@ from __future__ import annotations
 import asyncio
 
 from api.frames import FrameDecoder, Stream
-from engine.containers.stdio import Choice, Ending, carry, output_of
+from engine.containers.stdio import StreamConfig, StreamEnd, copy_streams, read_output
 from tests.fakes.client import FakeClient
 from tests.fakes.monitor_stream import FakeMonitorStream
 
-EVERYTHING = Choice(stdin=True, stdout=True, stderr=True, raw=False)
-TERMINAL = Choice(stdin=True, stdout=True, stderr=True, raw=True, detach_keys=b"\x10\x11")
+EVERYTHING = StreamConfig(stdin=True, stdout=True, stderr=True, raw=False)
+TERMINAL = StreamConfig(stdin=True, stdout=True, stderr=True, raw=True, detach_keys=b"\x10\x11")
 
 
-def begin(client: FakeClient, process: FakeMonitorStream, choice: Choice) -> asyncio.Task[Ending]:
+def begin(
+    client: FakeClient, process: FakeMonitorStream, choice: StreamConfig
+) -> asyncio.Task[StreamEnd]:
     """Carry behind the test."""
-    return asyncio.create_task(carry(client, output_of(process, choice), process, choice))
+    return asyncio.create_task(copy_streams(client, read_output(process, choice), process, choice))
 
 
 async def test_output_is_framed_by_stream_until_it_ends() -> None:
@@ -25,7 +27,7 @@ async def test_output_is_framed_by_stream_until_it_ends() -> None:
     process.output(2, b"err")
     process.end()
 
-    assert await begin(client, process, EVERYTHING) is Ending.OUTPUT_ENDED
+    assert await begin(client, process, EVERYTHING) is StreamEnd.OUTPUT_ENDED
     assert list(FrameDecoder().feed(bytes(client.received))) == [
         (Stream.STDOUT, b"out"),
         (Stream.STDERR, b"err"),
@@ -43,7 +45,7 @@ async def test_half_close_ends_stdin_and_output_goes_on() -> None:
     process.output(1, b"x")
     process.end()
 
-    assert await carrying is Ending.OUTPUT_ENDED
+    assert await carrying is StreamEnd.OUTPUT_ENDED
     assert process.typed == b"x"
     assert client.received.endswith(b"x")
 
@@ -69,7 +71,7 @@ async def test_stream_not_asked_for_is_read_away() -> None:
     process.output(1, b"out")
     process.end()
 
-    await begin(client, process, Choice(stdin=False, stdout=True, stderr=False, raw=True))
+    await begin(client, process, StreamConfig(stdin=False, stdout=True, stderr=False, raw=True))
 
     assert client.received == b"out"
 
@@ -83,13 +85,15 @@ async def test_client_that_vanishes_ends_the_carrying() -> None:
 
     client.vanish()
 
-    assert await carrying is Ending.CLIENT_GONE
+    assert await carrying is StreamEnd.CLIENT_GONE
 
 
 async def test_input_that_nobody_asked_for_is_dropped() -> None:
     """An attach without stdin must not reach the process."""
     client, process = FakeClient(), FakeMonitorStream()
-    carrying = begin(client, process, Choice(stdin=False, stdout=True, stderr=True, raw=False))
+    carrying = begin(
+        client, process, StreamConfig(stdin=False, stdout=True, stderr=True, raw=False)
+    )
     client.send(b"rm -rf /\n")
     client.end_input()
     process.end()
@@ -107,7 +111,7 @@ async def test_detach_keys_leave_the_process_alone() -> None:
     for key in (b"ls\n", b"\x10", b"\x11"):
         client.send(key)
 
-    assert await carrying is Ending.DETACHED
+    assert await carrying is StreamEnd.DETACHED
     assert process.typed == b"ls\n"
     assert not process.stdin_closed
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.types.events import EventActor, EventMessage
-from engine.core.event_filters import select
+from engine.core.event_filters import compile_filters
 
 
 def event(kind: str, action: str, actor: str, **attributes: str) -> EventMessage:
@@ -53,6 +53,6 @@ RELOAD = event("daemon", "reload", "id-1", name="host1")
     ],
 )
 def test_filter_selects(wanted: dict[str, list[str]], passing: list[EventMessage]) -> None:
-    passes = select(wanted)
+    passes = compile_filters(wanted)
 
     assert passing == [each for each in (START, EXEC, PULL, CONNECT, RELOAD) if passes(each)]

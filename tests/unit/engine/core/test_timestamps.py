@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api.errors import InvalidArgument
-from engine.core.timestamps import format_utc, parse_moment, parse_until
+from engine.core.timestamps import format_utc, parse_timestamp, parse_until
 
 
 @pytest.mark.parametrize(
@@ -25,7 +25,7 @@ from engine.core.timestamps import format_utc, parse_moment, parse_until
 )
 def test_forms_that_clients_send(text: str, expected_ns: int) -> None:
     """The CLI sends unix seconds with fraction; people using curl write RFC 3339."""
-    assert parse_moment(text) == expected_ns
+    assert parse_timestamp(text) == expected_ns
 
 
 @pytest.mark.parametrize(
@@ -34,14 +34,14 @@ def test_forms_that_clients_send(text: str, expected_ns: int) -> None:
 def test_what_is_no_moment_is_refused(text: str) -> None:
     """Named in the error, so that the user sees which."""
     with pytest.raises(InvalidArgument):
-        parse_moment(text)
+        parse_timestamp(text)
 
 
 @given(st.text(alphabet="0123456789-:.TZ+", max_size=40))
 def test_any_text_gives_a_moment_or_an_error(text: str) -> None:
     """Hostile numbers neither crash nor overflow when written again."""
     try:
-        moment_ns = parse_moment(text)
+        moment_ns = parse_timestamp(text)
     except InvalidArgument:
         return
 

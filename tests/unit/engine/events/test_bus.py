@@ -8,13 +8,13 @@ from tests.fakes.clock import FakeClock
 
 def actions(bus: EventBus) -> list[str]:
     """Return the actions kept in the history."""
-    return [each.Action for each in bus.past(None, None)]
+    return [each.Action for each in bus.history(None, None)]
 
 
 async def test_listener_hears_what_comes_after_it() -> None:
     bus = EventBus(FakeClock())
     bus.publish("container", "create", "a", {})
-    listener = bus.listen()
+    listener = bus.subscribe()
 
     bus.publish("container", "start", "a", {"name": "web"})
     bus.publish("container", "die", "a", {})
@@ -32,7 +32,7 @@ def test_times_increase_though_the_clock_stands_or_goes_back() -> None:
     clock.advance(-5)
     bus.publish("container", "die", "a", {})
 
-    times = [each.timeNano for each in bus.past(None, None)]
+    times = [each.timeNano for each in bus.history(None, None)]
     assert sorted(set(times)) == times
 
 
@@ -48,7 +48,7 @@ def test_history_keeps_the_newest() -> None:
 async def test_listener_that_never_reads_is_dropped_and_others_go_on() -> None:
     """Attack: an event listener that never reads fills the daemon's memory."""
     bus = EventBus(FakeClock(), backlog=10)
-    stuck, reader = bus.listen(), bus.listen()
+    stuck, reader = bus.subscribe(), bus.subscribe()
 
     for turn in range(11):
         bus.publish("container", f"act{turn}", "a", {})
@@ -68,12 +68,12 @@ def test_event_is_a_copy_of_its_attributes() -> None:
     bus.publish("container", "start", "a", attributes)
     attributes["name"] = "changed"
 
-    assert "web" == bus.past(None, None)[0].Actor.Attributes["name"]
+    assert "web" == bus.history(None, None)[0].Actor.Attributes["name"]
 
 
 def test_closed_listener_is_forgotten() -> None:
     bus = EventBus(FakeClock())
-    listener = bus.listen()
+    listener = bus.subscribe()
 
     listener.close()
     listener.close()

@@ -40,7 +40,7 @@ async def test_history_between_two_moments_ends_the_stream() -> None:
     first_ns = clock.now_ns()
     bus = filled(clock)
 
-    query = EventQuery(since_ns=first_ns + 10**9, until_ns=first_ns + 2 * 10**9, wanted={})
+    query = EventQuery(since_ns=first_ns + 10**9, until_ns=first_ns + 2 * 10**9, filters={})
 
     assert ["start", "die"] == await everything(EventStream(bus, clock, query))
     assert 0 == bus.listener_count
@@ -50,7 +50,7 @@ async def test_without_since_there_is_no_history() -> None:
     clock = FakeClock()
     bus = filled(clock)
 
-    query = EventQuery(until_ns=clock.now_ns(), wanted={})
+    query = EventQuery(until_ns=clock.now_ns(), filters={})
 
     assert [] == await everything(EventStream(bus, clock, query))
 
@@ -59,7 +59,7 @@ async def test_news_follow_history_without_gap_or_repetition() -> None:
     clock = FakeClock()
     first_ns = clock.now_ns()
     bus = filled(clock)
-    chunks = EventStream(bus, clock, EventQuery(since_ns=first_ns, wanted={}))
+    chunks = EventStream(bus, clock, EventQuery(since_ns=first_ns, filters={}))
 
     history = lines(await anext(chunks))
     bus.publish("container", "destroy", "a", {})
@@ -72,7 +72,7 @@ async def test_news_follow_history_without_gap_or_repetition() -> None:
 async def test_stream_ends_at_until() -> None:
     clock = FakeClock()
     bus = EventBus(clock)
-    query = EventQuery(until_ns=clock.now_ns() + 20_000_000, wanted={})
+    query = EventQuery(until_ns=clock.now_ns() + 20_000_000, filters={})
 
     async with asyncio.timeout(5):
         assert [] == await everything(EventStream(bus, clock, query))
@@ -81,7 +81,7 @@ async def test_stream_ends_at_until() -> None:
 async def test_client_that_leaves_takes_its_listener_along() -> None:
     clock = FakeClock()
     bus = EventBus(clock)
-    chunks = EventStream(bus, clock, EventQuery(wanted={}))
+    chunks = EventStream(bus, clock, EventQuery(filters={}))
     waiting = asyncio.ensure_future(anext(chunks))
     await asyncio.sleep(0)
 
@@ -96,7 +96,7 @@ async def test_stream_listens_before_it_is_read() -> None:
     """A client acts as soon as it sees the answer's head: that must not be missed."""
     clock = FakeClock()
     bus = EventBus(clock)
-    chunks = EventStream(bus, clock, EventQuery(wanted={}))
+    chunks = EventStream(bus, clock, EventQuery(filters={}))
 
     bus.publish("container", "start", "a", {})
 
@@ -105,7 +105,7 @@ async def test_stream_listens_before_it_is_read() -> None:
 
 def test_since_after_until_is_refused() -> None:
     clock = FakeClock()
-    query = EventQuery(since_ns=5 * 10**9, until_ns=4 * 10**9, wanted={})
+    query = EventQuery(since_ns=5 * 10**9, until_ns=4 * 10**9, filters={})
 
     with pytest.raises(InvalidArgument, match=r"`since` time \(5\) cannot be after `until`"):
         EventStream(EventBus(clock), clock, query)
@@ -119,7 +119,7 @@ async def test_old_versions_see_status_id_and_from(legacy: bool) -> None:
     bus.publish("container", "start", "abc", {"image": "busybox"})
     bus.publish("volume", "create", "data", {"driver": "local"})
     clock.advance(1)
-    query = EventQuery(since_ns=first_ns, until_ns=clock.now_ns(), wanted={}, legacy=legacy)
+    query = EventQuery(since_ns=first_ns, until_ns=clock.now_ns(), filters={}, legacy=legacy)
 
     container, volume = lines(await anext(EventStream(bus, clock, query)))
 
@@ -131,7 +131,7 @@ async def test_old_versions_see_status_id_and_from(legacy: bool) -> None:
 async def test_dropped_listener_ends_its_stream() -> None:
     clock = FakeClock()
     bus = EventBus(clock, backlog=2)
-    chunks = EventStream(bus, clock, EventQuery(wanted={}))
+    chunks = EventStream(bus, clock, EventQuery(filters={}))
     first = asyncio.ensure_future(anext(chunks))
     await asyncio.sleep(0)
     for turn in range(4):

@@ -7,7 +7,7 @@ import asyncio
 from msgspec.structs import replace
 
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
-from engine.containers.endpoints import by_name
+from engine.containers.endpoints import key_by_network_name
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import SandboxRequest
@@ -49,12 +49,12 @@ async def test_a_network_made_anew_under_its_name_is_not_taken_for_the_one_befor
     old, new = replace(SHOP, id="old"), replace(SHOP, id="new")
     wish = EndpointSettings()
     await put_overlay(daemon.overlay, old)
-    assert {"shop_net": wish} == by_name(env, "old", {"old": wish})
+    assert {"shop_net": wish} == key_by_network_name(env, "old", {"old": wish})
 
     await put_overlay(daemon.overlay, new)
 
-    assert {"shop_net": wish} == by_name(env, "new", {"new": wish})
-    assert {"old": wish} == by_name(env, "old", {"old": wish})
+    assert {"shop_net": wish} == key_by_network_name(env, "new", {"new": wish})
+    assert {"old": wish} == key_by_network_name(env, "old", {"old": wish})
     assert "new" == env.networks.store.get("shop_net").id
     assert await drop_overlay(daemon.overlay, "old")
     assert "new" == env.networks.store.get("shop_net").id

@@ -8,7 +8,7 @@ import json
 import pytest
 
 from api.errors import SkepError
-from engine.routes.progress import ProgressFeed, streamed
+from engine.routes.progress import ProgressFeed, stream_progress
 from tests.fakes.clock import FakeClock
 
 
@@ -84,8 +84,8 @@ async def test_an_error_before_the_first_line_is_raised_and_later_it_is_the_last
         raise Refused("no")
 
     with pytest.raises(Refused):
-        await streamed(FakeClock(), refuse)
-    lines = [line async for line in await streamed(FakeClock(), fail)]
+        await stream_progress(FakeClock(), refuse)
+    lines = [line async for line in await stream_progress(FakeClock(), fail)]
 
     assert b'"error":"no"' in lines[-1]
 
@@ -101,7 +101,7 @@ async def test_a_reader_that_leaves_ends_the_work() -> None:
         finally:
             ended.set()
 
-    lines = await streamed(FakeClock(), work)
+    lines = await stream_progress(FakeClock(), work)
     await lines.aclose()
 
     assert ended.is_set()

@@ -11,7 +11,7 @@ from engine.events.bus import EventBus
 from engine.settings import LiveSettings, Settings
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
 from engine.system.env import Counts, SystemEnv, Usage, Version
-from engine.system.totals import of_volumes
+from engine.system.totals import sum_volumes
 from tests.fakes.clock import FakeClock
 from tests.fakes.host import FakeHost
 
@@ -27,7 +27,7 @@ def environment() -> SystemEnv:
     clock = FakeClock()
 
     async def volumes(_: Version) -> Usage:
-        return of_volumes(VOLUMES)
+        return sum_volumes(VOLUMES)
 
     return SystemEnv(
         settings=LiveSettings(Settings()),

@@ -15,7 +15,7 @@ from tests.unit.engine.system.environments import environment
 
 async def test_counts_are_of_this_moment() -> None:
     env = environment()
-    listener = env.events.listen()
+    listener = env.events.subscribe()
 
     found = await info(env)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.images import ImageSummary
-from engine.system.totals import of_images
+from engine.system.totals import sum_images
 
 
 async def test_shared_layers_are_reclaimable_only_with_the_last_image() -> None:
@@ -13,6 +13,6 @@ async def test_shared_layers_are_reclaimable_only_with_the_last_image() -> None:
     free = ImageSummary(Created=0, Id="b", Labels=None, RepoDigests=[], RepoTags=[], Size=80,
                         SharedSize=50, Containers=0)  # fmt: skip
 
-    found = of_images([used, free], layers_size=100, used_size=70)
+    found = sum_images([used, free], layers_size=100, used_size=70)
 
     assert (1, 100, 30) == (found.active, found.size, found.reclaimable)

@@ -27,7 +27,7 @@ class Bench:
 
     def told(self) -> list[tuple[str, str]]:
         """Return the events so far as (action, actor)."""
-        return [(each.Action, each.Actor.ID) for each in self.events.past(None, None)]
+        return [(each.Action, each.Actor.ID) for each in self.events.history(None, None)]
 
     def restarted(self) -> Bench:
         """Return a bench on the same records and disk, as after a kill of the daemon."""

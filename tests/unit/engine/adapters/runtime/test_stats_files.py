@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from engine.adapters.runtime.stats_files import group_files
+from engine.adapters.runtime.stats_files import cgroup_files
 
 ID = "c" * 64
 GROUPS = Path("/sys/fs/cgroup")
@@ -14,7 +14,7 @@ def test_each_hierarchy_of_version_1() -> None:
     """Controllers that share a hierarchy are found by either name."""
     text = f"5:cpu,cpuacct:/skep/{ID}\n4:memory:/skep/{ID}\n0::/other\n"
 
-    files = group_files(text, ID)
+    files = cgroup_files(text, ID)
 
     assert files["cpuacct.usage"] == GROUPS / "cpuacct/skep" / ID / "cpuacct.usage"
     assert files["cpu.stat"] == GROUPS / "cpu/skep" / ID / "cpu.stat"
@@ -23,7 +23,7 @@ def test_each_hierarchy_of_version_1() -> None:
 
 def test_the_one_group_of_version_2_also_of_a_process_that_moved_below_it() -> None:
     """A systemd in a container goes to init.scope."""
-    files = group_files(f"0::/system.slice/skep-{ID}.scope/init.scope\n", ID)
+    files = cgroup_files(f"0::/system.slice/skep-{ID}.scope/init.scope\n", ID)
 
     group = GROUPS / f"system.slice/skep-{ID}.scope"
     assert files["memory.current"] == group / "memory.current"

@@ -11,7 +11,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from engine.adapters.trees import tarwriter
-from engine.adapters.trees.tarwriter import Member, SmallOutput, TooMuch, header
+from engine.adapters.trees.tarwriter import (
+    MemoryOutput,
+    SizeLimitExceeded,
+    TarMember,
+    encode_header,
+)
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.source import Stream
 
@@ -20,10 +25,10 @@ names = st.binary(min_size=1, max_size=300).filter(
 )
 
 
-def member(name: bytes, kind: bytes = tarwriter.REGULAR, **fields: object) -> Member:
+def member(name: bytes, kind: bytes = tarwriter.REGULAR, **fields: object) -> TarMember:
     """Return a member of a file of nobody's."""
     stats = os.stat_result((0o640, 0, 0, 1, 0, 0, 0, 0, 0, 0), {"st_mtime_ns": 0})
-    found = Member(name, kind, stats)
+    found = TarMember(name, kind, stats)
     for key, value in fields.items():
         setattr(found, key, value)
     return found
@@ -46,7 +51,7 @@ def test_our_reader_reads_what_was_written(
         xattrs={"user.x": value},
     )  # fmt: skip
 
-    (read,) = tar.entries(Stream(iter((header(written) + bytes(1024),))))
+    (read,) = tar.entries(Stream(iter((encode_header(written) + bytes(1024),))))
 
     assert (read.name, read.link, read.uid, read.gid) == (name, link, uid, gid)
     assert read.mtime_ns == mtime_s * 1_000_000_000
@@ -57,7 +62,7 @@ def test_python_s_reader_reads_large_numbers() -> None:
     """A file of more than 8 GiB, an owner beyond seven octal digits."""
     written = member(b"big", size=9 << 30, uid=3_000_000)
 
-    with tarfile.open(fileobj=io.BytesIO(header(written) + bytes(512)), mode="r|") as read:
+    with tarfile.open(fileobj=io.BytesIO(encode_header(written) + bytes(512)), mode="r|") as read:
         first = read.next()
 
     assert first is not None
@@ -67,7 +72,7 @@ def test_python_s_reader_reads_large_numbers() -> None:
 def test_a_device_keeps_its_number() -> None:
     """Major and minor."""
     (read,) = tar.entries(
-        Stream(iter((header(member(b"d", tarwriter.CHAR, device=(1, 3))) + bytes(1024),)))
+        Stream(iter((encode_header(member(b"d", tarwriter.CHAR, device=(1, 3))) + bytes(1024),)))
     )
 
     assert read.device == (1, 3)
@@ -75,9 +80,9 @@ def test_a_device_keeps_its_number() -> None:
 
 def test_a_small_output_gives_up_when_it_grows() -> None:
     """So that a large tree is left to a process of its own."""
-    output = SmallOutput(10_000)
+    output = MemoryOutput(10_000)
     for _ in range(20):
         output.add(member(b"x"))
 
-    with pytest.raises(TooMuch):
+    with pytest.raises(SizeLimitExceeded):
         output.content()

@@ -106,9 +106,9 @@ async def test_context_that_is_no_tar_leaves_nothing(tmp_path: Path) -> None:
 
 
 class FakeTrees:
-    """Fulfils as much of `Trees` as a context that is no tar needs."""
+    """Fulfils as much of `Archiver` as a context that is no tar needs."""
 
-    async def place(self, *_: object) -> None:
+    async def extract(self, *_: object) -> None:
         raise InvalidArgument("unexpected end of the tar")
 
 

@@ -6,15 +6,15 @@ import pytest
 
 from api.errors import InvalidArgument
 from engine.core.containers.container_filters import (
-    Facet,
-    Resolved,
+    FilterAttributes,
+    ResolvedFilters,
     check_list,
     check_prune,
     matches,
 )
 from engine.core.containers.container_state import Status
 
-WEB = Facet(
+WEB = FilterAttributes(
     id="abc123", name="web-1", status=Status.EXITED, exit_code=3, health="none",
     labels={"tier": "front", "env": ""}, images={"sha256:1", "sha256:2"},
     networks={"bridge", "n1"}, volumes={"data", "/srv"}, exposed={"80/tcp", "53/udp"},
@@ -47,13 +47,13 @@ WEB = Facet(
 )  # fmt: skip
 def test_filters_look_at_what_they_name(key: str, values: list[str], fits: bool) -> None:
     """Any value of a key is enough; of labels all are needed."""
-    assert fits == matches(WEB, {key: values}, Resolved())
+    assert fits == matches(WEB, {key: values}, ResolvedFilters())
 
 
 @pytest.mark.parametrize(("images", "fits"), [({"sha256:2"}, True), (set(), False)])
 def test_ancestor_compares_resolved_images(images: set[str], fits: bool) -> None:
     """A reference that names no image fits nothing."""
-    assert fits == matches(WEB, {"ancestor": ["x"]}, Resolved(images))
+    assert fits == matches(WEB, {"ancestor": ["x"]}, ResolvedFilters(images))
 
 
 @pytest.mark.parametrize(

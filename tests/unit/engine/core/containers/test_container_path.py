@@ -9,7 +9,7 @@ import stat
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.containers.container_path import absolute, base_name, go_mode, stat_header
+from engine.core.containers.container_path import absolute_path, base_name, go_mode, stat_header
 
 
 @pytest.mark.parametrize(
@@ -29,7 +29,7 @@ from engine.core.containers.container_path import absolute, base_name, go_mode, 
 )
 def test_paths_are_cleaned_but_for_their_end(path: str, cleaned: str, name: str) -> None:
     """`dir/` and `dir/.` mean something else than `dir`."""
-    found = absolute(path)
+    found = absolute_path(path)
 
     assert (found, base_name(found)) == (cleaned, name)
 
@@ -38,7 +38,7 @@ def test_paths_are_cleaned_but_for_their_end(path: str, cleaned: str, name: str)
 def test_paths_that_no_kernel_takes_are_refused(path: str) -> None:
     """400, before anything is mounted."""
     with pytest.raises(InvalidArgument):
-        absolute(path)
+        absolute_path(path)
 
 
 @pytest.mark.parametrize(

@@ -16,11 +16,11 @@ from api.types.containers import (
 )
 from api.types.networks import PortBinding
 from api.versions import CURRENT, Version
-from engine.core.containers.create_versions import translated
+from engine.core.containers.create_versions import upgrade_request
 
 
 def _translate_host(host: HostConfig, version: Version) -> tuple[HostConfig, list[str]]:
-    request, warnings = translated(ContainerCreateRequest(HostConfig=host), version)
+    request, warnings = upgrade_request(ContainerCreateRequest(HostConfig=host), version)
     assert request.HostConfig is not None
     return request.HostConfig, warnings
 
@@ -50,8 +50,8 @@ def _endpoints(**endpoints: object) -> dict[str, object]:
     ],
 )
 def test_newer_field_is_ignored_with_a_warning(body: object, minor: int, field: str) -> None:
-    old, old_warnings = translated(_decode(body), (1, minor - 1))
-    new, new_warnings = translated(_decode(body), (1, minor))
+    old, old_warnings = upgrade_request(_decode(body), (1, minor - 1))
+    new, new_warnings = upgrade_request(_decode(body), (1, minor))
 
     assert [field.encode() in json.encode(request) for request in (old, new)] == [False, True]
     assert (len(old_warnings), new_warnings) == (1, [])
@@ -67,10 +67,10 @@ def test_newer_field_is_ignored_with_a_warning(body: object, minor: int, field: 
     ],
 )
 def test_newer_feature_is_refused(body: object, minor: int, message: str) -> None:
-    translated(_decode(body), (1, minor))
+    upgrade_request(_decode(body), (1, minor))
 
     with pytest.raises(InvalidArgument, match=message):
-        translated(_decode(body), (1, minor - 1))
+        upgrade_request(_decode(body), (1, minor - 1))
 
 
 @pytest.mark.parametrize(

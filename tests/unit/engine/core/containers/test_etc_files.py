@@ -5,7 +5,12 @@ from __future__ import annotations
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.containers.etc_files import extra_host, hosts_file, names_stub_alone, resolv_conf
+from engine.core.containers.etc_files import (
+    hosts_file,
+    parse_extra_host,
+    resolv_conf,
+    uses_only_systemd_stub,
+)
 
 
 def test_hosts_names_the_container_last() -> None:
@@ -40,14 +45,14 @@ def test_host_gateway_without_a_gateway_is_refused() -> None:
 )
 def test_an_extra_host_is_read(entry: str, expected: tuple[str, str]) -> None:
     """Both separators, both families."""
-    assert expected == extra_host(entry)
+    assert expected == parse_extra_host(entry)
 
 
 @pytest.mark.parametrize("entry", ["", "a", ":1.2.3.4", "a:", "a:b", "a b:1.2.3.4", "a\nb:1.2.3.4"])
 def test_a_bad_extra_host_is_refused(entry: str) -> None:
     """A line break would write lines of its own."""
     with pytest.raises(InvalidArgument, match="add-host"):
-        extra_host(entry)
+        parse_extra_host(entry)
 
 
 def test_resolvers_on_the_hosts_loopback_are_left_out() -> None:
@@ -89,4 +94,4 @@ def test_the_hosts_network_has_the_hosts_resolvers() -> None:
     ],
 )
 def test_a_host_that_asks_systemd_resolved_alone_is_told(text: str, is_stub: bool) -> None:
-    assert is_stub == names_stub_alone(text)
+    assert is_stub == uses_only_systemd_stub(text)

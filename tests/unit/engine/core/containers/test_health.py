@@ -10,13 +10,13 @@ from engine.core.containers.health import (
     HealthStatus,
     Probe,
     ProbeResult,
-    clipped,
+    apply_result,
     delay_ns,
-    judged,
+    format_duration,
+    health_after_exit,
     probe_of,
-    span_text,
-    stopped,
     timed_out_text,
+    truncate_output,
 )
 
 SECOND = 1_000_000_000
@@ -68,9 +68,9 @@ def test_zero_means_the_default() -> None:
 
 def test_failures_in_a_row_make_unhealthy_and_one_success_healthy() -> None:
     """Any exit code but 0 is a failure."""
-    once = judged(HealthState(), PROBE, result(1), 0)
-    twice = judged(once, PROBE, result(-1), 0)
-    again = judged(twice, PROBE, result(0), 0)
+    once = apply_result(HealthState(), PROBE, result(1), 0)
+    twice = apply_result(once, PROBE, result(-1), 0)
+    again = apply_result(twice, PROBE, result(0), 0)
 
     seen = [(each.status, each.failing_streak) for each in (once, twice, again)]
     expected = [(HealthStatus.STARTING, 1), (HealthStatus.UNHEALTHY, 2), (HealthStatus.HEALTHY, 0)]
@@ -79,9 +79,11 @@ def test_failures_in_a_row_make_unhealthy_and_one_success_healthy() -> None:
 
 def test_start_period_excuses_until_the_first_success() -> None:
     """Engine API, StartPeriod."""
-    excused = judged(HealthState(), PATIENT, result(1, 5 * SECOND), 0)
-    late = judged(excused, PATIENT, result(1, 10 * SECOND), 0)
-    was_healthy = judged(HealthState(status=HealthStatus.HEALTHY), PATIENT, result(1, SECOND), 0)
+    excused = apply_result(HealthState(), PATIENT, result(1, 5 * SECOND), 0)
+    late = apply_result(excused, PATIENT, result(1, 10 * SECOND), 0)
+    was_healthy = apply_result(
+        HealthState(status=HealthStatus.HEALTHY), PATIENT, result(1, SECOND), 0
+    )
 
     assert excused.failing_streak == 0
     assert late.status is was_healthy.status is HealthStatus.UNHEALTHY
@@ -100,25 +102,25 @@ def test_the_last_five_results_are_kept() -> None:
     """Oldest first."""
     state = HealthState()
     for number in range(7):
-        state = judged(state, PROBE, result(number), 0)
+        state = apply_result(state, PROBE, result(number), 0)
 
     assert [each.exit_code for each in state.results] == [2, 3, 4, 5, 6]
 
 
 def test_what_ended_is_not_healthy() -> None:
     """Containers without a check have no health at all."""
-    ended = stopped(HealthState(status=HealthStatus.HEALTHY))
+    ended = health_after_exit(HealthState(status=HealthStatus.HEALTHY))
 
     assert ended is not None
     assert ended.status is HealthStatus.UNHEALTHY
-    assert stopped(None) is None
+    assert health_after_exit(None) is None
 
 
 def test_output_is_clipped_to_4096_bytes() -> None:
     """Bytes that are no text do not matter."""
-    assert clipped(b"a" * 4096) == "a" * 4096
-    assert clipped(b"a" * 4097) == "a" * 4096 + "..."
-    assert clipped(b"\xff") == "\ufffd"
+    assert truncate_output(b"a" * 4096) == "a" * 4096
+    assert truncate_output(b"a" * 4097) == "a" * 4096 + "..."
+    assert truncate_output(b"\xff") == "\ufffd"
 
 
 @pytest.mark.parametrize(
@@ -134,6 +136,6 @@ def test_output_is_clipped_to_4096_bytes() -> None:
 )
 def test_spans_are_printed_as_clients_know_them(span_ns: int, text: str) -> None:
     """The words of the time-out."""
-    assert text == span_text(span_ns)
+    assert text == format_duration(span_ns)
     words = timed_out_text(Probe(command=["x"], timeout_ns=span_ns), b"")
     assert words == f"Health check exceeded timeout ({text})"

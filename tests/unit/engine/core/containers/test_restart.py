@@ -6,7 +6,13 @@ import pytest
 
 from api.errors import InvalidArgument
 from api.types.containers import RestartPolicy
-from engine.core.containers.restart import back_off_s, check, has_settled, is_due, is_due_at_boot
+from engine.core.containers.restart import (
+    back_off_s,
+    check,
+    resets_back_off,
+    should_restart,
+    should_restart_at_boot,
+)
 
 
 @pytest.mark.parametrize(
@@ -29,13 +35,15 @@ def test_policy_decides_by_exit_code_and_count(
     """on-failure:2 makes two more tries."""
     policy = RestartPolicy(name, limit)
 
-    assert due == is_due(policy, exit_code=exit_code, failures=failures, stop_asked=False)
+    assert due == should_restart(
+        policy, exit_code=exit_code, failures=failures, stop_requested=False
+    )
 
 
 @pytest.mark.parametrize("name", ["always", "unless-stopped", "on-failure"])
 def test_a_person_s_stop_is_obeyed(name: str) -> None:
     """`docker stop` is not answered by a restart."""
-    assert not is_due(RestartPolicy(name), exit_code=137, failures=1, stop_asked=True)
+    assert not should_restart(RestartPolicy(name), exit_code=137, failures=1, stop_requested=True)
 
 
 @pytest.mark.parametrize(("name", "due"), [("always", True), ("unless-stopped", False)])
@@ -43,7 +51,7 @@ def test_only_always_starts_a_stopped_container_with_the_daemon(name: str, due: 
     """That is the difference between the two."""
     policy = RestartPolicy(name)
 
-    assert due == is_due_at_boot(policy, exit_code=0, failures=1, stop_asked=True)
+    assert due == should_restart_at_boot(policy, exit_code=0, failures=1, stop_requested=True)
 
 
 def test_back_off_doubles_up_to_a_minute() -> None:
@@ -54,8 +62,8 @@ def test_back_off_doubles_up_to_a_minute() -> None:
 
 def test_ten_seconds_up_begin_the_back_off_anew() -> None:
     """A container that ran well has earned a quick restart."""
-    assert has_settled(10_000_000_000)
-    assert not has_settled(9_999_999_999)
+    assert resets_back_off(10_000_000_000)
+    assert not resets_back_off(9_999_999_999)
 
 
 @pytest.mark.parametrize(

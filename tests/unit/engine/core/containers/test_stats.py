@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from api.types.stats import BlkioStatEntry, CpuUsage, NetworkStats, PidsStats, ThrottlingData
-from engine.core.containers.stats import Sample, make_sample, parse_net_dev
+from engine.core.containers.stats import Sample, parse_net_dev, parse_sample
 
 DATA = Path(__file__).parents[4] / "data"
 MACHINE_BYTES = 1 << 30
@@ -26,7 +26,7 @@ intr 1
 def sample(version: int, machine_bytes: int = MACHINE_BYTES) -> Sample:
     """Return the sample of the stored files of a version."""
     directory = DATA / f"cgroup_v{version}"
-    return make_sample(
+    return parse_sample(
         version=version,
         files={each.name: each.read_text() for each in directory.iterdir()},
         net_dev=NET_DEV,
@@ -99,7 +99,7 @@ def test_processes() -> None:
 
 def test_processes_without_a_limit_of_version_1() -> None:
     """The field is left out, as the reference does."""
-    found = make_sample(
+    found = parse_sample(
         version=1,
         files={"pids.current": "1", "pids.max": "max"},
         net_dev="",
@@ -142,7 +142,7 @@ def test_traffic_by_interface() -> None:
 @pytest.mark.parametrize("version", [1, 2])
 def test_missing_files_count_as_nothing(version: int) -> None:
     """A kernel without a controller, or a group that vanished meanwhile."""
-    empty = make_sample(
+    empty = parse_sample(
         version=version, files={}, net_dev="", cpu_stat="", read_ns=1, machine_bytes=MACHINE_BYTES
     )
 

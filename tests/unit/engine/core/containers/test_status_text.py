@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.containers.container_state import State, Status
+from engine.core.containers.container_state import LifecycleState, Status
 from engine.core.containers.status_text import duration_text, status_text
 
 SECOND = 1_000_000_000
@@ -29,26 +29,27 @@ def test_spans_are_said_as_people_say_them(span_ns: int, text: str) -> None:
 @pytest.mark.parametrize(
     ("state", "health", "text"),
     [
-        (State(), "", "Created"),
-        (State(status=Status.RUNNING, started_ns=SECOND), "", "Up 4 seconds"),
-        (State(status=Status.RUNNING, started_ns=SECOND), "healthy", "Up 4 seconds (healthy)"),
+        (LifecycleState(), "", "Created"),
+        (LifecycleState(status=Status.RUNNING, started_ns=SECOND), "", "Up 4 seconds"),
+        (LifecycleState(status=Status.RUNNING, started_ns=SECOND), "healthy",
+         "Up 4 seconds (healthy)"),
         (
-            State(status=Status.RUNNING, started_ns=SECOND), "starting",
+            LifecycleState(status=Status.RUNNING, started_ns=SECOND), "starting",
             "Up 4 seconds (health: starting)",
         ),
-        (State(status=Status.PAUSED, started_ns=SECOND), "", "Up 4 seconds (Paused)"),
+        (LifecycleState(status=Status.PAUSED, started_ns=SECOND), "", "Up 4 seconds (Paused)"),
         (
-            State(status=Status.RESTARTING, exit_code=1, finished_ns=3 * SECOND), "",
+            LifecycleState(status=Status.RESTARTING, exit_code=1, finished_ns=3 * SECOND), "",
             "Restarting (1) 2 seconds ago",
         ),
         (
-            State(status=Status.EXITED, exit_code=137, finished_ns=3 * SECOND), "",
+            LifecycleState(status=Status.EXITED, exit_code=137, finished_ns=3 * SECOND), "",
             "Exited (137) 2 seconds ago",
         ),
-        (State(status=Status.REMOVING), "", "Removal In Progress"),
-        (State(status=Status.DEAD), "", "Dead"),
+        (LifecycleState(status=Status.REMOVING), "", "Removal In Progress"),
+        (LifecycleState(status=Status.DEAD), "", "Dead"),
     ],
 )  # fmt: skip
-def test_status_is_told_as_docker_tells_it(state: State, health: str, text: str) -> None:
+def test_status_is_told_as_docker_tells_it(state: LifecycleState, health: str, text: str) -> None:
     """At second five."""
     assert text == status_text(state, health, 5 * SECOND)

@@ -8,14 +8,14 @@ from api.errors import Conflict, InvalidArgument
 from api.types.containers import HostConfig, RestartPolicy, ThrottleDevice
 from api.types.update import ContainerUpdateRequest
 from api.versions import Version
-from engine.core.containers.update import understood, updated
+from engine.core.containers.update import apply_update, without_ignored_fields
 
 
 def test_what_is_not_asked_for_stays() -> None:
     """Zero and empty mean: leave it."""
     host = HostConfig(Memory=1 << 25, CpuShares=512, PidsLimit=5, CpusetCpus="0")
 
-    after = updated(host, ContainerUpdateRequest(CpuShares=256))
+    after = apply_update(host, ContainerUpdateRequest(CpuShares=256))
 
     assert after == HostConfig(Memory=1 << 25, CpuShares=256, PidsLimit=5, CpusetCpus="0")
 
@@ -23,7 +23,7 @@ def test_what_is_not_asked_for_stays() -> None:
 @pytest.mark.parametrize("asked", [0, -1, -2])
 def test_a_limit_of_processes_is_lifted_by_zero_and_less(asked: int) -> None:
     """`docker update --pids-limit -1`."""
-    after = updated(HostConfig(PidsLimit=5), ContainerUpdateRequest(PidsLimit=asked))
+    after = apply_update(HostConfig(PidsLimit=5), ContainerUpdateRequest(PidsLimit=asked))
 
     assert after.PidsLimit == 0
 
@@ -33,8 +33,8 @@ def test_restart_policy_is_changed_when_named() -> None:
     host = HostConfig(RestartPolicy=RestartPolicy("no"))
     always = RestartPolicy("always")
 
-    assert updated(host, ContainerUpdateRequest(RestartPolicy=always)).RestartPolicy == always
-    assert updated(host, ContainerUpdateRequest()).RestartPolicy == RestartPolicy("no")
+    assert apply_update(host, ContainerUpdateRequest(RestartPolicy=always)).RestartPolicy == always
+    assert apply_update(host, ContainerUpdateRequest()).RestartPolicy == RestartPolicy("no")
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_old_versions_change_less(
     """Clients sent fields then that had no effect."""
     asked = ContainerUpdateRequest(PidsLimit=7, BlkioDeviceReadBps=[ThrottleDevice("/dev/sda", 9)])
 
-    after = updated(HostConfig(), understood(asked, version))
+    after = apply_update(HostConfig(), without_ignored_fields(asked, version))
 
     assert (rates, pids) == (after.BlkioDeviceReadBps, after.PidsLimit)
 
@@ -56,8 +56,10 @@ def test_an_empty_list_lifts_the_limits_of_all_devices() -> None:
     """An absent one leaves them."""
     host = HostConfig(BlkioDeviceReadIOps=[ThrottleDevice("/dev/sda", 9)])
 
-    assert [] == updated(host, ContainerUpdateRequest(BlkioDeviceReadIOps=[])).BlkioDeviceReadIOps
-    assert host == updated(host, ContainerUpdateRequest())
+    assert (
+        [] == apply_update(host, ContainerUpdateRequest(BlkioDeviceReadIOps=[])).BlkioDeviceReadIOps
+    )
+    assert host == apply_update(host, ContainerUpdateRequest())
 
 
 @pytest.mark.parametrize(
@@ -95,6 +97,6 @@ def test_contradictions_are_refused(
 ) -> None:
     """In Docker's words; 409 for what contradicts the container, 400 for the request itself."""
     with pytest.raises((Conflict, InvalidArgument), match=words) as refusal:
-        updated(host, asked)
+        apply_update(host, asked)
 
     assert (409 if host != HostConfig() else 400) == refusal.value.http

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import msgpack
 
-from engine.core.logs.line_reader import LONGEST_LINE_BYTES, HeldOutput, LineReader, LogLine
+from engine.core.logs.line_reader import MAX_LINE_BYTES, BufferedOutput, LineReader, LogLine
 
 STAMP = b"2026-01-02T15:04:05.123456789+00:00"
 
@@ -31,13 +31,13 @@ def test_pieces_become_one_line() -> None:
 
 def test_a_long_line_goes_out_in_numbered_pieces() -> None:
     """Cut where Docker cuts it."""
-    text = b"x" * (2 * LONGEST_LINE_BYTES + 1)
+    text = b"x" * (2 * MAX_LINE_BYTES + 1)
 
     lines = LineReader().feed(record("stdout", "F", text))
 
     assert [(len(line.text), line.ordinal, line.is_last) for line in lines] == [
-        (LONGEST_LINE_BYTES, 1, False),
-        (LONGEST_LINE_BYTES, 2, False),
+        (MAX_LINE_BYTES, 1, False),
+        (MAX_LINE_BYTES, 2, False),
         (1, 3, True),
     ]
 
@@ -47,8 +47,8 @@ def test_what_never_ended_comes_last() -> None:
     reader = LineReader()
 
     assert reader.feed(record("stdout", "P", b"name? ")) == []
-    assert reader.rest() == [LogLine(b"stdout", STAMP, b"name? ")]
-    assert reader.rest() == []
+    assert reader.flush() == [LogLine(b"stdout", STAMP, b"name? ")]
+    assert reader.flush() == []
 
 
 def test_what_is_no_record_is_left_out() -> None:
@@ -70,14 +70,14 @@ def test_another_reader_goes_on_at_any_cut(
         record(stream, kind, text.replace("\n", "").encode()) for stream, kind, text in records
     )
     whole = LineReader()
-    expected = whole.feed(log) + whole.rest()
+    expected = whole.feed(log) + whole.flush()
 
-    held, found, start = HeldOutput(), [], 0
+    held, found, start = BufferedOutput(), [], 0
     for end in [*sorted(cuts), len(log)]:
         reader = LineReader(held)
         found += reader.feed(log[start:end])
-        held = msgpack.decode(msgpack.encode(reader.held), type=HeldOutput)
+        held = msgpack.decode(msgpack.encode(reader.held), type=BufferedOutput)
         start = max(start, end)
 
-    found += LineReader(held).rest()
+    found += LineReader(held).flush()
     assert sorted(expected) == sorted(found)

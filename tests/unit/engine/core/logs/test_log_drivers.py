@@ -13,7 +13,7 @@ from msgspec import json, msgpack
 from api.errors import InvalidArgument
 from api.types.containers import LogConfig
 from engine.core.logs.line_reader import LogLine
-from engine.core.logs.log_drivers import SENDING
+from engine.core.logs.log_drivers import REMOTE_DRIVERS
 from engine.core.logs.log_options import check_log
 from engine.core.logs.log_server import LogServer, TlsOptions
 from engine.core.logs.log_source import LogSource
@@ -34,7 +34,7 @@ SOURCE = LogSource(
 
 def write(driver: str, line: LogLine, options: Mapping[str, str] | None = None) -> list[bytes]:
     """Return the messages of a line."""
-    return SENDING[driver].writer(SOURCE, options or {})(line)
+    return REMOTE_DRIVERS[driver].writer(SOURCE, options or {})(line)
 
 
 @pytest.mark.parametrize(
@@ -83,17 +83,17 @@ def test_stderr_has_the_severity_of_errors() -> None:
 )
 def test_syslog_addresses(address: str, servers: list[LogServer]) -> None:
     """The port may be left out."""
-    assert servers == list(SENDING["syslog"].servers({"syslog-address": address}))
+    assert servers == list(REMOTE_DRIVERS["syslog"].servers({"syslog-address": address}))
 
 
 def test_only_a_true_value_skips_the_check_of_certificates() -> None:
     """Docker skips it at the word "false" too; nobody means that."""
     options = {"syslog-address": "tcp+tls://h", "syslog-tls-skip-verify": "false"}
-    (server,) = SENDING["syslog"].servers(options)
+    (server,) = REMOTE_DRIVERS["syslog"].servers(options)
     assert server.tls is not None
     assert server.tls.verify
 
-    (server,) = SENDING["syslog"].servers({**options, "syslog-tls-skip-verify": "true"})
+    (server,) = REMOTE_DRIVERS["syslog"].servers({**options, "syslog-tls-skip-verify": "true"})
     assert server.tls is not None
     assert not server.tls.verify
 
@@ -179,7 +179,7 @@ def test_fluentd_acknowledges_by_the_id_of_the_chunk() -> None:
     (message,) = write("fluentd", OUT, options)
 
     _, moment, _, option = msgpack.decode(message)
-    (server,) = SENDING["fluentd"].servers(options)
+    (server,) = REMOTE_DRIVERS["fluentd"].servers(options)
     assert server.reply_bytes == len(msgpack.encode({"ack": option["chunk"]}))
     assert moment == msgpack.Ext(0, struct.pack(">II", 1767362645, 123456789))
 
@@ -213,7 +213,7 @@ def test_fluentd_acknowledges_by_the_id_of_the_chunk() -> None:
 def test_bad_values_are_refused(driver: str, options: dict[str, str], words: str) -> None:
     """In Docker's words, when the container is created."""
     with pytest.raises(InvalidArgument, match=r".*") as caught:
-        SENDING[driver].check(options)
+        REMOTE_DRIVERS[driver].check(options)
     assert words in caught.value.message
 
 
@@ -229,7 +229,7 @@ def test_bad_values_are_refused(driver: str, options: dict[str, str], words: str
 def test_addresses_that_docker_accepts_are_read(
     driver: str, address: str, expected: LogServer
 ) -> None:
-    assert SENDING[driver].servers({f"{driver}-address": address}) == (expected,)
+    assert REMOTE_DRIVERS[driver].servers({f"{driver}-address": address}) == (expected,)
 
 
 def test_fluentd_accepts_a_reconnect_interval() -> None:

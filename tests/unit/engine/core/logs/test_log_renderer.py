@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from api.frames import FrameDecoder, Stream
 from api.types.logs import LogPosition
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
-from engine.core.logs.partial_lines import LONGEST_LINE_BYTES
-from engine.core.timestamps import format_utc, parse_moment
+from engine.core.logs.partial_lines import MAX_LINE_BYTES
+from engine.core.timestamps import format_utc, parse_timestamp
 
 STAMP = b"2024-01-01T00:00:00.000000000"
 LATER = b"2024-01-01T00:00:01.000000000"
@@ -74,8 +74,8 @@ def test_with_details_pieces_of_a_line_come_together() -> None:
         (Stream.STDOUT, STAMP + b"Z app=x abc\n"),
         (Stream.STDOUT, STAMP + b"Z app=x d\n"),
     ]
-    assert held == (b"", LogPosition(parse_moment(f"{STAMP.decode()}Z"), 3))
-    assert frames(renderer.rest()) == [(Stream.STDOUT, LATER + b"Z app=x > \n")]
+    assert held == (b"", LogPosition(parse_timestamp(f"{STAMP.decode()}Z"), 3))
+    assert frames(renderer.flush()) == [(Stream.STDOUT, LATER + b"Z app=x > \n")]
 
 
 def test_with_details_a_line_without_end_comes_in_parts() -> None:
@@ -83,9 +83,9 @@ def test_with_details_a_line_without_end_comes_in_parts() -> None:
     log = record(b"y" * 8000, b"stdout P") * 40
     renderer = LogRenderer(LogQuery(details=b"app=x "))
 
-    first, rest = frames(renderer.feed(log)), frames(renderer.rest())
+    first, rest = frames(renderer.feed(log)), frames(renderer.flush())
 
-    assert [len(text) > LONGEST_LINE_BYTES for _, text in first] == [True]
+    assert [len(text) > MAX_LINE_BYTES for _, text in first] == [True]
     assert all(text.startswith(b"app=x y") for _, text in [*first, *rest])
     assert 40 * 8000 == sum(text.count(b"y") for _, text in [*first, *rest])
 
@@ -150,8 +150,8 @@ def _numbered(seconds: Iterable[int]) -> bytes:
 
 def test_since_and_until_are_inclusive() -> None:
     """A line at exactly the moment belongs to both sides."""
-    since = parse_moment("2024-01-01T00:00:03Z")
-    until = parse_moment("2024-01-01T00:00:05Z")
+    since = parse_timestamp("2024-01-01T00:00:03Z")
+    until = parse_timestamp("2024-01-01T00:00:05Z")
     query = LogQuery(since_ns=since, until_ns=until, raw=True)
 
     assert render(query, _numbered(range(10))) == b"3\n4\n5\n"
@@ -160,8 +160,8 @@ def test_since_and_until_are_inclusive() -> None:
 @given(st.lists(st.integers(0, 1000), max_size=6))
 def test_range_does_not_depend_on_the_blocks(cuts: list[int]) -> None:
     """Blocks wholly inside the range take a short cut that must not change the answer."""
-    since = parse_moment("2024-01-01T00:00:03Z")
-    until = parse_moment("2024-01-01T00:00:15Z")
+    since = parse_timestamp("2024-01-01T00:00:03Z")
+    until = parse_timestamp("2024-01-01T00:00:15Z")
     query = LogQuery(since_ns=since, until_ns=until, raw=True)
 
     rendered = render(query, _numbered(range(20)), cuts)
@@ -203,7 +203,7 @@ def _cut(log: bytes, cuts: list[int]) -> Iterator[bytes]:
 
 def test_reading_ends_at_the_first_line_after_until() -> None:
     """A follower with `until` in the past must not go on reading for ever."""
-    renderer = LogRenderer(LogQuery(until_ns=parse_moment("2024-01-01T00:00:01Z")))
+    renderer = LogRenderer(LogQuery(until_ns=parse_timestamp("2024-01-01T00:00:01Z")))
 
     renderer.feed(_numbered([0, 1, 2]))
 
@@ -270,4 +270,4 @@ def test_stamps_sort_as_time_does(moment_ns: int) -> None:
     text = format_utc(moment_ns)
 
     assert len(text) == 29
-    assert parse_moment(text) == moment_ns
+    assert parse_timestamp(text) == moment_ns

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.logs.log_tag import BadTag, TagContext, check_tag, fill_tag
+from engine.core.logs.log_tag import InvalidTag, TagContext, check_tag, expand_tag
 
 CONTEXT = TagContext(
     container_id="c" * 64,
@@ -42,14 +42,16 @@ CONTEXT = TagContext(
 def test_tag_shows_the_container(template: str, expected: str) -> None:
     check_tag(template)
 
-    assert fill_tag(template, CONTEXT) == expected
+    assert expand_tag(template, CONTEXT) == expected
 
 
 @pytest.mark.parametrize(
     "template", ["{{.Name", "{{.Nope}}", "{{printf 1}}", "{{}}", "{" * 20_000], ids=range(5)
 )
 def test_tag_that_fits_no_container_is_refused(template: str) -> None:
-    with pytest.raises(BadTag, match="failed to initialize logging driver: template: log-tag:1"):
+    with pytest.raises(
+        InvalidTag, match="failed to initialize logging driver: template: log-tag:1"
+    ):
         check_tag(template)
 
 
@@ -57,5 +59,5 @@ def test_tag_that_fits_no_container_is_refused(template: str) -> None:
     "template", ["{{pad .Name 5000 0}}", "{{/*" + " " * 70_000 + "*/}}"], ids=range(2)
 )
 def test_long_tag_is_refused(template: str) -> None:
-    with pytest.raises(BadTag, match="the limit is"):
-        fill_tag(template, CONTEXT)
+    with pytest.raises(InvalidTag, match="the limit is"):
+        expand_tag(template, CONTEXT)

@@ -56,9 +56,9 @@ def test_a_line_that_a_newer_file_ends_was_counted_there() -> None:
     begun = piece(b"x" * 100) + piece(b"y" * 100)
     log = whole(b"first") + whole(b"second") + begun
 
-    offset, found = tail_offset(lambda at, n: log[at : at + n], len(log), 0, goes_on=True)
+    offset, found = tail_offset(lambda at, n: log[at : at + n], len(log), 0, is_continued=True)
     assert (begun, 0) == (log[offset:], found)
-    offset, found = tail_offset(lambda at, n: log[at : at + n], len(log), 1, goes_on=True)
+    offset, found = tail_offset(lambda at, n: log[at : at + n], len(log), 1, is_continued=True)
     assert (whole(b"second") + begun, 1) == (log[offset:], found)
 
 

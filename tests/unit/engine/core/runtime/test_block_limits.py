@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.runtime.block_limits import group_lines, with_lifted
+from engine.core.runtime.block_limits import cgroup_writes, with_removed_limits
 
 DISK = {"major": 8, "minor": 0}
 OTHER = {"major": 8, "minor": 16}
@@ -15,10 +15,10 @@ def test_a_device_that_is_not_limited_any_more_is_set_to_none() -> None:
     before = {"blockIO": {"throttleReadBpsDevice": [{**DISK, "rate": 5}, {**OTHER, "rate": 6}]}}
     after = {"cpu": {}, "blockIO": {"throttleReadBpsDevice": [{**DISK, "rate": 7}]}}
 
-    found = with_lifted(before, after)
+    found = with_removed_limits(before, after)
 
     assert [{**DISK, "rate": 7}, {**OTHER, "rate": 0}] == found["blockIO"]["throttleReadBpsDevice"]
-    assert {"cpu": {}} == with_lifted({}, {"cpu": {}})
+    assert {"cpu": {}} == with_removed_limits({}, {"cpu": {}})
 
 
 @pytest.mark.parametrize(
@@ -41,4 +41,4 @@ def test_each_limit_is_a_line_of_a_file(*, unified: bool, lines: list[tuple[str,
         "throttleWriteIOPSDevice": [{**DISK, "rate": 0}],
     }
 
-    assert lines == list(group_lines(block, unified=unified))
+    assert lines == list(cgroup_writes(block, unified=unified))

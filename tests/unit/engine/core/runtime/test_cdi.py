@@ -9,7 +9,7 @@ import pytest
 
 from api.errors import InvalidArgument
 from api.types.containers import DeviceRequest
-from engine.core.runtime.cdi import CdiSpec, apply_edits, edits_of, is_valid, wanted_devices
+from engine.core.runtime.cdi import CdiSpec, apply_edits, edits_of, is_valid, select_devices
 
 SPEC = msgspec.json.decode(
     b"""{
@@ -33,7 +33,7 @@ SPEC = msgspec.json.decode(
 
 def names(*requests: DeviceRequest) -> list[str]:
     """Return the names of the devices that requests mean."""
-    return [device.name for _, device in wanted_devices(requests, [SPEC])]
+    return [device.name for _, device in select_devices(requests, [SPEC])]
 
 
 def test_a_device_by_its_qualified_name() -> None:
@@ -85,7 +85,7 @@ def test_what_nobody_has_is_refused(request_: DeviceRequest, words: str) -> None
 def test_no_specification_means_no_driver() -> None:
     """What most machines answer to `--gpus all`."""
     with pytest.raises(InvalidArgument, match=r"capabilities: \[\[gpu\]\]"):
-        wanted_devices([DeviceRequest(Count=-1, Capabilities=[["gpu"]])], [])
+        select_devices([DeviceRequest(Count=-1, Capabilities=[["gpu"]])], [])
 
 
 def test_edits_reach_every_part_of_the_configuration() -> None:
@@ -96,7 +96,7 @@ def test_edits_reach_every_part_of_the_configuration() -> None:
         "linux": {"devices": [{"path": "/dev/gpu0"}], "resources": {"devices": []}},
     }
 
-    chosen = wanted_devices([DeviceRequest(Driver="cdi", DeviceIDs=["nvidia.com/gpu=0"])], [SPEC])
+    chosen = select_devices([DeviceRequest(Driver="cdi", DeviceIDs=["nvidia.com/gpu=0"])], [SPEC])
     apply_edits(spec, edits_of(chosen))
 
     assert spec["process"]["env"] == ["A=1", "DRIVER=1", "GPU=0"]

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from api.errors import InvalidArgument
 from api.types.containers import HostConfig, ThrottleDevice, Ulimit, WeightDevice
-from engine.core.runtime.kernel_features import Facts
+from engine.core.runtime.kernel_features import KernelFeatures
 from engine.core.runtime.oci_limits import (
     build_resources,
     check_limits,
@@ -18,7 +18,7 @@ from engine.core.runtime.oci_limits import (
     parse_cpuset,
 )
 
-FACTS = Facts(
+FEATURES = KernelFeatures(
     cgroup_version=2,
     controllers=frozenset({"cpu", "memory", "pids", "cpuset", "blkio"}),
     capabilities=frozenset(),
@@ -56,30 +56,30 @@ def test_limit_out_of_range_is_refused_in_the_references_words(
     host: HostConfig, words: str
 ) -> None:
     with pytest.raises(InvalidArgument) as error:
-        check_limits(host, FACTS)
+        check_limits(host, FEATURES)
 
     assert words in error.value.message
 
 
 def test_swap_is_as_much_again_as_memory_unless_said() -> None:
-    host, warnings = check_limits(HostConfig(Memory=64 << 20), FACTS)
+    host, warnings = check_limits(HostConfig(Memory=64 << 20), FEATURES)
 
     assert (host.MemorySwap, warnings) == (128 << 20, [])
-    assert build_resources(host, FACTS, {})["memory"] == {"limit": 64 << 20, "swap": 128 << 20}
+    assert build_resources(host, FEATURES, {})["memory"] == {"limit": 64 << 20, "swap": 128 << 20}
 
 
 def test_weights_of_devices_are_discarded_where_the_kernel_has_none() -> None:
     """A kernel without BFQ; the runtime would fail at the start."""
     asked = HostConfig(BlkioWeightDevice=[WeightDevice("/dev/sda", 100)])
 
-    host, warnings = check_limits(asked, replace(FACTS, has_blkio_weight=False))
+    host, warnings = check_limits(asked, replace(FEATURES, has_blkio_weight=False))
 
     assert None is host.BlkioWeightDevice
     assert "Weight-device discarded" in warnings[0]
 
 
 def test_cpus_become_a_quota() -> None:
-    resources = build_resources(HostConfig(NanoCpus=1_500_000_000), FACTS, {})
+    resources = build_resources(HostConfig(NanoCpus=1_500_000_000), FEATURES, {})
 
     assert resources == {"cpu": {"quota": 150_000, "period": 100_000}}
 
@@ -92,9 +92,9 @@ def test_a_tiny_share_of_a_cpu_is_one_that_the_kernel_takes(
     cpus: int, quota: int, period: int
 ) -> None:
     """The shortest quota is 1 ms, the longest period 1 s."""
-    host, _ = check_limits(HostConfig(NanoCpus=cpus), FACTS)
+    host, _ = check_limits(HostConfig(NanoCpus=cpus), FEATURES)
 
-    assert {"quota": quota, "period": period} == build_resources(host, FACTS, {})["cpu"]
+    assert {"quota": quota, "period": period} == build_resources(host, FEATURES, {})["cpu"]
 
 
 @given(st.text(max_size=30))

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig, DeviceMapping, HostConfig
 from engine.core.runtime import capabilities
-from engine.core.runtime.kernel_features import Device, Facts
+from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_mounts import SpecMount
 from engine.core.runtime.oci_spec import (
     Namespaces,
@@ -24,7 +24,7 @@ from engine.core.runtime.oci_spec import (
 )
 from engine.core.runtime.users import User
 
-FACTS = Facts(
+FEATURES = KernelFeatures(
     cgroup_version=2,
     controllers=frozenset({"cpu", "memory", "pids"}),
     capabilities=frozenset(capabilities.ALL),
@@ -48,7 +48,7 @@ def given_input(
         "rootfs": "/root",
         "user": User(0, 0, (0,)),
         "hostname": "box",
-        "facts": FACTS,
+        "features": FEATURES,
         "namespaces": Namespaces(),
         "cgroups_path": "/skep/c1",
     }
@@ -127,7 +127,7 @@ def test_default_filter_refuses_dangerous_calls() -> None:
 @pytest.mark.parametrize("has_x32", [True, False])
 def test_filter_speaks_of_x32_where_the_kernel_runs_it(*, has_x32: bool) -> None:
     """The runtime compiles the filter once per ABI, for every create and exec."""
-    spec = build_spec(given_input(facts=dataclasses.replace(FACTS, has_x32=has_x32)))
+    spec = build_spec(given_input(features=dataclasses.replace(FEATURES, has_x32=has_x32)))
 
     architectures = spec["linux"]["seccomp"]["architectures"]
 
@@ -279,7 +279,7 @@ def test_apparmor_profile_is_set_where_the_kernel_has_it(
     host = HostConfig(SecurityOpt=["apparmor=mine"])
 
     spec = build_spec(
-        given_input(host, facts=dataclasses.replace(FACTS, has_apparmor=has_apparmor))
+        given_input(host, features=dataclasses.replace(FEATURES, has_apparmor=has_apparmor))
     )
 
     assert spec["process"].get("apparmorProfile") == profile
