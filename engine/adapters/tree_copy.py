@@ -216,3 +216,12 @@ def _open(stack: contextlib.ExitStack, name: str, flags: int, directory: int, mo
     opened = os.open(name, flags, mode, dir_fd=directory)
     stack.callback(os.close, opened)
     return opened
+
+
+def main(arguments: list[str]) -> str | None:
+    """Run the worker `copy SOURCE_FD TARGET_FD`; the kind of its error is the errno."""
+    try:
+        copy_tree(int(arguments[0]), int(arguments[1]))
+    except OSError as error:
+        return f"{error.errno or 0} {error.strerror or error}"
+    return None

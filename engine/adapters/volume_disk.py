@@ -14,10 +14,10 @@ from secrets import token_hex
 import structlog
 
 from api.errors import Internal
+from engine.adapters.large_tree_copy import copy_in_process, is_big
 from engine.adapters.openat2 import open_in_root
 from engine.adapters.syncfs import sync_filesystems
 from engine.adapters.tree_copy import copy_tree
-from engine.adapters.tree_copy_process import copy_in_process, is_big
 from engine.adapters.tree_delete import delete_tree
 from engine.adapters.volume_mount import is_mounted, mount_plan, unmount_all
 from engine.core.volume import (

@@ -1,11 +1,9 @@
-"""Start the worker; apart from it, so that the worker itself is kept compiled."""
-
-from __future__ import annotations
+"""Compatibility entry point for a running 0.2.0 daemon; see docs/formats.md."""
 
 import sys
 
 if __name__ == "__main__":
     sys.path.insert(0, __file__.removesuffix("/engine/adapters/build/start.py"))
-    from engine.builder.fileops.worker import main
+    from engine.adapters.worker_main import run_worker
 
-    sys.exit(main())
+    sys.exit(run_worker("fileops", sys.argv[1:], error_fd=1))

@@ -1,11 +1,9 @@
-"""Start the worker. It is a separate module, so that Python caches the worker's compiled code."""
-
-from __future__ import annotations
+"""Compatibility entry point for a running 0.2.0 daemon; see docs/formats.md."""
 
 import sys
 
 if __name__ == "__main__":
     sys.path.insert(0, __file__.removesuffix("/engine/adapters/forwarding/start.py"))
-    from engine.adapters.forwarding.worker import main
+    from engine.adapters.worker_main import run_worker
 
-    main(int(sys.argv[1]))
+    sys.exit(run_worker("forwarding", sys.argv[1:], error_fd=2))

@@ -1,4 +1,4 @@
-"""The forwarding process: `python -I -S start.py FD`, FD being a seqpacket socket to the daemon.
+"""The forwarding process: the worker `forwarding FD`, FD being a seqpacket socket to the daemon.
 
 The daemon sends one message at a time; the descriptor of a bound socket comes with each `lead`:
   lead KEY tcp|udp ADDRESS PORT   forward the socket's traffic to a container's address and port
@@ -90,11 +90,11 @@ class Worker:
             os.dup2(nowhere, number)
 
 
-def main(descriptor: int) -> None:
+def main(arguments: list[str]) -> None:
     """Run the process, with the highest descriptor limit and as the user nobody."""
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    worker = Worker(socket.socket(fileno=descriptor), most)
+    worker = Worker(socket.socket(fileno=int(arguments[0])), most)
     with contextlib.suppress(OSError):
         os.setgroups([])
         os.setgid(_NOBODY)

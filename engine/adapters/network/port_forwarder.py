@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
-import sys
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
@@ -14,8 +13,10 @@ from subprocess import DEVNULL, Popen
 
 import structlog
 
-from engine.adapters.forwarding import start
 from engine.adapters.forwarding.worker import DONE, MESSAGE_BYTES
+from engine.adapters.worker_launcher import (
+    worker_command,
+)
 
 log = structlog.get_logger(__name__)
 
@@ -132,7 +133,7 @@ class PortForwarder:
         self._part()
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.settimeout(_ANSWER_S)
-        command = [sys.executable, "-I", "-S", start.__file__, str(theirs.fileno())]
+        command = worker_command("forwarding", str(theirs.fileno()))
         try:
             with theirs:
                 self._process = Popen(

@@ -5,13 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import importlib.util
 import os
 import stat
-import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncIterator, Callable
-from pathlib import Path
 from typing import TypeVar
 
 from api.errors import Conflict, Internal, InvalidArgument, SkepError
@@ -23,13 +20,17 @@ from engine.adapters.runtime.mount_namespace import (
     open_view,
 )
 from engine.adapters.runtime.rootfs import RootfsFiles
-from engine.adapters.trees import start
 from engine.adapters.trees.changes import ChangeScanner, pack_changes
 from engine.adapters.trees.extract import extract
 from engine.adapters.trees.pack import Packer
 from engine.adapters.trees.tarwriter import MemoryOutput, SizeLimitExceeded
 from engine.adapters.trees.worker import NAMESPACE, chroot_into, format_error
 from engine.adapters.unpacking.source import Stream, compression
+from engine.adapters.worker_launcher import (
+    find_package_path,
+    parse_worker_error,
+    worker_command,
+)
 from engine.core.containers.container_path import NotADirectoryPath, PathMissing, TargetReadOnly
 from engine.core.errors import NoSpaceLeft
 from engine.core.runtime.id_maps import IdMaps
@@ -63,8 +64,7 @@ class ChrootArchiver:
 
     def __init__(self, rootfs: RootfsFiles) -> None:
         self._rootfs = rootfs
-        found = importlib.util.find_spec("zstandard")
-        self._zstd = str(Path(found.origin).parent.parent) if found and found.origin else ""
+        self._zstd = find_package_path("zstandard")
 
     async def stat(self, view: RootfsView, path: str) -> FileInfo:
         """Return the facts of an absolute path, without following a link at its end."""
@@ -255,7 +255,7 @@ async def _start(
     passed = [each for each in held if each is not None]
     try:
         return await asyncio.create_subprocess_exec(
-            sys.executable, "-I", "-S", start.__file__, *words,
+            *worker_command("archive", *words),
             stdin=stdin, stdout=stdout, stderr=PIPE, pass_fds=passed, limit=2 * _CHUNK,
         )  # fmt: skip
     except OSError as error:
@@ -284,10 +284,8 @@ async def _feed(process: Process, chunks: AsyncIterator[bytes]) -> None:
 async def _ending(process: Process) -> str | None:
     """Wait for the end of a process; return its error, None if there is none."""
     assert process.stderr is not None
-    words = (await process.stderr.read(1 << 16)).decode(errors="replace").strip()
-    if await process.wait() == 0:
-        return None
-    return words or "io the process ended without an error message"
+    stderr = await process.stderr.read(1 << 16)
+    return None if await process.wait() == 0 else parse_worker_error(stderr).strip()
 
 
 async def _kill(process: Process) -> None:

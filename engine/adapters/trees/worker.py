@@ -1,4 +1,4 @@
-"""The process that reads or writes one tree: `python -I -S start.py VERB ROOT ...`.
+"""The worker that reads or writes one tree: `archive VERB ROOT ...`.
 
 The verbs and their arguments:
   pack IDS ROOT PATH NAME             the tar of one path on stdout, its entries beginning with NAME
@@ -6,9 +6,9 @@ The verbs and their arguments:
   place IDS ROOT PATH KEEP OWNER ZSTD unpack the tar on stdin into PATH; OWNER is uid:gid or ""
   changes PLACEHOLDERS UPPER LOWER... changes on stdout: kind, path, NUL
   layer IDS PLACEHOLDERS UPPER LOWER...  a layer's tar of the changes on stdout
-IDS is the text of the maps of the tree's user namespace, "" for the host's; for `extract` it may be
+IDS is the text of the maps of the tree's user namespace, "" for the host's; for `place` it may be
 ns:N, the descriptor of that namespace, which the process enters as its root. ROOT is a descriptor
-of the directory to be locked into. An error is a line "KIND TEXT" on stderr and the exit code 1.
+of the directory to be locked into.
 All modules are loaded before the process leaves the host's file system.
 """
 
@@ -41,24 +41,21 @@ _KINDS = {
 }
 
 
-def main() -> int:
-    """Run the requested verb; return the exit code."""
-    verb, *words = sys.argv[1:]
+def main(arguments: list[str]) -> str | None:
+    """Run the requested operation; return its error, if any."""
     try:
-        _VERBS[verb](*words)
+        _VERBS[arguments[0]](*arguments[1:])
     except BrokenPipeError:
-        return 1  # The daemon has ended, or stopped reading.
+        sys.exit(1)  # The daemon has exited, or stopped reading.
     except (OSError, MemoryError, ValueError) as error:
-        os.write(2, (format_error(error)[:1000] + "\n").encode(errors="replace"))
-    else:
-        return 0
-    return 1
+        return format_error(error)[:1000].encode(errors="replace").decode()
+    return None
 
 
 def _pack(ids: str, root: str, path: str, name: str) -> None:
-    from engine.adapters.trees.pack import Packer  # noqa: PLC0415 the path was just set
-    from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 the path was just set
-    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 the path was just set
+    from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
+    from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 per operation
+    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     chroot_into(int(root))
     output = TarOutput(1)
@@ -67,9 +64,9 @@ def _pack(ids: str, root: str, path: str, name: str) -> None:
 
 
 def _tree(ids: str, root: str) -> None:
-    from engine.adapters.trees.pack import Packer  # noqa: PLC0415 the path was just set
-    from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 the path was just set
-    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 the path was just set
+    from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
+    from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 per operation
+    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     chroot_into(int(root))
     output = TarOutput(1)
@@ -80,9 +77,9 @@ def _tree(ids: str, root: str) -> None:
 def _place(ids: str, root: str, path: str, keep: str, owner: str, zstd: str) -> None:
     import resource  # noqa: PLC0415 only here
 
-    from engine.adapters.trees.extract import extract  # noqa: PLC0415 the path was just set
-    from engine.adapters.unpacking import source  # noqa: PLC0415 the path was just set
-    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 the path was just set
+    from engine.adapters.trees.extract import extract  # noqa: PLC0415 per operation
+    from engine.adapters.unpacking import source  # noqa: PLC0415 per operation
+    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     head = b""
     while len(head) < 6 and (more := os.read(0, source.CHUNK)):
@@ -119,7 +116,7 @@ def _become_root_of(namespace: int) -> None:
 
 
 def _changes(placeholders: str, upper: str, *lowers: str) -> None:
-    from engine.adapters.trees.changes import ChangeScanner  # noqa: PLC0415 the path was just set
+    from engine.adapters.trees.changes import ChangeScanner  # noqa: PLC0415 per operation
 
     scanner = ChangeScanner(_places(placeholders))
     scanner.scan(*_open_all(upper, lowers))
@@ -130,10 +127,10 @@ def _changes(placeholders: str, upper: str, *lowers: str) -> None:
 
 
 def _layer(ids: str, placeholders: str, upper: str, *lowers: str) -> None:
-    from engine.adapters.trees import changes  # noqa: PLC0415 the path was just set
-    from engine.adapters.trees.pack import Packer  # noqa: PLC0415 the path was just set
-    from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 the path was just set
-    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 the path was just set
+    from engine.adapters.trees import changes  # noqa: PLC0415 per operation
+    from engine.adapters.trees.pack import Packer  # noqa: PLC0415 per operation
+    from engine.adapters.trees.tarwriter import TarOutput  # noqa: PLC0415 per operation
+    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 per operation
 
     scanner = changes.ChangeScanner(_places(placeholders))
     root, below = _open_all(upper, lowers)

@@ -1,4 +1,4 @@
-"""The process that unpacks one layer: `python -I -S worker.py DIRECTORY OVER_LOWER IDS PATH HASH`.
+"""The worker that unpacks one layer: `unpack DIRECTORY OVER_LOWER IDS PATH HASH`.
 
 Stdin is the blob, a regular file. OVER_LOWER and HASH are 0 or 1: whether there are layers below,
 and whether to compute the uncompressed digest (it is known for an uncompressed blob). IDS is the
@@ -6,9 +6,8 @@ text of the maps for owners, "" for none. PATH is the directory of zstandard, ""
 installed. Beside DIRECTORY it writes the file `unlisted`: the directories in which the layer has
 content but which it does not list, each ended by a NUL; none for a base layer.
 
-Stdout gets JSON lines: {"read": bytes of the blob} now and then, and at the end one of
-  {"diff_id": hex or "", "size": bytes}
-  {"error": text, "kind": "invalid", "space", "unsupported" or "io"}
+Stdout gets JSON lines: {"read": bytes of the blob} now and then, and at the end
+{"diff_id": hex or "", "size": bytes}. The kinds of errors are invalid, space, unsupported and io.
 The process leaves the host's file system before it reads the first byte.
 """
 
@@ -42,14 +41,13 @@ def say(**words: object) -> None:
         os._exit(1)
 
 
-def main() -> None:
-    """Unpack and report the result."""
-    directory, over_lower, ids, zstd_path, with_hash = sys.argv[1:]
-    sys.path.insert(0, __file__.removesuffix("/engine/adapters/unpacking/worker.py"))
-    from engine.adapters.unpacking import source as sources  # noqa: PLC0415 the path was just set
+def main(arguments: list[str]) -> str | None:
+    """Unpack and report the result; return the error, if any."""
+    directory, over_lower, ids, zstd_path, with_hash = arguments
+    from engine.adapters.unpacking import source as sources  # noqa: PLC0415 needs sys.path
     from engine.adapters.unpacking import tree  # noqa: PLC0415 loaded before the root changes
-    from engine.adapters.unpacking.tar import TarError  # noqa: PLC0415 the path was just set
-    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 the path was just set
+    from engine.adapters.unpacking.tar import TarError  # noqa: PLC0415 needs sys.path
+    from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 needs sys.path
 
     resource.setrlimit(resource.RLIMIT_DATA, (_MEMORY_BYTES, _MEMORY_BYTES))
     head = os.pread(0, 6, 0)
@@ -76,13 +74,17 @@ def main() -> None:
             with open(unlisted, "wb") as file:
                 file.writelines(name + b"\0" for name in target.unlisted())
     except TarError as error:
-        say(error=str(error), kind="invalid")
+        return _format_error("invalid", str(error))
     except MemoryError:
-        say(error="the layer needs too much memory to unpack", kind="invalid")
+        return _format_error("invalid", "the layer needs too much memory to unpack")
     except OSError as error:
-        say(error=_words(error), kind=_kind(error))
-    else:
-        say(diff_id=digest.hexdigest() if digest else "", size=target.size)
+        return _format_error(_kind(error), _words(error))
+    say(diff_id=digest.hexdigest() if digest else "", size=target.size)
+    return None
+
+
+def _format_error(kind: str, text: str) -> str:
+    return f"{kind} {text}".encode(errors="replace").decode()
 
 
 class _Blob:
@@ -131,4 +133,7 @@ def _words(error: OSError) -> str:
 
 
 if __name__ == "__main__":
-    main()
+    # Compatibility entry point for a running 0.2.0 daemon; see docs/formats.md.
+    sys.path.insert(0, __file__.removesuffix("/engine/adapters/unpacking/worker.py"))
+    if failure := main(sys.argv[1:]):
+        say(kind=failure.partition(" ")[0], error=failure.partition(" ")[2])

@@ -13,6 +13,10 @@ from typing import TypeVar
 
 from api.errors import InvalidArgument
 from engine.adapters.tree_delete import delete_tree
+from engine.adapters.worker_launcher import (
+    ProcessRunner,
+    run_with_processes,
+)
 from engine.builder.dockerfile.wildcards import escaped
 from engine.builder.fileops import jobs, read_files
 from engine.builder.fileops.content_hash import HashBudgetExceeded
@@ -21,7 +25,7 @@ from engine.builder.fileops.errors import translated, words
 from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.fileops.hash_cache import forget_gone, forget_half_written, memory_of
 from engine.builder.fileops.layer_directory import Refused
-from engine.builder.fileops.process import Processes, in_thread
+from engine.builder.fileops.process import run_job
 from engine.builder.fileops.select_sources import MissingPath, read_small
 from engine.builder.plan.steps import (
     CopyFiles,
@@ -65,14 +69,14 @@ class FileOps:
         known = str(memory_of(self._memory, tree.root)) if is_kept else ""
         choice = _paths(tree, part), list(exclude), keeps_parents, with_owners
 
-        def run(processes: Processes) -> str:
+        def run(processes: ProcessRunner) -> str:
             if known and not os.path.exists(known):
                 forget_gone(self._memory)
             with _opened(tree.root) as root:
                 try:
                     return jobs.digest(root, known, *choice, budget=jobs.FEW_ENTRIES)
                 except HashBudgetExceeded:
-                    return processes.job("digest", (root, known, *choice), [root])
+                    return run_job(processes, "digest", (root, known, *choice), [root])
 
         return await self._run(run)
 
@@ -101,7 +105,7 @@ class FileOps:
     ) -> None:
         """Make a directory and those above it, if it is not there."""
 
-        def run(_: Processes) -> None:
+        def run(_: ProcessRunner) -> None:
             with ExitStack() as stack:
                 upper, below = _open_layer(stack, layer)
                 owner = _owner(action.user, below, ids) if action.user else None
@@ -113,8 +117,8 @@ class FileOps:
         """Stop the threads."""
         self._lane.shutdown(wait=False, cancel_futures=True)
 
-    async def _run(self, work: Callable[[Processes], Result]) -> Result:
-        return await in_thread(self._lane, partial(_translate, work))
+    async def _run(self, work: Callable[[ProcessRunner], Result]) -> Result:
+        return await run_with_processes(self._lane, partial(_translate, work))
 
 
 def _copy(
@@ -122,7 +126,7 @@ def _copy(
     action: CopyFiles,
     layer: NewLayer,
     ids: IdMaps | None,
-    processes: Processes,
+    processes: ProcessRunner,
 ) -> None:
     if action.is_link:
         layer = NewLayer(layer.upper)
@@ -151,7 +155,7 @@ def _copy(
         scratch = Path(tempfile.mkdtemp(prefix="unpack-", dir=layer.upper.parent))
         stack.callback(delete_tree, scratch)
         held = [upper, *([below] if below >= 0 else []), *_descriptors(parts)]
-        processes.job("copy", ((upper, below, str(scratch)), *rest), held)
+        run_job(processes, "copy", ((upper, below, str(scratch)), *rest), held)
 
 
 def _read(tree: FileTree, read: Callable[[int], Result]) -> Result:
@@ -210,7 +214,7 @@ def _opened(path: Path) -> Iterator[int]:
         os.close(directory)
 
 
-def _translate(work: Callable[[Processes], Result], processes: Processes) -> Result:
+def _translate(work: Callable[[ProcessRunner], Result], processes: ProcessRunner) -> Result:
     try:
         return work(processes)
     except (MissingPath, Refused, OSError) as error:

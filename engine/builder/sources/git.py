@@ -22,7 +22,10 @@ from api.errors import InvalidArgument, NotFound, Unsupported
 from api.url_credentials import redact_credentials, strip_credentials
 from engine.adapters.openat2 import open_beneath
 from engine.adapters.tree_delete import delete_tree
-from engine.builder.fileops.process import Processes, in_thread
+from engine.adapters.worker_launcher import (
+    ProcessRunner,
+    run_with_processes,
+)
 from engine.builder.plan.git_url import (
     GitUrl,
     choose_commit,
@@ -94,7 +97,9 @@ class Repositories:
             address.ref == address.commit or self._kept.find(_key(address, address.commit))
         )
         if not is_known:
-            revision = await in_thread(self._lane, lambda git: _Git(git, address, access).find())
+            revision = await run_with_processes(
+                self._lane, lambda git: _Git(git, address, access).find()
+            )
         commit = revision.commit
         if not any(each.startswith(address.checksum) for each in (commit, revision.tag_object)):
             raise InvalidArgument(f"expected checksum to match {address.checksum}, got {commit}")
@@ -120,11 +125,11 @@ class Repositories:
         try:
             files = made / "files"
 
-            def work(git: Processes) -> int:
+            def work(git: ProcessRunner) -> int:
                 _Git(git, address, access).check_out(revision, files)
                 return _usage(files)
 
-            size = await in_thread(self._lane, work)
+            size = await run_with_processes(self._lane, work)
             name = f"git snapshot for {redact_credentials(address.remote)}#{revision.commit}"
             await self._kept.keep(
                 made, SourceMetadata(key=key, kind=_KIND, description=name, size=size)
@@ -137,7 +142,7 @@ class Repositories:
 class _Git:
     """The program, asked about one repository. Its methods block; Errors: GitFailed, NotFound."""
 
-    def __init__(self, processes: Processes, address: GitUrl, access: GitCredentials) -> None:
+    def __init__(self, processes: ProcessRunner, address: GitUrl, access: GitCredentials) -> None:
         self._processes = processes
         self._address = address
         self._remote = strip_credentials(address.remote)

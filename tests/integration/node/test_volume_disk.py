@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from api.errors import Internal
-from engine.adapters.tree_copy_process import copy_in_process
+from engine.adapters.large_tree_copy import copy_in_process
 from engine.adapters.volume_disk import LocalVolumeDisk
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

@@ -1,0 +1,58 @@
+"""Copy large trees in a worker process, so that the copy does not hold the daemon's GIL."""
+
+from __future__ import annotations
+
+import os
+import stat
+import subprocess
+
+from engine.adapters.worker_launcher import (
+    parse_worker_error,
+    worker_command,
+)
+
+_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+# Entries that a thread copies in less time than a process needs to start.
+_FEW_ENTRIES = 500
+_LIMIT_S = 3600.0
+
+
+def is_big(source: int, limit: int = _FEW_ENTRIES) -> bool:
+    """Return whether an open directory has more entries than this; counting stops at the limit."""
+    return _count(source, limit) > limit
+
+
+def copy_in_process(source: int, target: int) -> None:
+    """Copy as `tree_copy.copy_tree` does. Errors: OSError. Blocks: call it in a thread."""
+    try:
+        result = subprocess.run(
+            worker_command("copy", str(source), str(target)),
+            pass_fds=(source, target),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_LIMIT_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired as error:
+        raise TimeoutError("copying took too long") from error
+    if result.returncode != 0:
+        kind, _, text = parse_worker_error(result.stderr).partition(" ")
+        if kind.isdigit():
+            raise OSError(int(kind), text)
+        raise OSError(f"the copying process ended with {result.returncode}")
+
+
+def _count(directory: int, limit: int) -> int:
+    count = 0
+    with os.scandir(directory) as entries:
+        for entry in entries:
+            count += 1
+            if stat.S_ISDIR(entry.stat(follow_symlinks=False).st_mode):
+                below = os.open(entry.name, _DIRECTORY, dir_fd=directory)
+                try:
+                    count += _count(below, limit - count)
+                finally:
+                    os.close(below)
+            if count > limit:
+                break
+    return count
