@@ -1,1 +1,1 @@
-"""The node: the daemon, composed of engine, API and swarm agent."""
+"""The node's daemon: engine, API and swarm agent in one process."""

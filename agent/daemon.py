@@ -18,8 +18,8 @@ from agent.startup.config import DaemonConfig, reloaded
 from agent.startup.notify import notify, notify_reloading
 from agent.startup.origin import write_origin
 from agent.startup.ownership import DataRoot, Inner, PidFile
-from agent.startup.remapping import remapped
-from agent.startup.root_cgroup import leave_root_group
+from agent.startup.remapping import apply_userns_remap
+from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.system_stop import are_containers_to_stop
 from agent.swarm.resume import resume
 from api.errors import SkepError
@@ -39,28 +39,28 @@ log = structlog.get_logger(__name__)
 ReadConfig = Callable[[], DaemonConfig]
 
 _STREAM_GRACE_S = 1.0
-# How long a computing thread may hold the interpreter. Python's default of 5 ms is noticeable.
+# How long a CPU-bound thread may hold the GIL. Python's default of 5 ms is noticeable.
 _SWITCH_INTERVAL_S = 0.0005
 # How long the engine may take to stop, beyond the containers' own timeouts.
 _ENGINE_GRACE_S = 30.0
 
 
-def run(given: DaemonConfig, read_config: ReadConfig) -> None:
+def run(initial: DaemonConfig, read_config: ReadConfig) -> None:
     """Run until SIGTERM or SIGINT; SIGHUP reloads the configuration.
 
     Errors:  SkepError if the daemon cannot start; everything is then undone.
     """
-    _set_up_logs(given)
-    os.environ.update(given.proxies)  # read by requests to registries and by `docker info`
+    _set_up_logs(initial)
+    os.environ.update(initial.proxies)  # read by requests to registries and by `docker info`
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     share_heaps()
-    leave_root_group()
-    data_root, exec_root = given.settings.data_root, given.settings.exec_root
-    config = replace(given, settings=remapped(given.settings))
-    with DataRoot(data_root, exec_root, _inner(config.settings)), PidFile(config.pidfile):
+    leave_root_cgroup()
+    data_root, exec_root = initial.settings.data_root, initial.settings.exec_root
+    config = replace(initial, settings=apply_userns_remap(initial.settings))
+    with DataRoot(data_root, exec_root, _remapped_root(config.settings)), PidFile(config.pidfile):
         write_origin(config.settings.data_root, config.origin)
         listeners = listen(config.addresses, config.access)
-        _warn_of_strangers(config, listeners)
+        _warn_if_clients_unverified(config, listeners)
         settings = replace(config.settings, api_sockets=socket_paths(listeners))
         config = replace(config, settings=settings)
         try:
@@ -71,17 +71,18 @@ def run(given: DaemonConfig, read_config: ReadConfig) -> None:
                 listener.unlink()
 
 
-def _warn_of_strangers(config: DaemonConfig, listeners: Iterable[Listener]) -> None:
+def _warn_if_clients_unverified(config: DaemonConfig, listeners: Iterable[Listener]) -> None:
     """Log a warning if a TLS listener accepts clients without a certificate."""
     tls = config.access.tls
-    if tls is not None and not tls.verify and any(each.tls for each in listeners):
+    if tls is not None and not tls.verify and any(listener.tls for listener in listeners):
         log.warning(
             "daemon.clients_not_verified",
             reason="whoever reaches the TCP port is root on this machine, without a certificate",
         )
 
 
-def _inner(settings: Settings) -> Inner | None:
+def _remapped_root(settings: Settings) -> Inner | None:
+    """Return the subdirectory of the data root that userns-remap uses, if it is on."""
     if settings.id_maps is None:
         return None
     return Inner(settings.data_root, *settings.id_maps.root)
@@ -93,7 +94,7 @@ async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         loop.add_signal_handler(number, signals.put_nowait, number)
     live = LiveSettings(config.settings)
-    metrics_listeners = swarm_wiring.metrics_listeners(config)
+    metrics_listeners = swarm_wiring.open_metrics_listeners(config)
     swarm = swarm_wiring.prepare(config)
     engine = await start(live, swarm.view)
     app = Api()
@@ -103,8 +104,8 @@ async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[
     await resume(swarm_env)
     app.prepare()
     headers = fixed_headers(own_version())
-    server = ApiServer(app, listeners, headers, swarm_wiring.shortcut(swarm))
-    metrics = swarm_wiring.metrics_server(swarm, engine, metrics_listeners)
+    server = ApiServer(app, listeners, headers, swarm_wiring.create_shortcut(swarm))
+    metrics = swarm_wiring.create_metrics_server(swarm, engine, metrics_listeners)
     # Objects from start-up live until the end, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()
@@ -120,7 +121,7 @@ async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[
     log.info("daemon.stopping", containers_stop=not live.current.live_restore)
     await metrics.stop(_STREAM_GRACE_S)
     await server.stop(_STREAM_GRACE_S)
-    await swarm.end(are_tasks_left_running=live.current.live_restore)
+    await swarm.stop(keep_tasks_running=live.current.live_restore)
     await _stop_engine(engine, live)
     log.info("daemon.stopped")
 
@@ -139,12 +140,12 @@ async def _reload(live: LiveSettings, read_config: ReadConfig, env: SystemEnv) -
     """Apply the settings that a reload can change; an invalid configuration changes nothing."""
     notify_reloading()
     try:
-        fresh = read_config()
+        new_config = read_config()
     except SkepError as error:
         log.error("daemon.reload_failed", error=error.message)  # noqa: TRY400 - the message says it all
     else:
-        live.current = reloaded(live.current, fresh.settings)
-        _set_up_logs(fresh)
+        live.current = reloaded(live.current, new_config.settings)
+        _set_up_logs(new_config)
         log.info("daemon.reloaded")
         await publish_reload(env)
     notify("READY=1")

@@ -1,4 +1,4 @@
-"""The root for a node in a swarm: chooses the adapters that a daemon alone does not need.
+"""Wiring of a swarm node: chooses the adapters that a daemon outside a swarm does not need.
 
 Import it only when needed: gRPC and cryptography take 20 MB and 0.25 s.
 """
@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import os
-import random
 from collections.abc import Awaitable, Callable
 from functools import partial
+from random import SystemRandom
 
 import structlog
 
-from agent.adapters.ca_client import GrpcAuthority
+from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
 from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.adapters.engine_attachments import ManagerAttachments
@@ -22,17 +22,17 @@ from agent.adapters.engine_logs import EngineLogs
 from agent.adapters.engine_overlay import EngineOverlay
 from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
-from agent.core.node_state import NodeState
+from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL, NodeFacts
-from agent.overlay.sync import NodeOverlays
-from agent.ports.manager_api import ManagerApi
-from agent.ports.manager_process import Launcher
+from agent.overlay.sync import OverlaySync
+from agent.ports.manager_api import ManagerClient
+from agent.ports.manager_process import ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.swarm.certificates import NodeCertificates
 from agent.swarm.events import follow_events
-from agent.swarm.node import Node, NodeEnv
+from agent.swarm.node import NodeEnv, SwarmNode
 from agent.swarm.unlock_key import ask_unlock_key
-from agent.tasks.worker import Worker, WorkerEnv
+from agent.tasks.worker import TaskWorker, WorkerEnv
 from api.errors import NotFound, SkepError
 from api.types.networks import NetworkDisconnectRequest
 from api.types.nodes import NodeDescription
@@ -48,52 +48,52 @@ log = structlog.get_logger(__name__)
 
 
 def new_node(
-    state: NodeState,
+    state: SavedNodeState,
     *,
     file: NodeFile,
-    launcher: Launcher,
-    manager: ManagerApi,
+    launcher: ManagerLauncher,
+    manager: ManagerClient,
     clock: Clock,
     describe: Callable[[], Awaitable[NodeDescription]],
     engine: Engine,
-) -> Node:
-    """Return a node with this state, not started yet."""
-    chance = random.SystemRandom().random
+) -> SwarmNode:
+    """Create a node with this state, without starting it."""
+    random = SystemRandom().random
     certificates = NodeCertificates(
         DiskCertificates(file.directory),
-        GrpcAuthority(),
+        GrpcCaClient(),
         partial(ask_unlock_key, manager),
         clock,
-        chance,
+        random,
     )
-    here: list[Node] = []
-    overlays = NodeOverlays(
+    nodes: list[SwarmNode] = []  # filled below: the node and its overlays refer to each other
+    overlays = OverlaySync(
         EngineOverlay(engine.overlay),
         clock,
         lambda: certificates.node_id,
-        lambda: here[0].data_path_address,
+        lambda: nodes[0].data_path_address,
     )
     engine.overlay.state.attachments = ManagerAttachments(overlays)
-    worker = Worker(
+    worker = TaskWorker(
         WorkerEnv(
             executor=EngineExecutor(engine.containers, engine.overlay.state),
             files=task_files(engine.containers),
             records=TaskDatabase(file.directory / "tasks.db"),
             logs=EngineLogs(engine.containers),
             clock=clock,
-            chance=chance,
-            node=lambda: _facts(certificates.node_id),
+            random=random,
+            node=lambda: _node_facts(certificates.node_id),
             networks=overlays,
         )
     )
-    node = Node(
+    node = SwarmNode(
         NodeEnv(
             file=file,
             certificates=certificates,
             launcher=launcher,
             dispatchers=GrpcDispatchers(),
             clock=clock,
-            chance=chance,
+            random=random,
             describe=describe,
             worker=worker,
             follow_events=partial(
@@ -103,12 +103,12 @@ def new_node(
         ),
         state,
     )
-    here.append(node)
+    nodes.append(node)
     return node
 
 
 async def remove_tasks(engine: Engine, node_id: str) -> None:
-    """Remove everything of a swarm from this machine: containers of tasks, files, networks.
+    """Remove the swarm's task containers, task files and networks from this machine.
 
     Other containers stay, but lose the swarm's networks.
     node_id: the node whose tasks to remove; "" for all. Failures are logged and do not keep the
@@ -116,41 +116,41 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
     """
     async with asyncio.TaskGroup() as group:
         for record in engine.containers.store.all():
-            of_node = (record.config.Labels or {}).get(f"{LABEL}node.id")
-            if of_node is not None and node_id in ("", of_node):
-                removing = remove(engine.containers, record.id, force=True, volumes=True)
-                group.create_task(_logged(removing, container=record.id))
+            task_node_id = (record.config.Labels or {}).get(f"{LABEL}node.id")
+            if task_node_id is not None and node_id in ("", task_node_id):
+                removal = remove(engine.containers, record.id, force=True, volumes=True)
+                group.create_task(_log_failure(removal, container=record.id))
     engine.overlay.state.attachments = NoAttachments()
     overlay = EngineOverlay(engine.overlay)
-    await _logged(close_gateway(engine.overlay))
+    await _log_failure(close_gateway(engine.overlay))
     await overlay.set_keys(())
-    for network_id in overlay.known():
-        for box in engine.overlay.networks.store.sandboxes_on(network_id):
-            wanted = NetworkDisconnectRequest(Container=box.container_id, Force=True)
-            await _logged(
-                disconnect(engine.containers, network_id, wanted), container=box.container_id
+    for network_id in overlay.network_ids():
+        for sandbox in engine.overlay.networks.store.sandboxes_on(network_id):
+            request = NetworkDisconnectRequest(Container=sandbox.container_id, Force=True)
+            await _log_failure(
+                disconnect(engine.containers, network_id, request), container=sandbox.container_id
             )
-        await _logged(overlay.drop(network_id), network=network_id)
+        await _log_failure(overlay.drop(network_id), network=network_id)
     files = task_files(engine.containers)
     for task_id in await files.tasks():
-        await _logged(files.remove(task_id), task=task_id)
+        await _log_failure(files.remove(task_id), task=task_id)
 
 
-async def _logged(removing: Awaitable[object], **what: str) -> None:
+async def _log_failure(removal: Awaitable[object], **fields: str) -> None:
     try:
-        await removing
+        await removal
     except NotFound:
-        log.debug("swarm.gone_before", **what)
+        log.debug("swarm.gone_before", **fields)
     except SkepError as error:
-        log.warning("swarm.not_removed", error=error.message, **what)
+        log.warning("swarm.not_removed", error=error.message, **fields)
 
 
 def task_files(engine: ContainersEnv) -> TmpfsTaskFiles:
-    """Return the files of this daemon's tasks."""
+    """Return the store of the tasks' secrets and configs."""
     settings = engine.settings.current
     return TmpfsTaskFiles(settings.exec_root / "tasks", settings.id_maps)
 
 
-def _facts(node_id: str) -> NodeFacts:
+def _node_facts(node_id: str) -> NodeFacts:
     system = os.uname()
     return NodeFacts(node_id, system.nodename, "linux", system.machine)

@@ -2,9 +2,9 @@
 
     python -P own_program.py NAME ARGUMENTS...
 
-`python -m` searches the working directory first, where anybody could place a `manager`. This file
-finds the packages beside itself: in a checkout, in an installation and, if there are several, in
-the caller's.
+`python -m` searches the working directory first, where anybody could place a `manager` package.
+This file imports the packages next to itself instead, so the child runs the same checkout or
+installation as the caller.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 
-def command(program: str, arguments: Sequence[str] = ()) -> list[str]:
+def build_command(program: str, arguments: Sequence[str] = ()) -> list[str]:
     """Return the command line that starts `program`, such as `manager`."""
     return [sys.executable, "-P", __file__, program, *arguments]
 

@@ -1,4 +1,4 @@
-"""The root of the daemon's swarm part: its verbs, its gateway, and its status for the engine."""
+"""Wiring of the daemon's swarm support: operations, manager proxy, and status for the engine."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ from fastapi import FastAPI
 
 from agent.adapters.interfaces import list_interfaces, source_towards
 from agent.adapters.manager_http import ManagerHttp
-from agent.adapters.manager_process import ManagerProcesses
+from agent.adapters.manager_process import SubprocessLauncher
 from agent.adapters.manager_shortcut import ManagerShortcut
 from agent.adapters.node_file import DiskNodeFile
-from agent.core.addresses import Machine
+from agent.core.addresses import HostNetwork
 from agent.core.description import describe
-from agent.core.node_state import NodeState
-from agent.core.swarm_status import refusal
+from agent.core.node_state import SavedNodeState
+from agent.core.swarm_status import manager_unavailable_error
 from agent.routes import manager_proxy
 from agent.routes import networks as network_routes
 from agent.routes import swarm as swarm_routes
-from agent.routes.manager_proxy import GatewayEnv
+from agent.routes.manager_proxy import ManagerProxyEnv
 from agent.routes.metrics import NodeMetrics
 from agent.startup.config import DaemonConfig
-from agent.swarm.env import Membership, SwarmEnv
+from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.info import SwarmView
 from agent.swarm.networks import NodeNetworks
-from agent.swarm.node import Node
+from agent.swarm.node import SwarmNode
 from api.http.listeners import Access, Listener, listen
 from api.http.server import ApiServer
 from api.types.nodes import NodeDescription
@@ -42,11 +42,11 @@ from process.clock import SystemClock
 
 
 @dataclass(frozen=True, slots=True)
-class SwarmPart:
-    """The parts that exist before the engine."""
+class SwarmWiring:
+    """The swarm's components that are created before the engine."""
 
     config: DaemonConfig
-    membership: Membership
+    membership: SwarmMembership
     socket: Path
     manager: ManagerHttp
 
@@ -55,64 +55,66 @@ class SwarmPart:
         """The engine's view of the swarm."""
         return SwarmView(self.membership, self.manager)
 
-    async def end(self, *, are_tasks_left_running: bool) -> None:
+    async def stop(self, *, keep_tasks_running: bool) -> None:
         """Stop node and manager; the files stay."""
         if self.membership.node is not None:
-            if are_tasks_left_running:
+            if keep_tasks_running:
                 await self.membership.node.pause()
             await self.membership.node.stop()
         self.manager.close()
 
 
-def prepare(config: DaemonConfig) -> SwarmPart:
-    """Return the swarm part of a daemon that is in no swarm yet."""
+def prepare(config: DaemonConfig) -> SwarmWiring:
+    """Create the swarm's components for a daemon that is not in a swarm yet."""
     socket = config.settings.exec_root / "manager.sock"
-    return SwarmPart(config, Membership(), socket, ManagerHttp(socket))
+    return SwarmWiring(config, SwarmMembership(), socket, ManagerHttp(socket))
 
 
-def shortcut(part: SwarmPart) -> ManagerShortcut:
+def create_shortcut(swarm: SwarmWiring) -> ManagerShortcut:
     """Return the shortcut for requests that only the manager serves."""
     return ManagerShortcut(
-        part.manager, lambda: refusal(part.membership.standing) is None, manager_proxy.PLAIN
+        swarm.manager,
+        lambda: manager_unavailable_error(swarm.membership.status) is None,
+        manager_proxy.SHORTCUT_PREFIXES,
     )
 
 
-def install_networks(part: SwarmPart, app: FastAPI, engine: Engine) -> None:
-    """Add the routes of networks, of node and cluster, before the engine's."""
+def install_networks(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> None:
+    """Add the network routes. Call this first, so that they take precedence over the engine's."""
     networks = engine.containers.networks
     app.state.node_networks = NodeNetworks(
         networks,
         engine.overlay,
-        lambda: part.membership.standing,
-        part.membership.known,
-        part.manager,
+        lambda: swarm.membership.status,
+        swarm.membership.wait_for_status,
+        swarm.manager,
     )
     app.include_router(network_routes.router)
 
 
-def install(part: SwarmPart, app: FastAPI, engine: Engine) -> SwarmEnv:
+def install(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> SwarmEnv:
     """Add the swarm's routes to the application; return the environment of their verbs."""
-    settings = part.config.settings
+    settings = swarm.config.settings
     file = DiskNodeFile(settings.data_root / "swarm")
-    launcher = ManagerProcesses(part.socket, part.config.log_level, part.config.log_format)
+    launcher = SubprocessLauncher(swarm.socket, swarm.config.log_level, swarm.config.log_format)
     clock = SystemClock()
 
-    async def machine() -> Machine:
+    async def machine() -> HostNetwork:
         networks = engine.containers.networks.store.all()
-        subnets = [each.subnet for network in networks for each in network.subnets]
-        return Machine(await list_interfaces(), subnets, part.config.default_advertise)
+        subnets = [subnet.subnet for network in networks for subnet in network.subnets]
+        return HostNetwork(await list_interfaces(), subnets, swarm.config.default_advertise)
 
     async def describe_node() -> NodeDescription:
         system = replace(engine.system, cluster=NoCluster())
         return describe(await info(system), system.version)
 
-    async def new_node(state: NodeState) -> Node:
-        root = await asyncio.to_thread(_node_root)
-        node: Node = root.new_node(
+    async def new_node(state: SavedNodeState) -> SwarmNode:
+        node_wiring = await asyncio.to_thread(_import_node_wiring)
+        node: SwarmNode = node_wiring.new_node(
             state,
             file=file,
             launcher=launcher,
-            manager=part.manager,
+            manager=swarm.manager,
             clock=clock,
             describe=describe_node,
             engine=engine,
@@ -120,17 +122,17 @@ def install(part: SwarmPart, app: FastAPI, engine: Engine) -> SwarmEnv:
         return node
 
     async def find_digest(image: str, auth: str) -> str:
-        found = await distribution(engine.containers.images, image, credentials(auth))
-        return found.descriptor.digest
+        inspection = await distribution(engine.containers.images, image, credentials(auth))
+        return inspection.descriptor.digest
 
     async def remove_tasks(node_id: str) -> None:
-        root = await asyncio.to_thread(_node_root)
-        await root.remove_tasks(engine, node_id)
+        node_wiring = await asyncio.to_thread(_import_node_wiring)
+        await node_wiring.remove_tasks(engine, node_id)
 
     env = SwarmEnv(
-        membership=part.membership,
+        membership=swarm.membership,
         file=file,
-        manager=part.manager,
+        manager=swarm.manager,
         clock=clock,
         machine=machine,
         source_towards=source_towards,
@@ -139,15 +141,18 @@ def install(part: SwarmPart, app: FastAPI, engine: Engine) -> SwarmEnv:
         remove_tasks=remove_tasks,
     )
     app.state.swarm_env = env
-    app.state.gateway_env = GatewayEnv(
-        lambda: part.membership.standing, part.membership.known, part.manager, find_digest
+    app.state.manager_proxy_env = ManagerProxyEnv(
+        lambda: swarm.membership.status,
+        swarm.membership.wait_for_status,
+        swarm.manager,
+        find_digest,
     )
     app.include_router(swarm_routes.router)
     app.include_router(manager_proxy.router)
     return env
 
 
-def metrics_listeners(config: DaemonConfig) -> list[Listener]:
+def open_metrics_listeners(config: DaemonConfig) -> list[Listener]:
     """Return the sockets for the configured metrics addresses.
 
     They have no TLS, since metrics are not secret. Errors: CannotListen.
@@ -156,14 +161,16 @@ def metrics_listeners(config: DaemonConfig) -> list[Listener]:
     return [] if address is None else listen([address], Access(allow_plain_tcp=True))
 
 
-def metrics_server(part: SwarmPart, engine: Engine, listeners: list[Listener]) -> ApiServer:
-    """Return the server of metrics."""
-    root = part.config.settings.data_root
-    app = NodeMetrics(root, engine.system.counts, part.membership, part.manager)
+def create_metrics_server(
+    swarm: SwarmWiring, engine: Engine, listeners: list[Listener]
+) -> ApiServer:
+    """Return the HTTP server for metrics."""
+    data_root = swarm.config.settings.data_root
+    app = NodeMetrics(data_root, engine.system.counts, swarm.membership, swarm.manager)
     return ApiServer(app, listeners, [])
 
 
-def _node_root() -> ModuleType:
+def _import_node_wiring() -> ModuleType:
     """Import and return the module with a node's adapters; the first import takes 0.25 s."""
     # gRPC would otherwise prepare for every child process that the daemon starts.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")

@@ -20,7 +20,7 @@ from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from bench.network_cluster import Bed
 from bench.store import Report
 from tests.integration.cluster.gateway import (
@@ -247,7 +247,7 @@ def _update(bed: Bed, tag: str) -> None:
 
 
 def _steer(bed: Bed, verb: str = "promote") -> None:
-    with ask(bed.manager.socket, "POST", f"/services/web/rollout/{verb}") as answer:
+    with send_request(bed.manager.socket, "POST", f"/services/web/rollout/{verb}") as answer:
         answer.read()
 
 

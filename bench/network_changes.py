@@ -20,7 +20,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from agent.adapters.engine_overlay import EngineOverlay
-from agent.overlay.sync import NodeOverlays
+from agent.overlay.sync import OverlaySync
 from api.types.cluster_networks import (
     ClusterIPAMConfig,
     Endpoint,
@@ -104,7 +104,7 @@ class _Run:
         self._size = size
         self._nft_s: list[float] = []
         self._targets: set[str] = set()
-        self._agent = NodeOverlays(
+        self._agent = OverlaySync(
             EngineOverlay(node.overlay), SystemClock(), lambda: "n0", lambda: node.address
         )
         _time_calls(node.overlay.nft, self._nft_s)
@@ -167,7 +167,7 @@ class _Run:
                     self._targets -= {*change.removed}
 
     def _take_over(self, news: OverlayUpdate) -> None:
-        self._node.do(self._agent.take_over(news))
+        self._node.do(self._agent.apply_update(news))
 
     async def _fill(self) -> None:
         network = Network(

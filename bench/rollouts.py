@@ -17,7 +17,7 @@ from typing import Any
 
 import msgspec
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from bench.network_cluster import CLIENT, HEALTH, SERVER, WEB, Bed, swarm_bed
 from bench.store import Report
 from tests.integration.cluster.steady_client import Account, asking
@@ -158,13 +158,13 @@ def _update(bed: Bed, version: str, *labels: str) -> None:
 
 
 def _say(bed: Bed, verb: str) -> None:
-    with ask(bed.manager.socket, "POST", f"/services/web/rollout/{verb}") as answer:
+    with send_request(bed.manager.socket, "POST", f"/services/web/rollout/{verb}") as answer:
         answer.read()
 
 
 def _until(bed: Bed, state: str, percent: int) -> None:
     def is_there() -> bool:
-        with ask(bed.manager.socket, "GET", "/services/web/rollout") as answer:
+        with send_request(bed.manager.socket, "GET", "/services/web/rollout") as answer:
             found = msgspec.json.decode(answer.read())
         assert found["State"] != "aborted", found["Message"]
         return bool(found["State"] == state and found["Share"] == percent)

@@ -24,9 +24,9 @@ from agent.adapters.assignments_wire import to_wire
 from api.types.nodes import EngineDescription, NodeDescription, Platform
 from api.types.resources import ResourceObject
 from api.types.tasks import TaskState, TaskStatus
-from pki.certificates import new_request
+from pki.certificates import new_csr
 from pki.channels import Credentials, open_channel
-from pki.join_channel import joining_channel
+from pki.join_channel import open_join_channel
 from pki.keys import key_to_pem, new_key
 from pki.tokens import parse_join_token
 from protos.skep.v1 import dispatcher_pb2 as wire
@@ -168,11 +168,11 @@ async def _join(address: str, text: str, count: int) -> list[Credentials]:
     """Have so many nodes admitted."""
     token = parse_join_token(text)
     turns = asyncio.Semaphore(_JOINS_AT_ONCE)
-    async with joining_channel(address, token) as channel:
+    async with open_join_channel(address, token) as channel:
 
         async def one() -> Credentials:
             key = new_key()
-            request = IssueNodeCertificateRequest(signing_request=new_request(key), token=text)
+            request = IssueNodeCertificateRequest(signing_request=new_csr(key), token=text)
             async with turns:
                 issued = await CAStub(channel).IssueNodeCertificate(request, timeout=60)
             return Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))

@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from api.errors import SkepError
 from bench.store import Report
 from tests.integration.cluster.host import Host
@@ -69,7 +69,7 @@ class Writer:
             manager = self.managers[number % len(self.managers)]
             spec = {"Name": name, "Data": base64.b64encode(b"x").decode()}
             try:
-                with ask(manager.socket, "POST", "/configs/create", spec):
+                with send_request(manager.socket, "POST", "/configs/create", spec):
                     self.acknowledged.add(name)
             except SkepError:
                 time.sleep(0.01)

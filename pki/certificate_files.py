@@ -17,10 +17,10 @@ from pathlib import Path
 from pki.certificates import load_chain
 from pki.channels import Credentials
 from pki.errors import UnusableKey
-from pki.keys import is_sealed, key_from_pem, key_to_pem
+from pki.keys import is_encrypted, key_from_pem, key_to_pem
 from process.atomic_files import TEMPORARY_SUFFIX, fsync_paths, replace_file, write_file
 
-FOLDER = "certificates"
+DIRECTORY = "certificates"
 _ROOTS, _CHAIN, _KEY = "root.crt", "node.crt", "node.key"
 _MODES = {_ROOTS: 0o644, _CHAIN: 0o644, _KEY: 0o600}
 _NEXT, _PREPARED, _LOCK = "next", "next.new", ".lock"
@@ -33,7 +33,7 @@ class CertificateFiles:
     """
 
     def __init__(self, state_dir: Path) -> None:
-        self._folder = state_dir / FOLDER
+        self._folder = state_dir / DIRECTORY
 
     def exist(self) -> bool:
         """Return whether the node has a certificate."""
@@ -48,7 +48,7 @@ class CertificateFiles:
         """
         with self._turn():
             roots, chain, key = (self._read(name) for name in _MODES)
-        private = key_from_pem(key, passphrase if is_sealed(key) else None)
+        private = key_from_pem(key, passphrase if is_encrypted(key) else None)
         certificate = load_chain(chain)[0]
         load_chain(roots)
         if certificate.public_key() != private.public_key():
@@ -63,7 +63,7 @@ class CertificateFiles:
     def needs_passphrase(self) -> bool:
         """Return whether the key is encrypted. Errors: FileNotFoundError."""
         with self._turn():
-            return is_sealed(self._read(_KEY))
+            return is_encrypted(self._read(_KEY))
 
     def version(self) -> tuple[int, ...]:
         """Return a value that changes with the certificate or the roots; cheap enough to poll.
@@ -95,11 +95,11 @@ class CertificateFiles:
         with self._turn():
             replace_file(self._folder / _ROOTS, roots, _MODES[_ROOTS])
 
-    def seal(self, old: bytes | None, new: bytes | None) -> None:
+    def change_passphrase(self, old: bytes | None, new: bytes | None) -> None:
         """Encrypt the key with another passphrase, or with none."""
         with self._turn():
             key = self._read(_KEY)
-            private = key_from_pem(key, old if is_sealed(key) else None)
+            private = key_from_pem(key, old if is_encrypted(key) else None)
             replace_file(self._folder / _KEY, key_to_pem(private, new), _MODES[_KEY])
 
     def remove(self) -> None:

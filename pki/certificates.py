@@ -24,7 +24,7 @@ _REQUEST_LIMIT_BYTES = 16 << 10
 _CHAIN_LIMIT_BYTES = 256 << 10
 
 
-class Role(StrEnum):
+class CertificateRole(StrEnum):
     """The rights of a certificate's owner; JOIN belongs to a token, not to a node."""
 
     MANAGER = "swarm-manager"
@@ -37,7 +37,7 @@ class Identity:
     """The cluster, role and node that a certificate names."""
 
     node_id: str
-    role: Role
+    role: CertificateRole
     cluster_id: str
 
     def subject(self) -> x509.Name:
@@ -58,10 +58,10 @@ def identity_of(certificate: x509.Certificate) -> Identity:
     """
     subject = certificate.subject
     try:
-        role = Role(_only(subject, NameOID.ORGANIZATIONAL_UNIT_NAME))
+        role = CertificateRole(_only(subject, NameOID.ORGANIZATIONAL_UNIT_NAME))
     except ValueError:
         raise BadCertificate("the certificate has no role that this cluster knows") from None
-    if role is Role.JOIN:
+    if role is CertificateRole.JOIN:
         raise BadCertificate("the certificate names no node")
     return Identity(
         _only(subject, NameOID.COMMON_NAME), role, _only(subject, NameOID.ORGANIZATION_NAME)
@@ -109,14 +109,14 @@ def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
     return True
 
 
-def issuer_among(
+def find_issuer(
     certificate: x509.Certificate, roots: Sequence[x509.Certificate]
 ) -> x509.Certificate | None:
     """Return the root whose key signed the certificate; None when none of them did."""
     return next((root for root in roots if is_issued_by(certificate, root)), None)
 
 
-def is_authority(certificate: x509.Certificate) -> bool:
+def is_ca(certificate: x509.Certificate) -> bool:
     """Return whether a certificate may sign others."""
     try:
         found = certificate.extensions.get_extension_for_class(x509.BasicConstraints)
@@ -125,13 +125,13 @@ def is_authority(certificate: x509.Certificate) -> bool:
     return found.value.ca
 
 
-def new_request(key: ec.EllipticCurvePrivateKey) -> bytes:
+def new_csr(key: ec.EllipticCurvePrivateKey) -> bytes:
     """Return a signing request in PEM that proves only possession of the key."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
-def key_of_request(pem: bytes) -> ec.EllipticCurvePublicKey:
+def public_key_of_csr(pem: bytes) -> ec.EllipticCurvePublicKey:
     """Return the key that a request proves to own; ignore the rest of it.
 
     Errors:  BadSigningRequest if it is invalid, too large, not signed by its own key, or the key is

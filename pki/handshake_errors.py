@@ -13,10 +13,10 @@ from api.errors import SkepError
 from pki.certificates import MANAGER_NAME
 from pki.channels import Credentials
 from pki.errors import BadCertificate
-from pki.ssl_context import load_into
+from pki.ssl_context import load_credentials
 
 
-class NotAccepted(BadCertificate):
+class CertificateRejected(BadCertificate):
     """The managers no longer accept the node's certificate."""
 
     def __init__(self, address: str) -> None:
@@ -27,7 +27,7 @@ class NotAccepted(BadCertificate):
         )
 
 
-class NotTrusted(BadCertificate):
+class UntrustedManager(BadCertificate):
     """The node does not trust the manager's certificate."""
 
     def __init__(self, address: str, reason: str) -> None:
@@ -37,31 +37,33 @@ class NotTrusted(BadCertificate):
         )
 
 
-async def refusal(address: str, credentials: Credentials, timeout_s: float = 3) -> SkepError | None:
+async def diagnose_handshake(
+    address: str, credentials: Credentials, timeout_s: float = 3
+) -> SkepError | None:
     """Return why a connection fails; None if certificates are not the reason."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.load_verify_locations(cadata=credentials.roots.decode())
     context.set_alpn_protocols(["h2"])
-    load_into(context, credentials)
+    load_credentials(context, credentials)
     try:
         async with asyncio.timeout(timeout_s):
-            return await asyncio.to_thread(_try, address, context, timeout_s)
+            return await asyncio.to_thread(_try_handshake, address, context, timeout_s)
     except (OSError, TimeoutError, ValueError):
         return None
 
 
-def _try(address: str, context: ssl.SSLContext, timeout_s: float) -> SkepError | None:
+def _try_handshake(address: str, context: ssl.SSLContext, timeout_s: float) -> SkepError | None:
     """Attempt a handshake outside the event loop, whose TLS would log a traceback when aborted."""
     host, _, port = address.rpartition(":")
     with socket.create_connection((host.strip("[]"), int(port)), timeout_s) as plain:
         try:
             session = context.wrap_socket(plain, server_hostname=MANAGER_NAME)
         except ssl.SSLCertVerificationError as cause:
-            return NotTrusted(address, cause.verify_message)
+            return UntrustedManager(address, cause.verify_message)
         with session:
             try:
                 greeting = session.recv(1)
             except ssl.SSLError:
-                return NotAccepted(address)
-    return None if greeting else NotAccepted(address)
+                return CertificateRejected(address)
+    return None if greeting else CertificateRejected(address)

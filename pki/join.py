@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from pki.certificates import Role, to_pem
+from pki.certificates import CertificateRole, to_pem
 from pki.channels import Credentials
 from pki.keys import key_to_pem, new_key
 from pki.tokens import JoinToken
@@ -28,7 +28,7 @@ _FIRST_DAY = datetime.datetime(2000, 1, 1, tzinfo=datetime.UTC)
 _LAST_DAY = datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
 
 
-def join_authority(token: JoinToken) -> x509.Certificate:
+def derive_join_ca(token: JoinToken) -> x509.Certificate:
     """Return the authority that managers trust while the token is valid."""
     return _authority(_derived_key(token))
 
@@ -89,7 +89,7 @@ def _builder(
 def _name(common: str) -> x509.Name:
     return x509.Name(
         [
-            x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, Role.JOIN),
+            x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, CertificateRole.JOIN),
             x509.NameAttribute(NameOID.COMMON_NAME, common),
         ]
     )

@@ -12,11 +12,11 @@ from pki.channels import open_channel
 from pki.join import join_credentials
 from pki.root import fetch_root
 from pki.tokens import JoinToken
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 
 
 @asynccontextmanager
-async def joining_channel(address: str, token: JoinToken) -> AsyncIterator[grpc.aio.Channel]:
+async def open_join_channel(address: str, token: JoinToken) -> AsyncIterator[grpc.aio.Channel]:
     """Open a channel to the manager at host:port, trusting only the root that the token names.
 
     Errors:  those of `fetch_root`, also if the token is rotated while the block runs; the
@@ -25,7 +25,7 @@ async def joining_channel(address: str, token: JoinToken) -> AsyncIterator[grpc.
     root = await fetch_root(address, token)
     try:
         async with open_channel(address, join_credentials(token, root)) as channel:
-            with raised_here():
+            with translate_rpc_errors():
                 yield channel
     except (Unavailable, Unauthenticated):
         # gRPC reports a token that was just rotated as a closed socket or an unknown certificate.

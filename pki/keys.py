@@ -35,7 +35,7 @@ def key_from_pem(pem: bytes, passphrase: bytes | None = None) -> ec.EllipticCurv
     return key
 
 
-def is_sealed(pem: bytes) -> bool:
+def is_encrypted(pem: bytes) -> bool:
     """Return whether the key is encrypted."""
     return b"ENCRYPTED PRIVATE KEY" in pem
 

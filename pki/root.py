@@ -19,7 +19,7 @@ from pki.certificates import to_der, to_pem
 from pki.channels import Credentials
 from pki.errors import BadCertificate, ManagerUnreachable
 from pki.join import join_credentials
-from pki.ssl_context import load_into
+from pki.ssl_context import load_credentials
 from pki.tokens import JoinToken, root_digest
 
 _DER = 2  # ssl's own number for the form of a certificate's bytes
@@ -80,7 +80,7 @@ def _context(credentials: Credentials) -> ssl.SSLContext:
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     context.set_alpn_protocols(["h2"])
-    load_into(context, credentials)
+    load_credentials(context, credentials)
     return context
 
 

@@ -8,7 +8,7 @@ import ssl
 from pki.channels import Credentials
 
 
-def load_into(context: ssl.SSLContext, credentials: Credentials) -> None:
+def load_credentials(context: ssl.SSLContext, credentials: Credentials) -> None:
     """Load a certificate into a TLS context without writing its key to disk."""
     with os.fdopen(os.memfd_create("certificate", os.MFD_CLOEXEC), "wb") as file:
         file.write(credentials.chain + credentials.key)

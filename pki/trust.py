@@ -9,11 +9,11 @@ from datetime import UTC, datetime
 from cryptography import x509
 
 from pki.certificates import (
+    CertificateRole,
     Identity,
-    Role,
+    find_issuer,
     identity_of,
-    is_authority,
-    issuer_among,
+    is_ca,
     load_certificate,
     load_chain,
     to_pem,
@@ -22,7 +22,7 @@ from pki.errors import BadCertificate
 
 _CHAIN_LIMIT = 4
 
-JOINING = Identity("", Role.JOIN, "")
+JOINING = Identity("", CertificateRole.JOIN, "")
 """The identity of a joining node, which has only a token."""
 
 
@@ -50,9 +50,9 @@ class Trust:
         a root signed (cross-signed during a rotation). The holder of a token could write any name.
         Errors:  BadCertificate if neither a root nor a token's authority signed it.
         """
-        if issuer_among(certificate, [*self.roots, *self._vouched_for(chain)]) is not None:
+        if find_issuer(certificate, [*self.roots, *self._vouched_for(chain)]) is not None:
             return identity_of(certificate)
-        if issuer_among(certificate, self.joins) is not None:
+        if find_issuer(certificate, self.joins) is not None:
             return JOINING
         raise BadCertificate("the certificate is not of this cluster")
 
@@ -61,12 +61,12 @@ class Trust:
         return [
             each
             for each in chain[:_CHAIN_LIMIT]
-            if is_authority(each) and issuer_among(each, self.roots) is not None
+            if is_ca(each) and find_issuer(each, self.roots) is not None
         ]
 
 
 @dataclass(frozen=True, slots=True)
-class Peer:
+class AuthenticatedPeer:
     """A peer's identity, and the expiry of its certificate."""
 
     identity: Identity
@@ -77,11 +77,11 @@ class Peer:
         return now > self.expires
 
 
-def peer_of(pem: bytes, chain_pem: bytes, trust: Trust) -> Peer:
+def authenticate_peer(pem: bytes, chain_pem: bytes, trust: Trust) -> AuthenticatedPeer:
     """Return the peer with this certificate (PEM) and chain, which may be b"".
 
     Errors:  BadCertificate for a peer outside this cluster.
     """
     certificate = load_certificate(pem)
     identity = trust.identify(certificate, load_chain(chain_pem) if chain_pem else ())
-    return Peer(identity, certificate.not_valid_after_utc.astimezone(UTC))
+    return AuthenticatedPeer(identity, certificate.not_valid_after_utc.astimezone(UTC))

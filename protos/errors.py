@@ -45,7 +45,7 @@ _BY_CODE: dict[grpc.StatusCode, type[SkepError]] = {
 
 
 @contextmanager
-def raised_here() -> Iterator[None]:
+def translate_rpc_errors() -> Iterator[None]:
     """Convert errors of gRPC calls in the block to the SkepErrors that the manager raised.
 
     Other errors are converted by their code: Unavailable without a connection, Expired after the

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from pki.certificates import MANAGER_NAME, Identity, Role, to_pem
+from pki.certificates import MANAGER_NAME, CertificateRole, Identity, to_pem
 from pki.channels import Credentials
 from pki.keys import key_to_pem, new_key
 
@@ -60,7 +60,7 @@ class Authority:
         return self.issue_to(identity.subject(), identity.role, valid_for)
 
     def issue_to(
-        self, subject: x509.Name, role: str = Role.WORKER, valid_for: timedelta = DAY
+        self, subject: x509.Name, role: str = CertificateRole.WORKER, valid_for: timedelta = DAY
     ) -> Issued:
         """Return a certificate for any subject."""
         key = new_key()
@@ -74,7 +74,7 @@ class Authority:
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         )
-        if role == Role.MANAGER:
+        if role == CertificateRole.MANAGER:
             names = x509.SubjectAlternativeName([x509.DNSName(MANAGER_NAME)])
             builder = builder.add_extension(names, critical=False)
         return Issued(builder.sign(self.key, hashes.SHA256()), key)

@@ -1,4 +1,4 @@
-"""Convert assignments and reports between messages and objects."""
+"""Convert assignments and task statuses to and from protobuf messages."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ from typing import Any
 
 import msgspec
 
-from agent.core.assignments import Item, Key, Piece
+from agent.core.assignments import Assignment, AssignmentKey, AssignmentsMessage
 from api.errors import Unsupported
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.wire_version import VERSION
 from protos.skep.v1 import dispatcher_pb2 as wire
 
-_KINDS: dict[int, type[Item]] = {
+_KINDS: dict[int, type[Assignment]] = {
     wire.ASSIGNMENT_KIND_TASK: AssignedTask,
     wire.ASSIGNMENT_KIND_SECRET: AssignedSecret,
     wire.ASSIGNMENT_KIND_CONFIG: AssignedConfig,
@@ -29,28 +29,28 @@ def to_wire(value: Any) -> wire.ApiValue:
     return wire.ApiValue(version=1, msgpack=msgspec.msgpack.encode(value))
 
 
-def piece_from_wire(message: wire.AssignmentsMessage) -> Piece:
-    """Return a message of the stream, without objects of kinds that this node does not know.
+def assignments_from_wire(message: wire.AssignmentsMessage) -> AssignmentsMessage:
+    """Decode a message, skipping the kinds of object that this node does not know.
 
     Errors:  Unsupported if the managers use a newer version.
     """
-    return Piece(
+    return AssignmentsMessage(
         items=tuple(
-            _item(_KINDS[each.key.kind], each.value)
-            for each in message.set
-            if each.key.kind in _KINDS
+            _decode_assignment(_KINDS[assignment.key.kind], assignment.value)
+            for assignment in message.set
+            if assignment.key.kind in _KINDS
         ),
-        removed=tuple(_key(each) for each in message.removed if each.kind in _KINDS),
+        removed=tuple(_key_from_wire(key) for key in message.removed if key.kind in _KINDS),
         is_complete=message.complete,
         more_follows=message.more_follows,
     )
 
 
-def _key(key: wire.AssignmentKey) -> Key:
+def _key_from_wire(key: wire.AssignmentKey) -> AssignmentKey:
     return _KINDS[key.kind], key.id
 
 
-def _item(kind: type[Item], value: wire.ApiValue) -> Item:
+def _decode_assignment(kind: type[Assignment], value: wire.ApiValue) -> Assignment:
     if value.version > VERSION:
         raise Unsupported(
             f"the managers send tasks in version {value.version}, and this node reads up to "

@@ -1,40 +1,44 @@
-"""The cluster's authority over gRPC."""
+"""gRPC client of the cluster's CA."""
 
 from __future__ import annotations
 
 import grpc.aio
 
-from agent.ports.ca import Answer
+from agent.ports.ca import IssuedCertificate
 from pki.channels import Credentials, open_channel
-from pki.join_channel import joining_channel
+from pki.join_channel import open_join_channel
 from pki.tokens import JoinToken
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
 
 _TIMEOUT_S = 15.0
 
 
-class GrpcAuthority:
+class GrpcCaClient:
     """Fulfils `Authority`. Each request opens its own connection."""
 
     async def admit(
         self, address: str, token: JoinToken, request: bytes, availability: str
-    ) -> Answer:
+    ) -> IssuedCertificate:
         """Request a joining node's first certificate for a signing request."""
         message = IssueNodeCertificateRequest(
             signing_request=request, token=token.text(), availability=availability
         )
-        async with joining_channel(address, token) as channel:
+        async with open_join_channel(address, token) as channel:
             return await _issue(channel, message)
 
-    async def issue(self, address: str, credentials: Credentials, request: bytes) -> Answer:
-        """Request the next certificate of the node that has these credentials."""
+    async def issue(
+        self, address: str, credentials: Credentials, request: bytes
+    ) -> IssuedCertificate:
+        """Request a renewed certificate for the node that has these credentials."""
         async with open_channel(address, credentials) as channel:
             return await _issue(channel, IssueNodeCertificateRequest(signing_request=request))
 
 
-async def _issue(channel: grpc.aio.Channel, message: IssueNodeCertificateRequest) -> Answer:
-    with raised_here():
+async def _issue(
+    channel: grpc.aio.Channel, message: IssueNodeCertificateRequest
+) -> IssuedCertificate:
+    with translate_rpc_errors():
         answer = await CAStub(channel).IssueNodeCertificate(message, timeout=_TIMEOUT_S)
-    return Answer(answer.chain, answer.roots)
+    return IssuedCertificate(answer.chain, answer.roots)

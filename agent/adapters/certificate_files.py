@@ -9,7 +9,7 @@ from typing import TypeVar
 from api.errors import Internal
 from pki.certificate_files import CertificateFiles
 from pki.channels import Credentials
-from pki.join_csr import forget_joining_request, joining_request
+from pki.join_csr import delete_join_csr, load_or_create_join_csr
 from pki.keyring import KEY_FILE, KeyFile, read_key_file
 from process.tasks import finish_in_thread
 
@@ -25,42 +25,42 @@ class DiskCertificates:
 
     async def read_public(self) -> tuple[bytes, bytes] | None:
         """Return roots and chain; None if there are none."""
-        return await _done(self._read_public)
+        return await _run_in_thread(self._read_public)
 
     async def load(self, passphrase: bytes | None) -> Credentials:
         """Read the node's credentials."""
-        return await _done(lambda: self._files.load(passphrase))
+        return await _run_in_thread(lambda: self._files.load(passphrase))
 
-    async def is_sealed(self) -> bool:
+    async def is_key_encrypted(self) -> bool:
         """Return whether the key is encrypted."""
-        return await _done(self._files.needs_passphrase)
+        return await _run_in_thread(self._files.needs_passphrase)
 
     async def replace(self, credentials: Credentials, passphrase: bytes | None) -> None:
         """Replace the stored credentials; this completes a join."""
-        await _done(lambda: self._replace(credentials, passphrase))
+        await _run_in_thread(lambda: self._replace(credentials, passphrase))
 
     async def replace_roots(self, roots: bytes) -> None:
         """Replace the trusted roots."""
-        await _done(lambda: self._files.replace_roots(roots))
+        await _run_in_thread(lambda: self._files.replace_roots(roots))
 
-    async def seal(self, old: bytes | None, new: bytes | None) -> None:
-        """Encrypt the key with another passphrase, or with none."""
-        await _done(lambda: self._files.seal(old, new))
+    async def change_passphrase(self, old: bytes | None, new: bytes | None) -> None:
+        """Re-encrypt the key with the `new` passphrase; None means unencrypted."""
+        await _run_in_thread(lambda: self._files.change_passphrase(old, new))
 
-    async def manager_keys(self) -> KeyFile | None:
+    async def read_manager_keys(self) -> KeyFile | None:
         """Return the local manager's keys, still encrypted."""
-        return await _done(self._manager_keys)
+        return await _run_in_thread(self._manager_keys)
 
-    async def joining(self) -> tuple[bytes, bytes]:
+    async def load_or_create_join_csr(self) -> tuple[bytes, bytes]:
         """Return the key and the signing request for a join; they survive a crash."""
-        return await _done(lambda: joining_request(self._directory))
+        return await _run_in_thread(lambda: load_or_create_join_csr(self._directory))
 
     def _read_public(self) -> tuple[bytes, bytes] | None:
         return self._files.read_public() if self._files.exist() else None
 
     def _replace(self, credentials: Credentials, passphrase: bytes | None) -> None:
         self._files.replace(credentials, passphrase)
-        forget_joining_request(self._directory)
+        delete_join_csr(self._directory)
 
     def _manager_keys(self) -> KeyFile | None:
         path = self._directory / KEY_FILE
@@ -70,10 +70,10 @@ class DiskCertificates:
             return None
 
 
-async def _done(work: Callable[[], T]) -> T:
+async def _run_in_thread(work: Callable[[], T]) -> T:
     try:
         return await finish_in_thread(work)
     except OSError as error:
         raise Internal(
-            f"cannot keep the certificate: {error.filename}: {error.strerror}"
+            f"cannot store the certificate: {error.filename}: {error.strerror}"
         ) from error

@@ -1,4 +1,4 @@
-"""The dispatcher over gRPC."""
+"""gRPC client of the dispatcher."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ from typing import Any
 
 import grpc.aio
 
-from agent.adapters.assignments_wire import piece_from_wire, to_wire
-from agent.core.assignments import Piece
+from agent.adapters.assignments_wire import assignments_from_wire, to_wire
+from agent.core.assignments import AssignmentsMessage
 from agent.core.overlay_updates import merge_updates
 from agent.ports.dispatcher import (
-    Beat,
-    Dispatcher,
-    Elsewhere,
-    LogOrder,
-    LogPiece,
-    News,
+    DispatcherClient,
+    HeartbeatReply,
+    LeaderRedirect,
+    PublishLogsMessage,
     Registration,
+    SessionMessage,
+    SubscriptionMessage,
 )
 from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
@@ -38,9 +38,9 @@ from api.types.nodes import NodeAvailability, NodeRole
 from api.types.overlay import OverlayUpdate, Place, Settled
 from api.types.tasks import TaskStatus
 from pki.channels import Credentials, open_channel
-from pki.handshake_errors import refusal
+from pki.handshake_errors import diagnose_handshake
 from protos.connections import to_wire as connections_to_wire
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.log_options import from_wire, positions_from_wire, positions_to_wire
 from protos.overlay import from_wire as update_from_wire
 from protos.overlay import place_from_wire, report_to_wire
@@ -63,25 +63,27 @@ _AVAILABILITIES = {
 class GrpcDispatchers:
     """Fulfils `Dispatchers`."""
 
-    def connect(self, address: str, credentials: Credentials) -> Dispatcher:
+    def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return the dispatcher at host:port."""
         return _GrpcDispatcher(
-            open_channel(address, credentials), partial(refusal, address, credentials)
+            open_channel(address, credentials), partial(diagnose_handshake, address, credentials)
         )
 
 
 class _GrpcDispatcher:
-    """Fulfils `Dispatcher` on its own channel."""
+    """Fulfils `DispatcherClient` on its own channel."""
 
     def __init__(
-        self, channel: grpc.aio.Channel, why: Callable[[], Awaitable[SkepError | None]]
+        self, channel: grpc.aio.Channel, diagnose: Callable[[], Awaitable[SkepError | None]]
     ) -> None:
         self._channel = channel
-        self._why = why
+        self._diagnose = diagnose
         self._stub = DispatcherStub(channel)
 
-    async def session(self, registration: Registration) -> AsyncIterator[News | Elsewhere]:
-        """Register, and yield the managers' information.
+    async def session(
+        self, registration: Registration
+    ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
+        """Register, and yield session messages.
 
         If certificates prevent the connection, the error says which one, and what to do.
         """
@@ -94,37 +96,37 @@ class _GrpcDispatcher:
         )
         call = self._stub.Session(request)
         try:
-            with raised_here():
+            with translate_rpc_errors():
                 async for message in call:
-                    yield _from_wire(message)
+                    yield _session_from_wire(message)
         except Unavailable as error:
-            raise await self._why() or error from error
+            raise await self._diagnose() or error from error
         finally:
             call.cancel()
 
     async def heartbeat(
         self, session_id: str, timeout_s: float, connections: ConnectionCounts | None = None
-    ) -> Beat:
+    ) -> HeartbeatReply:
         """Send a heartbeat with the counted connections."""
         request = wire.HeartbeatRequest(
             session_id=session_id, connections=connections_to_wire(connections)
         )
         with _unary_call():
             answer = await self._stub.Heartbeat(request, timeout=timeout_s)
-        return Beat(answer.period_ms / 1000, tuple(answer.counted_services))
+        return HeartbeatReply(answer.period_ms / 1000, tuple(answer.counted_services))
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
         """Announce that this agent stops and will return."""
         with _unary_call():
             await self._stub.Pause(wire.PauseRequest(session_id=session_id), timeout=timeout_s)
 
-    async def assignments(self, session_id: str) -> AsyncIterator[Piece]:
+    async def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
         """Yield the node's assignments."""
         call = self._stub.Assignments(wire.AssignmentsRequest(session_id=session_id))
         try:
-            with raised_here():
+            with translate_rpc_errors():
                 async for message in call:
-                    yield piece_from_wire(message)
+                    yield assignments_from_wire(message)
         finally:
             call.cancel()
 
@@ -133,8 +135,8 @@ class _GrpcDispatcher:
         request = overlay_wire.OverlayRequest(session_id=session_id, takes_targets=True)
         call = OverlayStub(self._channel).Watch(request)
         try:
-            with raised_here():
-                async for update in join_pieces(call):
+            with translate_rpc_errors():
+                async for update in reassemble_updates(call):
                     yield update
         finally:
             call.cancel()
@@ -156,7 +158,7 @@ class _GrpcDispatcher:
             await OverlayStub(self._channel).Report(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
-        """Wait until all nodes have the managers' present state, and a task has drained."""
+        """Wait until all nodes have applied the current state, and the task has drained."""
         request = overlay_wire.SettledRequest(
             session_id=session_id, limit_ms=round(limit_s * 1000), task_id=task_id
         )
@@ -184,13 +186,15 @@ class _GrpcDispatcher:
             answer = await OverlayStub(self._channel).Attach(request, timeout=_ATTACH_TIMEOUT_S)
         return place_from_wire(answer)
 
-    async def keep_attachments(self, session_id: str, kept: Collection[tuple[str, str]]) -> None:
+    async def keep_attachments(
+        self, session_id: str, attachments: Collection[tuple[str, str]]
+    ) -> None:
         """Release all containers' addresses except these."""
         request = overlay_wire.KeepRequest(
             session_id=session_id,
             attachments=[
                 overlay_wire.Attachment(container_id=container_id, network_id=network_id)
-                for container_id, network_id in kept
+                for container_id, network_id in attachments
             ],
         )
         with _unary_call():
@@ -214,30 +218,30 @@ class _GrpcDispatcher:
         with _unary_call():
             await self._stub.UpdateTaskStatus(request, timeout=_UPDATE_TIMEOUT_S)
 
-    async def log_orders(self, session_id: str) -> AsyncIterator[LogOrder]:
-        """Yield requests for logs."""
+    async def listen_subscriptions(self, session_id: str) -> AsyncIterator[SubscriptionMessage]:
+        """Yield log subscriptions."""
         call = LogsStub(self._channel).Listen(LogsListenRequest(session_id=session_id))
         try:
-            with raised_here():
-                async for order in call:
-                    yield LogOrder(
-                        order.reading_id,
-                        from_wire(order.options),
-                        tuple(order.task_ids),
-                        order.close,
-                        positions_from_wire(order.positions),
+            with translate_rpc_errors():
+                async for subscription in call:
+                    yield SubscriptionMessage(
+                        subscription.reading_id,
+                        from_wire(subscription.options),
+                        tuple(subscription.task_ids),
+                        subscription.close,
+                        positions_from_wire(subscription.positions),
                     )
         finally:
             call.cancel()
 
     async def publish_logs(
-        self, session_id: str, reading_id: str, pieces: AsyncIterator[LogPiece]
+        self, session_id: str, reading_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
-        """Send a reader's output."""
+        """Send the logs of a subscription."""
         call = LogsStub(self._channel).Publish()
         try:
-            with raised_here():
-                await _write_all(call, session_id, reading_id, pieces)
+            with translate_rpc_errors():
+                await _write_all(call, session_id, reading_id, messages)
                 await call
         finally:
             call.cancel()
@@ -251,7 +255,7 @@ class _GrpcDispatcher:
 def _unary_call() -> Iterator[None]:
     """Convert a call's errors, and raise Unavailable if the channel is closed during the call."""
     try:
-        with raised_here():
+        with translate_rpc_errors():
             yield
     except asyncio.CancelledError:
         # gRPC cancels the calls of a closed channel, also those of tasks that outlive the session.
@@ -261,36 +265,36 @@ def _unary_call() -> Iterator[None]:
 
 
 async def _write_all(
-    call: Any, session_id: str, reading_id: str, pieces: AsyncIterator[LogPiece]
+    call: Any, session_id: str, reading_id: str, messages: AsyncIterator[PublishLogsMessage]
 ) -> None:
-    # The first message identifies the reader, even if there is no output.
+    # The first message identifies the subscription, even if there is no output.
     await call.write(LogsPublishRequest(reading_id=reading_id, session_id=session_id))
-    async for piece in pieces:
+    async for message in messages:
         await call.write(
             LogsPublishRequest(
                 reading_id=reading_id,
                 session_id=session_id,
-                data=piece.data,
-                problem=piece.problem,
-                position=_position_to_wire(piece),
+                data=message.data,
+                problem=message.problem,
+                position=_position_to_wire(message),
             )
         )
     await call.done_writing()
 
 
-def _position_to_wire(piece: LogPiece) -> LogsPosition | None:
-    if piece.position is None:
+def _position_to_wire(message: PublishLogsMessage) -> LogsPosition | None:
+    if message.position is None:
         return None
-    return positions_to_wire({piece.task_id: piece.position})[0]
+    return positions_to_wire({message.task_id: message.position})[0]
 
 
-def _from_wire(message: wire.SessionMessage) -> News | Elsewhere:
+def _session_from_wire(message: wire.SessionMessage) -> SessionMessage | LeaderRedirect:
     if message.HasField("leader"):
-        return Elsewhere(message.leader.node_id, message.leader.address)
-    return News(
+        return LeaderRedirect(message.leader.node_id, message.leader.address)
+    return SessionMessage(
         session_id=message.session_id,
         heartbeat_s=message.heartbeat_period_ms / 1000,
-        managers=tuple((each.node_id, each.address) for each in message.managers),
+        managers=tuple((manager.node_id, manager.address) for manager in message.managers),
         role=_ROLES.get(message.role, NodeRole.WORKER),
         availability=_AVAILABILITIES.get(message.availability, NodeAvailability.ACTIVE),
         roots=message.root_certificates,
@@ -298,14 +302,14 @@ def _from_wire(message: wire.SessionMessage) -> News | Elsewhere:
     )
 
 
-async def join_pieces(
+async def reassemble_updates(
     messages: AsyncIterable[overlay_wire.OverlayMessage],
 ) -> AsyncIterator[OverlayUpdate]:
-    """Yield whole updates: the first piece alone would remove the routes of the others."""
-    start: OverlayUpdate | None = None
+    """Join fragmented updates: the first fragment alone would remove the routes of the others."""
+    update: OverlayUpdate | None = None
     async for message in messages:
-        piece = update_from_wire(message)
-        start = piece if start is None else merge_updates(start, piece)
+        fragment = update_from_wire(message)
+        update = fragment if update is None else merge_updates(update, fragment)
         if not message.has_more:
-            yield start
-            start = None
+            yield update
+            update = None

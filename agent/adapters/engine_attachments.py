@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.overlay.sync import NodeOverlays
+from agent.overlay.sync import OverlaySync
 from api.errors import NotFound, Unsupported
 from engine.ports.attachments import AddressGrant
 
 
-class WishNotObeyed(Unsupported):
+class StaticAddressUnsupported(Unsupported):
     """The managers' version does not accept requested addresses."""
 
     def __init__(self) -> None:
@@ -21,7 +21,7 @@ class WishNotObeyed(Unsupported):
 class ManagerAttachments:
     """Fulfils the engine's `Attachments` through the node's session."""
 
-    def __init__(self, overlays: NodeOverlays) -> None:
+    def __init__(self, overlays: OverlaySync) -> None:
         self._overlays = overlays
 
     async def attach(
@@ -29,14 +29,14 @@ class ManagerAttachments:
     ) -> AddressGrant | None:
         """Return a container's addresses on a network; None if the cluster has no such network."""
         try:
-            place = await self._overlays.attach(container_id, network, names, addresses)
+            attachment = await self._overlays.attach(container_id, network, names, addresses)
         except NotFound:
             return None
-        bare = tuple(each.partition("/")[0] for each in place.addresses)
-        if not set(addresses) <= set(bare):
-            raise WishNotObeyed
-        return AddressGrant(place.network.ID, bare)
+        ips = tuple(address.partition("/")[0] for address in attachment.addresses)
+        if not set(addresses) <= set(ips):
+            raise StaticAddressUnsupported
+        return AddressGrant(attachment.network.ID, ips)
 
     def detached(self) -> None:
         """Record that a container left a network."""
-        self._overlays.detached()
+        self._overlays.on_detached()

@@ -10,10 +10,10 @@ from pathlib import Path
 import msgspec
 import structlog
 
-from agent.core.connections import exposed_tcp_ports, incoming, listening_ports
+from agent.core.connections import count_inbound, exposed_tcp_ports, listening_ports
 from agent.core.task_files import PlacedFile
 from agent.core.task_to_container import TaskContainer
-from agent.ports.executor import Exit, Running
+from agent.ports.executor import ExitStatus, RunningContainer
 from api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
 from api.references import parse_normalized
 from api.types.cluster_networks import PortConfig, PublishMode
@@ -32,12 +32,12 @@ from engine.overlay.state import OverlayState
 
 log = structlog.get_logger(__name__)
 
-# More simultaneous starts would only compete for the processors.
-_STARTS_AT_ONCE = 8
+# More simultaneous starts would only compete for the CPUs.
+_MAX_CONCURRENT_STARTS = 8
 # Closing a listener resets connections that it has not accepted, so wait up to a second for them.
 # Accepted connections may last for ever, so wait only 0.2 s for short requests.
-_LOOK_AGAIN_S = 0.02
-_LOOKS, _LOOKS_AT_ACCEPTED = 50, 10
+_DRAIN_POLL_S = 0.02
+_DRAIN_POLLS, _ACCEPTED_POLLS = 50, 10
 _PORT_POLL_S = 0.1
 
 
@@ -48,21 +48,21 @@ class EngineExecutor:
         self._env = env
         self._overlay = overlay
         self._pulls: dict[str, asyncio.Task[None]] = {}
-        self._starts = asyncio.Semaphore(_STARTS_AT_ONCE)
+        self._starts = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
 
-    async def provide_image(self, reference: str, auth: str) -> None:
+    async def ensure_image(self, reference: str, auth: str) -> None:
         """Pull the image if it is missing or its tag has moved; tasks share a pull.
 
         If the registry fails, the node's image of that name is used.
         """
         key = f"{reference} {auth}"
-        pulling = self._pulls.get(key)
-        if pulling is None:
-            pulling = asyncio.ensure_future(self._provide(reference, auth))
-            self._pulls[key] = pulling
-            pulling.add_done_callback(lambda _: self._pulls.pop(key, None))
+        pull_task = self._pulls.get(key)
+        if pull_task is None:
+            pull_task = asyncio.ensure_future(self._pull_or_refresh(reference, auth))
+            self._pulls[key] = pull_task
+            pull_task.add_done_callback(lambda _: self._pulls.pop(key, None))
         try:
-            await asyncio.shield(pulling)
+            await asyncio.shield(pull_task)
         except SkepError as error:
             raise NotFound(error.message) from error
 
@@ -76,10 +76,12 @@ class EngineExecutor:
 
     async def create(self, container: TaskContainer, files: Sequence[PlacedFile]) -> str:
         """Create the container."""
-        hidden = {each.target: each.source for each in files}
+        file_mounts = {file.target: file.source for file in files}
         async with self._starts:
-            made = await create(self._env, container.request, container.name, hidden, is_task=True)
-        return made.Id
+            response = await create(
+                self._env, container.request, container.name, file_mounts, is_task=True
+            )
+        return response.Id
 
     async def start(self, container_id: str) -> None:
         """Start the container."""
@@ -89,61 +91,67 @@ class EngineExecutor:
             with suppress(NotModified):
                 await start(self._env, container_id)
 
-    def running(self, container_id: str) -> Running:
+    def inspect(self, container_id: str) -> RunningContainer:
         """Return the container's process and ports."""
-        record = self._record(container_id)
-        return Running(record.state.pid, tuple(_ports(record)))
+        record = self._get_record(container_id)
+        return RunningContainer(record.state.pid, tuple(_published_ports(record)))
 
-    async def healthy(self, container_id: str) -> bool:
-        """Return True once the container is healthy or has ended, False if it is unhealthy."""
-        if probe_of(self._record(container_id).config) is None:
+    async def wait_healthy(self, container_id: str) -> bool:
+        """Return True once the container is healthy or has exited, False if it is unhealthy."""
+        if probe_of(self._get_record(container_id).config) is None:
             return True
-        record = await self._until(
+        record = await self._wait_until(
             container_id,
-            lambda each: _health(each) is not HealthStatus.STARTING or not each.state.is_running,
+            lambda current: (
+                _health(current) is not HealthStatus.STARTING or not current.state.is_running
+            ),
         )
         return _health(record) is not HealthStatus.UNHEALTHY or not record.state.is_running
 
-    async def listening(self, container_id: str, ports: Collection[int], timeout_s: float) -> None:
+    async def wait_listening(
+        self, container_id: str, ports: Collection[int], timeout_s: float
+    ) -> None:
         """Wait, for a limited time, until a container without a health check listens."""
-        config = self._record(container_id).config
+        config = self._get_record(container_id).config
         exposed = exposed_tcp_ports(config.ExposedPorts or {})
         if probe_of(config) is not None or not (ports or exposed):
             return
         with suppress(TimeoutError, OSError):
             async with asyncio.timeout(timeout_s):
-                while pid := self._record(container_id).state.pid:
-                    found = listening_ports(*await asyncio.to_thread(_connections, pid))
-                    if found.issuperset(ports) if ports else found & exposed:
+                while pid := self._get_record(container_id).state.pid:
+                    listening = listening_ports(*await asyncio.to_thread(_read_tcp_tables, pid))
+                    if listening.issuperset(ports) if ports else listening & exposed:
                         return
                     await asyncio.sleep(_PORT_POLL_S)
 
-    async def unhealthy(self, container_id: str) -> None:
+    async def wait_unhealthy(self, container_id: str) -> None:
         """Wait until the container becomes unhealthy."""
-        if probe_of(self._record(container_id).config) is None:
+        if probe_of(self._get_record(container_id).config) is None:
             await asyncio.get_running_loop().create_future()
-        await self._until(container_id, lambda each: _health(each) is HealthStatus.UNHEALTHY)
+        await self._wait_until(
+            container_id, lambda current: _health(current) is HealthStatus.UNHEALTHY
+        )
 
-    async def exited(self, container_id: str) -> Exit:
-        """Wait until the container has ended; return how."""
+    async def wait_exit(self, container_id: str) -> ExitStatus:
+        """Wait until the container exits, and return its status."""
         answer = await wait(self._env, container_id)()
         if isinstance(answer.Error, msgspec.Struct):
-            return Exit(answer.StatusCode, answer.Error.Message)
+            return ExitStatus(answer.StatusCode, answer.Error.Message)
         record = self._env.store.find(container_id)
-        is_starved = record is not None and record.state.oom_killed
-        return Exit(answer.StatusCode, "out of memory" if is_starved else "")
+        was_oom_killed = record is not None and record.state.oom_killed
+        return ExitStatus(answer.StatusCode, "out of memory" if was_oom_killed else "")
 
-    async def drained(self, container_id: str) -> None:
+    async def wait_drained(self, container_id: str) -> None:
         """Wait, briefly, until pending connections are accepted and short requests are done."""
-        pid = self._record(container_id).state.pid
-        for look in range(_LOOKS):
-            # The first pause covers connections sent before the last node learned of the end.
-            await asyncio.sleep(_LOOK_AGAIN_S)
+        pid = self._get_record(container_id).state.pid
+        for poll in range(_DRAIN_POLLS):
+            # The first pause covers connections sent before the last node learned of the stop.
+            await asyncio.sleep(_DRAIN_POLL_S)
             try:
-                found = incoming(*await asyncio.to_thread(_connections, pid))
+                inbound = count_inbound(*await asyncio.to_thread(_read_tcp_tables, pid))
             except OSError:
                 return
-            if not found.waiting and (not found.accepted or look >= _LOOKS_AT_ACCEPTED):
+            if not inbound.waiting and (not inbound.accepted or poll >= _ACCEPTED_POLLS):
                 return
 
     async def stop(self, container_id: str) -> None:
@@ -157,7 +165,7 @@ class EngineExecutor:
             await remove(self._env, container_id, force=True, volumes=True)
         self._overlay.placed.discard(container_id)
 
-    async def _provide(self, reference: str, auth: str) -> None:
+    async def _pull_or_refresh(self, reference: str, auth: str) -> None:
         try:
             self._env.images.store.resolve(reference)
         except NotFound:
@@ -177,36 +185,36 @@ class EngineExecutor:
         except SkepError as error:
             raise Internal(error.message) from error
 
-    async def _until(
+    async def _wait_until(
         self, container_id: str, condition: Callable[[ContainerRecord], bool]
     ) -> ContainerRecord:
         """Wait until the record meets the condition; return it. Errors: NoSuchContainer."""
         listener = self._env.events.subscribe()
         try:
-            while not condition(record := self._record(container_id)):
+            while not condition(record := self._get_record(container_id)):
                 await listener.next()
         finally:
             listener.close()
         return record
 
-    def _record(self, container_id: str) -> ContainerRecord:
+    def _get_record(self, container_id: str) -> ContainerRecord:
         record = self._env.store.find(container_id)
         if record is None:
             raise NoSuchContainer(container_id)
         return record
 
 
-def _connections(pid: int) -> list[str]:
+def _read_tcp_tables(pid: int) -> list[str]:
     """Return the kernel's connection tables for a process's network. Errors: OSError."""
     net = Path(f"/proc/{pid}/net")
-    return [each.read_text() for each in (net / "tcp", net / "tcp6") if each.exists()]
+    return [path.read_text() for path in (net / "tcp", net / "tcp6") if path.exists()]
 
 
 def _health(record: ContainerRecord) -> HealthStatus:
     return record.health.status if record.health is not None else HealthStatus.STARTING
 
 
-def _ports(record: ContainerRecord) -> list[PortConfig]:
+def _published_ports(record: ContainerRecord) -> list[PortConfig]:
     return [
         PortConfig(
             Protocol=port.partition("/")[2],

@@ -26,8 +26,8 @@ class EngineLogs:
         check_readable(self._env, record)
         details = b""
         if options.details:
-            own = details_of(self._env, record).strip().decode()
-            details = f"{context},{own} ".encode() if own else f"{context} ".encode()
+            attributes = details_of(self._env, record).strip().decode()
+            details = f"{context},{attributes} ".encode() if attributes else f"{context} ".encode()
         query = LogQuery(
             stdout=options.stdout,
             stderr=options.stderr,

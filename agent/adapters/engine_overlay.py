@@ -31,22 +31,22 @@ class EngineOverlay:
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
         self._counting = CountingState()
-        self._changing = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
-    def known(self) -> set[str]:
+    def network_ids(self) -> set[str]:
         """Return the ids of the overlay networks that the engine knows."""
-        return {each.id for each in self._env.store.all() if each.scope == SWARM}
+        return {network.id for network in self._env.store.all() if network.scope == SWARM}
 
-    def attached(self) -> set[tuple[str, str]]:
-        """Return containers other than tasks; after a daemon start this may include old tasks."""
+    def attachments(self) -> set[tuple[str, str]]:
+        """Return standalone containers' attachments; after a restart, also those of old tasks."""
         store, placed = self._env.store, self._env.state.placed
-        known = self.known()
+        network_ids = self.network_ids()
         return self._env.state.granted | {
-            (box.container_id, endpoint.network_id)
-            for box in store.all_sandboxes()
-            if box.container_id not in placed
-            for endpoint in box.endpoints
-            if endpoint.network_id in known
+            (sandbox.container_id, endpoint.network_id)
+            for sandbox in store.all_sandboxes()
+            if sandbox.container_id not in placed
+            for endpoint in sandbox.endpoints
+            if endpoint.network_id in network_ids
         }
 
     async def put(self, network: ClusterNetwork, node_address: str) -> None:
@@ -63,14 +63,16 @@ class EngineOverlay:
 
     async def _leave_ingress(self, network_id: str) -> None:
         """Stop publishing ports, unless a newer ingress network has taken over."""
-        async with self._changing:
-            box = self._env.store.sandbox(INGRESS_SANDBOX)
-            if box is None or any(each.network_id == network_id for each in box.endpoints):
+        async with self._lock:
+            sandbox = self._env.store.sandbox(INGRESS_SANDBOX)
+            if sandbox is None or any(
+                endpoint.network_id == network_id for endpoint in sandbox.endpoints
+            ):
                 await stop_counting_host(self._env)
                 await close_ingress(self._env)
 
     async def delete_unanswered_flows(self) -> None:
-        """Delete streams to recently retired targets that do not answer, or have weight 0."""
+        """Delete TCP flows to recently retired targets that do not respond, or have weight 0."""
         await delete_unanswered_flows(self._env)
         await reset_unweighted(self._env)
 
@@ -87,12 +89,12 @@ class EngineOverlay:
         await set_keys(self._env, keys)
 
     async def count_connections(self, services: Collection[str]) -> ConnectionCounts | None:
-        """Return the connections that began on this node to tasks of these services."""
+        """Return the connections opened on this node to tasks of these services."""
         return await count_connections(self._env, self._counting, services)
 
     async def apply(self, update: NetworkUpdate, node_id: str) -> None:
         """Apply an update to a known network."""
-        async with self._changing:
+        async with self._lock:
             await apply_update(self._env, update, node_id)
 
     async def prepare_routes(self, update: OverlayUpdate, node_id: str) -> None:
@@ -109,7 +111,7 @@ class EngineOverlay:
         return self._env.state.has_route(service_id)
 
     async def draining(self) -> frozenset[str]:
-        """Return the tasks that are no targets any more, but have requests from the gateway."""
+        """Return the tasks that are no longer targets, but still serve the gateway's requests."""
         gateway = self._env.state.gateway
         return frozenset() if gateway is None else await gateway.draining()
 
@@ -119,6 +121,6 @@ class EngineOverlay:
         return None if gateway is None else await gateway.report()
 
     async def repair_gateway(self) -> None:
-        """Let the gateway repeat its failed steps."""
+        """Retry the gateway's failed steps."""
         if self._env.state.gateway is not None:
             await self._env.state.gateway.repair()

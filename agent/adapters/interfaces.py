@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from ipaddress import ip_address, ip_interface
 
-from agent.core.addresses import DEFAULT_PORT, Address, Interface, split
+from agent.core.addresses import DEFAULT_PORT, Address, Interface, split_host_port
 from api.errors import Internal
 from engine.adapters.network import netlink
 from engine.adapters.network.netlink import NetlinkSocket
@@ -19,7 +19,7 @@ _UP, _LOOPBACK = 0x1, 0x8
 async def list_interfaces() -> list[Interface]:
     """Return the interfaces that are up. Errors: Internal."""
     try:
-        return await asyncio.to_thread(_list)
+        return await asyncio.to_thread(_read_interfaces)
     except OSError as error:
         raise Internal(f"cannot read this machine's addresses: {error.strerror}") from error
 
@@ -31,24 +31,24 @@ async def source_towards(remotes: Sequence[str]) -> str:
     there is no address, or only a link-local one.
     """
     loop = asyncio.get_running_loop()
-    for each in remotes:
-        host, port = split(each, DEFAULT_PORT)
+    for remote in remotes:
+        host, port = split_host_port(remote, DEFAULT_PORT)
         with suppress(OSError):
-            for found in await loop.getaddrinfo(host, port, type=socket.SOCK_DGRAM):
-                with suppress(OSError), socket.socket(*found[:3]) as trial:
-                    trial.connect(found[4])
-                    source = ip_address(trial.getsockname()[0])
+            for address_info in await loop.getaddrinfo(host, port, type=socket.SOCK_DGRAM):
+                with suppress(OSError), socket.socket(*address_info[:3]) as probe:
+                    probe.connect(address_info[4])
+                    source = ip_address(probe.getsockname()[0])
                     if not source.is_link_local:
                         return str(source)
     return ""
 
 
-def _list() -> list[Interface]:
+def _read_interfaces() -> list[Interface]:
     with closing(NetlinkSocket()) as connection:
         links = netlink.links(connection)
-        found = netlink.addresses(connection)
+        entries = netlink.addresses(connection)
     addresses: dict[int, list[Address]] = {}
-    for index, text in found:
+    for index, text in entries:
         addresses.setdefault(index, []).append(ip_interface(text).ip)
     return [
         Interface(link.name, tuple(addresses.get(link.index, ())), bool(link.flags & _LOOPBACK))

@@ -11,14 +11,14 @@ from typing import Any, cast
 
 import httptools
 
-from agent.ports.manager_api import Header, Incoming, ManagerGone, Outgoing
+from agent.ports.manager_api import Header, ManagerGone, ManagerRequest, ResponseStream
 from api.swarm_errors import ManagerNotReady
 from process.tasks import cancel
 
 _CONNECT_TIMEOUT_S = 5.0
-_IDLE_LIMIT = 32
+_MAX_IDLE = 32
 _READ_AHEAD_BYTES = 256 << 10
-_OF_THE_CONNECTION = frozenset(
+_HOP_BY_HOP = frozenset(
     {b"connection", b"keep-alive", b"transfer-encoding", b"te", b"trailer", b"upgrade", b"host"}
 )
 
@@ -28,92 +28,94 @@ class ManagerHttp:
 
     def __init__(self, socket: Path) -> None:
         self._socket = socket
-        self._idle: deque[Exchange] = deque()
+        self._idle: deque[ManagerConnection] = deque()
 
     @asynccontextmanager
-    async def send(self, request: Outgoing) -> AsyncIterator[Incoming]:
+    async def send(self, request: ManagerRequest) -> AsyncIterator[ResponseStream]:
         """Send a request, and yield its answer."""
-        exchange = await self._connection()
-        sending = None
+        connection = await self._acquire_or_connect()
+        upload = None
         try:
             if isinstance(request.body, bytes):
-                exchange.begin(request, request.body)
+                connection.start_request(request, request.body)
             else:
-                exchange.begin(request, None)
-                sending = asyncio.ensure_future(exchange.send_body(request.body))
-            await exchange.head_or_failure(sending)
-            yield exchange
+                connection.start_request(request, None)
+                upload = asyncio.ensure_future(connection.send_body(request.body))
+            await connection.wait_for_head(upload)
+            yield connection
         finally:
             try:
-                if sending is not None and not sending.done():
-                    await cancel(sending)
+                if upload is not None and not upload.done():
+                    await cancel(upload)
             finally:
-                self._give_back(exchange, sent=sending is None or _is_well_done(sending))
+                self._release(connection, sent=upload is None or _has_succeeded(upload))
 
-    def borrow(self) -> Exchange | None:
-        """Return an idle open connection; None if there is none."""
+    def acquire(self) -> ManagerConnection | None:
+        """Take an idle connection from the pool; None if there is none."""
         while self._idle:
-            exchange = self._idle.pop()
-            if exchange.is_usable:
-                return exchange
+            connection = self._idle.pop()
+            if connection.is_usable:
+                return connection
         return None
 
-    def give_back(self, exchange: Exchange) -> None:
-        """Return a borrowed connection whose last answer is complete."""
-        self._give_back(exchange, sent=True)
+    def release(self, connection: ManagerConnection) -> None:
+        """Put a connection whose last response is complete back into the pool."""
+        self._release(connection, sent=True)
 
     def close(self) -> None:
         """Close all idle connections."""
         while self._idle:
             self._idle.pop().abort()
 
-    async def _connection(self) -> Exchange:
-        exchange = self.borrow()
-        return await self.connect() if exchange is None else exchange
+    async def _acquire_or_connect(self) -> ManagerConnection:
+        connection = self.acquire()
+        return await self.connect() if connection is None else connection
 
-    async def connect(self) -> Exchange:
+    async def connect(self) -> ManagerConnection:
         """Open a new connection. Errors: ManagerNotReady."""
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(_CONNECT_TIMEOUT_S):
-                _, exchange = await loop.create_unix_connection(Exchange, str(self._socket))
+                _, connection = await loop.create_unix_connection(
+                    ManagerConnection, str(self._socket)
+                )
         except (OSError, TimeoutError) as error:
             raise ManagerNotReady from error
-        return exchange
+        return connection
 
-    def _give_back(self, exchange: Exchange, *, sent: bool) -> None:
-        if sent and exchange.is_usable and len(self._idle) < _IDLE_LIMIT:
-            self._idle.append(exchange)
+    def _release(self, connection: ManagerConnection, *, sent: bool) -> None:
+        if sent and connection.is_usable and len(self._idle) < _MAX_IDLE:
+            self._idle.append(connection)
         else:
-            exchange.abort()
+            connection.abort()
 
 
-def _is_well_done(sending: asyncio.Future[None]) -> bool:
-    return not sending.cancelled() and sending.exception() is None
+def _has_succeeded(upload: asyncio.Future[None]) -> bool:
+    return not upload.cancelled() and upload.exception() is None
 
 
-class Exchange(asyncio.Protocol):
-    """One connection, for one request and its answer at a time. Fulfils `Incoming`."""
+class ManagerConnection(asyncio.Protocol):
+    """One connection, for one request and its answer at a time. Fulfils `ResponseStream`."""
 
     def __init__(self) -> None:
         self._transport: asyncio.Transport | None = None
         self._writable = asyncio.Event()
         self._writable.set()
-        self._news = asyncio.Event()
+        self._activity = asyncio.Event()
         self._parser: httptools.HttpResponseParser | None = None
         self._lost = False
-        self._restart()
+        self._reset()
 
-    def _restart(self) -> None:
+    def _reset(self) -> None:
         self.status = 0
         self.headers: list[Header] = []
         self._has_head = self._is_complete = False
-        self._keep = True
-        self._pieces: deque[bytes] = deque()
-        self._unread = 0
+        self._keep_alive = True
+        self._chunks: deque[bytes] = deque()
+        self._buffered_bytes = 0
         self._paused = False
 
-    # What the transport tells.
+    # Callbacks of the transport.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Store the new connection."""
@@ -125,7 +127,7 @@ class Exchange(asyncio.Protocol):
         del exc
         self._lost = True
         self._writable.set()
-        self._news.set()
+        self._activity.set()
 
     def pause_writing(self) -> None:
         """Stop sending: the manager is slow."""
@@ -145,19 +147,23 @@ class Exchange(asyncio.Protocol):
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             self.abort()
             self._lost = True
-        self._news.set()
-        if self._unread > _READ_AHEAD_BYTES and not self._paused and self._transport is not None:
+        self._activity.set()
+        if (
+            self._buffered_bytes > _READ_AHEAD_BYTES
+            and not self._paused
+            and self._transport is not None
+        ):
             self._paused = True
             self._transport.pause_reading()
 
-    # What the parser tells.
+    # Callbacks of the parser.
 
     def on_header(self, name: bytes, value: bytes) -> None:
         """Store a header."""
         name = name.lower()
         if name == b"connection" and b"close" in value.lower():
-            self._keep = False
-        if name not in _OF_THE_CONNECTION:
+            self._keep_alive = False
+        if name not in _HOP_BY_HOP:
             self.headers.append((name, value))
 
     def on_headers_complete(self) -> None:
@@ -167,16 +173,16 @@ class Exchange(asyncio.Protocol):
         self._has_head = True
 
     def on_body(self, data: bytes) -> None:
-        """Store a piece of the body."""
-        self._pieces.append(data)
-        self._unread += len(data)
+        """Store a chunk of the body."""
+        self._chunks.append(data)
+        self._buffered_bytes += len(data)
 
     def on_message_complete(self) -> None:
         """Record that the answer is complete."""
         self._is_complete = True
         self._parser = None
 
-    # What the client does.
+    # Interface for the client.
 
     @property
     def transport(self) -> asyncio.Transport:
@@ -187,12 +193,12 @@ class Exchange(asyncio.Protocol):
     @property
     def is_usable(self) -> bool:
         """Whether the connection is open, and its last answer complete."""
-        ended = self._is_complete or (self._parser is None and not self._has_head)
-        return ended and self._keep and not self._lost and not self._pieces
+        is_idle = self._is_complete or (self._parser is None and not self._has_head)
+        return is_idle and self._keep_alive and not self._lost and not self._chunks
 
-    def begin(self, request: Outgoing, body: bytes | None) -> None:
+    def start_request(self, request: ManagerRequest, body: bytes | None) -> None:
         """Send a request's head, and its body if it is complete."""
-        self._restart()
+        self._reset()
         self._parser = httptools.HttpResponseParser(self)
         lines = [request.method, b" ", request.target, b" HTTP/1.1\r\nhost: manager\r\n"]
         self._chunked = body is None
@@ -200,7 +206,7 @@ class Exchange(asyncio.Protocol):
             lowered = name.lower()
             if lowered == b"content-length" and body is None:
                 self._chunked = False
-            elif lowered in _OF_THE_CONNECTION or lowered == b"content-length":
+            elif lowered in _HOP_BY_HOP or lowered == b"content-length":
                 continue
             lines += [name, b": ", value, b"\r\n"]
         if body:
@@ -209,70 +215,74 @@ class Exchange(asyncio.Protocol):
             lines.append(b"transfer-encoding: chunked\r\n")
         self._write(b"".join([*lines, b"\r\n", body or b""]))
 
-    async def send_body(self, pieces: AsyncIterator[bytes]) -> None:
-        """Send a body's pieces, waiting while the manager is slow."""
-        async for piece in pieces:
-            if not piece:
+    async def send_body(self, chunks: AsyncIterator[bytes]) -> None:
+        """Send a body's chunks, waiting while the manager is slow."""
+        async for chunk in chunks:
+            if not chunk:
                 continue
-            self._write(b"%x\r\n%b\r\n" % (len(piece), piece) if self._chunked else piece)
+            self._write(b"%x\r\n%b\r\n" % (len(chunk), chunk) if self._chunked else chunk)
             await self._writable.wait()
             if self._lost:
                 return
         if self._chunked:
             self._write(b"0\r\n\r\n")
 
-    async def head_or_failure(self, sending: asyncio.Future[None] | None) -> None:
+    async def wait_for_head(self, upload: asyncio.Future[None] | None) -> None:
         """Wait for the answer's head. Errors: ManagerGone; errors of the body's source."""
         while not self._has_head:
             if self._lost:
                 raise ManagerGone
-            self._news.clear()
-            if sending is None:
-                await self._news.wait()
+            self._activity.clear()
+            if upload is None:
+                await self._activity.wait()
                 continue
-            news = asyncio.ensure_future(self._news.wait())
+            activity = asyncio.ensure_future(self._activity.wait())
             try:
-                either: set[asyncio.Future[Any]] = {news, sending}
-                await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+                waiters: set[asyncio.Future[Any]] = {activity, upload}
+                await asyncio.wait(waiters, return_when=asyncio.FIRST_COMPLETED)
             finally:
-                news.cancel()
-            if sending.done():
-                await sending
-                sending = None
+                activity.cancel()
+            if upload.done():
+                await upload
+                upload = None
 
-    def whole(self) -> bytes | None:
+    def buffered_body(self) -> bytes | None:
         """Return the body if all of it has arrived."""
         if not self._is_complete:
             return None
-        body = self._pieces[0] if len(self._pieces) == 1 else b"".join(self._pieces)
-        self._pieces.clear()
+        body = self._chunks[0] if len(self._chunks) == 1 else b"".join(self._chunks)
+        self._chunks.clear()
         return body
 
-    async def pieces(self) -> AsyncIterator[bytes]:
+    async def iter_chunks(self) -> AsyncIterator[bytes]:
         """Yield the body as it arrives. Errors: ManagerGone."""
         while True:
-            while self._pieces:
-                yield self._take()
+            while self._chunks:
+                yield self._pop_chunk()
             if self._is_complete:
                 return
             if self._lost:
                 raise ManagerGone
-            self._news.clear()
-            await self._news.wait()
+            self._activity.clear()
+            await self._activity.wait()
 
     def abort(self) -> None:
         """Abort the connection."""
-        self._keep = False
+        self._keep_alive = False
         if self._transport is not None:
             self._transport.abort()
 
-    def _take(self) -> bytes:
-        piece = self._pieces.popleft()
-        self._unread -= len(piece)
-        if self._paused and self._unread < _READ_AHEAD_BYTES // 2 and self._transport is not None:
+    def _pop_chunk(self) -> bytes:
+        chunk = self._chunks.popleft()
+        self._buffered_bytes -= len(chunk)
+        if (
+            self._paused
+            and self._buffered_bytes < _READ_AHEAD_BYTES // 2
+            and self._transport is not None
+        ):
             self._paused = False
             self._transport.resume_reading()
-        return piece
+        return chunk
 
     def _write(self, data: bytes) -> None:
         if self._transport is not None and not self._lost:

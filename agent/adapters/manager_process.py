@@ -9,18 +9,24 @@ from pathlib import Path
 
 import msgspec
 
-from agent.own_program import command
-from agent.ports.manager_process import Child, Ended, ManagerArguments, ManagerFailed, Ready
+from agent.own_program import build_command
+from agent.ports.manager_process import (
+    ManagerArguments,
+    ManagerExit,
+    ManagerFailed,
+    ManagerProcess,
+    ManagerReady,
+)
 from process.streams import send
 
 _STOP_GRACE_S = 10.0
-# How long to read the last message of an ended process: another process may still hold its pipe.
-_LAST_WORDS_S = 1.0
+# How long to read the last message of an exited process: another process may still hold its pipe.
+_LAST_LINE_TIMEOUT_S = 1.0
 _LINE_LIMIT_BYTES = 1 << 20
 
 
-class _Line(msgspec.Struct):
-    """A line from a manager: that it serves, or why it ends."""
+class _StatusLine(msgspec.Struct):
+    """A JSON line on the manager's stdout: it is ready, or it exits with this error."""
 
     ready: bool = False
     locked: bool = False
@@ -29,7 +35,7 @@ class _Line(msgspec.Struct):
     code: int = 500
 
 
-class ManagerProcesses:
+class SubprocessLauncher:
     """Fulfils `Launcher`.
 
     When the daemon dies, for whatever reason, the kernel stops its manager, which would otherwise
@@ -37,19 +43,19 @@ class ManagerProcesses:
     """
 
     def __init__(self, socket: Path, log_level: str = "info", log_format: str = "text") -> None:
-        self._same = (
+        self._common_flags = (
             *("--socket", str(socket)),
             *("--log-level", log_level),
             *("--log-format", log_format),
         )
 
-    async def launch(self, arguments: ManagerArguments) -> Child:
+    async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
         """Start a manager."""
         try:
             process = await asyncio.create_subprocess_exec(
                 *("setpriv", "--pdeathsig", "SIGTERM", "--"),
-                *command("manager", _flags(arguments)),
-                *self._same,
+                *build_command("manager", _build_flags(arguments)),
+                *self._common_flags,
                 stdin=PIPE if arguments.init else DEVNULL,
                 stdout=PIPE,
                 start_new_session=True,
@@ -61,60 +67,60 @@ class ManagerProcesses:
             with suppress(ConnectionError):
                 await send(process.stdin, arguments.init)
             process.stdin.close()
-        return _ManagerChild(process)
+        return _ManagerSubprocess(process)
 
 
-def _flags(arguments: ManagerArguments) -> list[str]:
+def _build_flags(arguments: ManagerArguments) -> list[str]:
     return [
         *("--state-dir", str(arguments.state_dir)),
         *("--listen", arguments.listen),
         *("--advertise", arguments.advertise),
         *(["--init"] if arguments.init else []),
-        *(word for each in arguments.join for word in ("--join", each)),
+        *(flag for address in arguments.join for flag in ("--join", address)),
         *(["--force-new-cluster"] if arguments.force_new_cluster else []),
     ]
 
 
-class _ManagerChild:
-    """Fulfils `Child`."""
+class _ManagerSubprocess:
+    """Fulfils `ManagerProcess`."""
 
     def __init__(self, process: Process) -> None:
         self._process = process
 
-    async def ready(self) -> Ready:
-        """Wait until it serves."""
-        said = await self._line()
-        if said.ready:
-            return Ready(said.node_id, said.locked)
+    async def wait_ready(self) -> ManagerReady:
+        """Wait until the manager serves."""
+        status = await self._read_status()
+        if status.ready:
+            return ManagerReady(status.node_id, status.locked)
         code = await self._process.wait()
         raise ManagerFailed(
-            said.error or f"the manager ended with {code}: its own log says why", said.code
+            status.error or f"the manager ended with {code}: its own log says why", status.code
         )
 
-    async def ended(self) -> Ended:
-        """Wait until it has ended; return how."""
+    async def wait_exit(self) -> ManagerExit:
+        """Wait until the manager exits, and return its status."""
         code = await self._process.wait()
         try:
-            async with asyncio.timeout(_LAST_WORDS_S):
-                said = await self._line()
+            async with asyncio.timeout(_LAST_LINE_TIMEOUT_S):
+                status = await self._read_status()
         except (TimeoutError, ManagerFailed):
-            said = _Line()
-        return Ended(code, said.error)
+            status = _StatusLine()
+        return ManagerExit(code, status.error)
 
-    async def _line(self) -> _Line:
-        """Return its next line; an empty one if it ended without a message."""
+    async def _read_status(self) -> _StatusLine:
+        """Return the next status line; an empty one if the manager exited without a message."""
         assert self._process.stdout is not None
         try:
             line = await self._process.stdout.readline()
         except ValueError as error:
-            raise ManagerFailed("the manager's line has no end") from error
+            raise ManagerFailed("the manager's status line is too long") from error
         try:
-            return msgspec.json.decode(line, type=_Line)
+            return msgspec.json.decode(line, type=_StatusLine)
         except msgspec.MsgspecError:
-            return _Line()
+            return _StatusLine()
 
     async def stop(self) -> None:
-        """Stop it, and kill it after a while."""
+        """Terminate the manager, and kill it after a grace period."""
         with suppress(ProcessLookupError):
             self._process.terminate()
         try:

@@ -1,8 +1,8 @@
 """Forward simple requests to the manager as raw bytes.
 
-This uses the connections that `ManagerHttp` keeps. All other requests take the usual way: those
-with a chunked or large body, an upgrade, a stream of logs, or without an idle connection, and all
-requests while this node cannot use its manager.
+This uses the connection pool of `ManagerHttp`. The manager proxy handles a request instead if it
+has a chunked or large body, is an upgrade or a log stream, finds no idle connection, or arrives
+while the local manager is unavailable.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from typing import cast
 
 import httptools
 
-from agent.adapters.manager_http import Exchange, ManagerHttp
+from agent.adapters.manager_http import ManagerConnection, ManagerHttp
 from agent.ports.manager_api import ManagerGone
 from api.http.shortcut import Asker, Relay
 
 _BODY_LIMIT_BYTES = 256 << 10
-_LINE = rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\r\n\0]*\r\n"
-_NOT_PLAIN = re.compile(
+_HEADER_LINE = rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+:[^\r\n\0]*\r\n"
+_UNSUPPORTED_HEADER = re.compile(
     rb"\r\n(?:transfer-encoding|expect|upgrade|connection|te|trailer):", re.IGNORECASE
 )
 _OLD_SERVICE_WRITE = re.compile(rb"POST /v1\.0?[012]?[0-9]/services/")
@@ -29,55 +29,62 @@ _ANY_LENGTH = re.compile(rb"\r\ncontent-length", re.IGNORECASE)
 
 
 class ManagerShortcut:
-    """Fulfils `Shortcut`. `nouns` are the first path segments of the manager's endpoints."""
+    """Fulfils `Shortcut`. `prefixes` are the first path segments of the manager's endpoints."""
 
     def __init__(
-        self, manager: ManagerHttp, can_ask: Callable[[], bool], nouns: Sequence[str]
+        self, manager: ManagerHttp, is_available: Callable[[], bool], prefixes: Sequence[str]
     ) -> None:
         self._manager = manager
-        self._can_ask = can_ask
-        paths = "|".join(nouns).encode()
-        self._plain = re.compile(
+        self._is_available = is_available
+        paths = "|".join(prefixes).encode()
+        self._simple_request = re.compile(
             rb"(?:GET|POST|DELETE) (?:/v1\.[0-9]{1,3})?/(?:%b)(?:[/?][!-~]*)? HTTP/1\.1\r\n"
-            rb"(?:%b)*\r\n" % (paths, _LINE)
+            rb"(?:%b)*\r\n" % (paths, _HEADER_LINE)
         )
 
     def body_length(self, head: bytes) -> int | None:
         """Return the length of the body of a simple request for the manager; None for others."""
-        if not self._plain.fullmatch(head) or _NOT_PLAIN.search(head) or b"/logs" in head:
+        if (
+            not self._simple_request.fullmatch(head)
+            or _UNSUPPORTED_HEADER.search(head)
+            or b"/logs" in head
+        ):
             return None
         if _OLD_SERVICE_WRITE.match(head):
-            return None  # the gateway pins its image
-        named = _ANY_LENGTH.findall(head)
-        if not named:
+            return None  # the manager proxy must pin its image
+        length_headers = _ANY_LENGTH.findall(head)
+        if not length_headers:
             return 0
-        found = _LENGTH.search(head)
-        if found is None or len(named) > 1 or int(found[1]) > _BODY_LIMIT_BYTES:
+        match = _LENGTH.search(head)
+        if match is None or len(length_headers) > 1 or int(match[1]) > _BODY_LIMIT_BYTES:
             return None
-        return int(found[1])
+        return int(match[1])
 
     def begin(self, request: bytes, asker: Asker) -> Relay | None:
         """Forward a request over an idle connection; return None if there is none."""
-        exchange = self._manager.borrow() if self._can_ask() else None
-        if exchange is None:
+        connection = self._manager.acquire() if self._is_available() else None
+        if connection is None:
             return None
-        relay = _Relay(exchange, self._manager.give_back, asker)
+        relay = _Relay(connection, self._manager.release, asker)
         relay.send(request)
         return relay
 
 
 class _Relay(asyncio.Protocol):
-    """One request and its answer. Meanwhile it reads the exchange's connection."""
+    """Relays one request and its response, as the temporary protocol of a pooled connection."""
 
     def __init__(
-        self, exchange: Exchange, give_back: Callable[[Exchange], None], asker: Asker
+        self,
+        connection: ManagerConnection,
+        release: Callable[[ManagerConnection], None],
+        asker: Asker,
     ) -> None:
-        self._exchange = exchange
-        self._transport = exchange.transport
-        self._give_back = give_back
+        self._connection = connection
+        self._transport = connection.transport
+        self._release = release
         self._asker: Asker | None = asker
         self._parser = httptools.HttpResponseParser(self)
-        self._is_complete = self._is_kept = False
+        self._is_complete = self._keep_alive = False
 
     def send(self, request: bytes) -> None:
         """Send the request."""
@@ -96,16 +103,16 @@ class _Relay(asyncio.Protocol):
             return
         self._asker.relay(data)
         if self._is_complete:
-            self._end()
+            self._finish()
 
     def on_message_complete(self) -> None:
         """Record that the parser has reached the answer's end."""
         self._is_complete = True
-        self._is_kept = self._parser.should_keep_alive()
+        self._keep_alive = self._parser.should_keep_alive()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Report that the manager is gone."""
-        self._exchange.connection_lost(exc)
+        self._connection.connection_lost(exc)
         self._fail()
 
     def pause(self) -> None:
@@ -122,15 +129,15 @@ class _Relay(asyncio.Protocol):
         self._asker = None
         self._transport.abort()
 
-    def _end(self) -> None:
+    def _finish(self) -> None:
         asker, self._asker = self._asker, None
-        self._transport.set_protocol(self._exchange)
+        self._transport.set_protocol(self._connection)
         self._transport.resume_reading()
-        if self._is_kept:
-            self._give_back(self._exchange)
+        if self._keep_alive:
+            self._release(self._connection)
         else:
             self._transport.abort()
-        cast("Asker", asker).end_relay(is_kept=self._is_kept)
+        cast("Asker", asker).end_relay(is_kept=self._keep_alive)
 
     def _fail(self) -> None:
         asker, self._asker = self._asker, None

@@ -12,7 +12,7 @@ from typing import TypeVar
 import msgspec
 import structlog
 
-from agent.core.node_state import VERSION, NodeState
+from agent.core.node_state import VERSION, SavedNodeState
 from api.errors import Conflict, Internal
 from process.atomic_files import fsync_paths, replace_file
 from process.tasks import finish_in_thread
@@ -21,12 +21,18 @@ log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
-_LOG = "raft.db"
-_MANAGERS = (_LOG, f"{_LOG}-wal", f"{_LOG}-shm", f"{_LOG}-mark", "keys.json")
+_RAFT_LOG = "raft.db"
+_MANAGER_FILES = (
+    _RAFT_LOG,
+    f"{_RAFT_LOG}-wal",
+    f"{_RAFT_LOG}-shm",
+    f"{_RAFT_LOG}-mark",
+    "keys.json",
+)
 # The names of all files of node and manager, by directory, inner ones first. No other file is ever
 # deleted.
 _CERTIFICATE = re.compile(r"(root\.crt|node\.crt|node\.key)(\.new)?|\.lock")
-_OWN = {
+_OWN_FILES = {
     "certificates/next.new": _CERTIFICATE,
     "certificates/next": _CERTIFICATE,
     "certificates": _CERTIFICATE,
@@ -34,7 +40,7 @@ _OWN = {
         r"node\.(json|new)|(keys\.json|joining\.pem)(\.new)?|(raft|tasks)\.db(-[a-z]+)?"
     ),
 }
-_OF_FILE_SYSTEM = "lost+found"
+_LOST_AND_FOUND = "lost+found"
 
 
 class DiskNodeFile:
@@ -48,53 +54,53 @@ class DiskNodeFile:
         self.directory = directory
         self._path = directory / "node.json"
 
-    async def load(self) -> NodeState | None:
+    async def load(self) -> SavedNodeState | None:
         """Read the stored state."""
-        return await self._do("read", self._load)
+        return await self._run_in_thread("read", self._load)
 
-    async def save(self, state: NodeState) -> None:
+    async def save(self, state: SavedNodeState) -> None:
         """Replace the stored state."""
-        await self._do("write", lambda: self._save(state))
+        await self._run_in_thread("write", lambda: self._save(state))
 
     async def claim(self) -> None:
         """Delete old state, and refuse other files."""
-        await self._do("clear", self._clear)
-        found = await self._do("read", self._strangers)
-        if found:
+        await self._run_in_thread("clear", self._clear)
+        foreign = await self._run_in_thread("read", self._list_foreign_files)
+        if foreign:
             raise Conflict(
-                f"{self.directory} holds files that are not Skep's ({', '.join(found)}): "
+                f"{self.directory} holds files that are not Skep's ({', '.join(foreign)}): "
                 "move them away, and try again"
             )
 
     async def clear(self) -> None:
         """Delete the state."""
-        await self._do("clear", self._clear)
-        found = await self._do("read", self._strangers)
-        if found:
-            log.warning("swarm.unknown_files_kept", path=str(self.directory), names=found)
+        await self._run_in_thread("clear", self._clear)
+        foreign = await self._run_in_thread("read", self._list_foreign_files)
+        if foreign:
+            log.warning("swarm.unknown_files_kept", path=str(self.directory), names=foreign)
 
     async def clear_manager(self) -> None:
         """Delete the manager's files."""
-        await self._do("clear", self._clear_manager)
+        await self._run_in_thread("clear", self._clear_manager)
 
     async def has_manager(self) -> bool:
-        """Return whether a manager's log exists."""
-        return await self._do("read", (self.directory / _LOG).exists)
+        """Return whether a manager's Raft log exists."""
+        return await self._run_in_thread("read", (self.directory / _RAFT_LOG).exists)
 
-    async def _do(self, what: str, work: Callable[[], T]) -> T:
+    async def _run_in_thread(self, action: str, work: Callable[[], T]) -> T:
         try:
             return await finish_in_thread(work)
         except OSError as error:
             where = error.filename or self.directory
-            raise Internal(f"cannot {what} {where}: {error.strerror}") from error
+            raise Internal(f"cannot {action} {where}: {error.strerror}") from error
 
-    def _load(self) -> NodeState | None:
+    def _load(self) -> SavedNodeState | None:
         try:
             raw = self._path.read_bytes()
         except FileNotFoundError:
             return None
         try:
-            state = msgspec.json.decode(raw, type=NodeState)
+            state = msgspec.json.decode(raw, type=SavedNodeState)
         except msgspec.MsgspecError as error:
             raise Internal(
                 f"{self._path} is damaged ({error}): restore it from a backup, or remove "
@@ -104,7 +110,7 @@ class DiskNodeFile:
             raise Internal(f"{self._path} was written by a newer version of this program")
         return state
 
-    def _save(self, state: NodeState) -> None:
+    def _save(self, state: SavedNodeState) -> None:
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         content = msgspec.json.format(msgspec.json.encode(state))
         replace_file(self._path, content, temporary=self._path.with_suffix(".new"))
@@ -114,28 +120,28 @@ class DiskNodeFile:
             return
         self._path.unlink(missing_ok=True)
         fsync_paths(self.directory)
-        for folder, own in _OWN.items():
-            _remove(self.directory / folder, own)
+        for subdirectory, pattern in _OWN_FILES.items():
+            _remove_matching(self.directory / subdirectory, pattern)
 
-    def _strangers(self) -> list[str]:
+    def _list_foreign_files(self) -> list[str]:
         if not self.directory.exists():
             return []
-        return sorted({*os.listdir(self.directory)} - {_OF_FILE_SYSTEM})
+        return sorted({*os.listdir(self.directory)} - {_LOST_AND_FOUND})
 
     def _clear_manager(self) -> None:
-        for name in _MANAGERS:
+        for name in _MANAGER_FILES:
             with suppress(FileNotFoundError):
                 (self.directory / name).unlink()
         if self.directory.exists():
             fsync_paths(self.directory)
 
 
-def _remove(directory: Path, own: re.Pattern[str]) -> None:
+def _remove_matching(directory: Path, pattern: re.Pattern[str]) -> None:
     """Delete the files with these names, and the directory if it is then empty."""
     if not directory.is_dir():
         return
     for name in os.listdir(directory):
-        if own.fullmatch(name):
+        if pattern.fullmatch(name):
             (directory / name).unlink(missing_ok=True)
     with suppress(OSError):
         directory.rmdir()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from agent.ports.task_records import Kept, TaskRecord
+from agent.ports.task_records import StoredRecords, TaskRecord
 from api.errors import Internal
 from api.types.assignments import AssignedTask
 from api.types.cluster_networks import ClusterNetwork
@@ -17,7 +17,7 @@ from api.types.tasks import TaskStatus
 from engine.adapters.database import DatabaseRecords, open_records
 from engine.ports.records import RecordChange
 
-_TRIAL_BYTES = 1 << 20
+_PROBE_BYTES = 1 << 20
 
 
 class _Row(msgspec.Struct):
@@ -30,16 +30,16 @@ class TaskDatabase:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._opened: DatabaseRecords | None = None
+        self._database: DatabaseRecords | None = None
 
-    async def load(self) -> Kept:
+    async def load(self) -> StoredRecords:
         """Return all records."""
-        records = await self._records()
+        records = await self._open()
         rows = await records.load("task")
         networks = await records.load("cluster network")
         try:
             tasks = {id_: msgspec.json.decode(raw, type=_Row) for id_, raw in rows.items()}
-            return Kept(
+            return StoredRecords(
                 tasks={id_: TaskRecord(row.task, row.status) for id_, row in tasks.items()},
                 networks={
                     id_: msgspec.json.decode(raw, type=ClusterNetwork)
@@ -55,54 +55,56 @@ class TaskDatabase:
         self, tasks: Sequence[TaskRecord], networks: Sequence[ClusterNetwork] = ()
     ) -> None:
         """Store these records."""
-        await (await self._records()).apply(
+        await (await self._open()).apply(
             [
                 *(
                     RecordChange(
-                        "task", each.task.ID, msgspec.json.encode(_Row(each.task, each.status))
+                        "task",
+                        record.task.ID,
+                        msgspec.json.encode(_Row(record.task, record.status)),
                     )
-                    for each in tasks
+                    for record in tasks
                 ),
                 *(
-                    RecordChange("cluster network", each.ID, msgspec.json.encode(each))
-                    for each in networks
+                    RecordChange("cluster network", network.ID, msgspec.json.encode(network))
+                    for network in networks
                 ),
             ]
         )
 
     async def remove(self, task_ids: Sequence[str], network_ids: Sequence[str] = ()) -> None:
         """Delete these records."""
-        await (await self._records()).apply(
+        await (await self._open()).apply(
             [
-                *(RecordChange("task", each, None) for each in task_ids),
-                *(RecordChange("cluster network", each, None) for each in network_ids),
+                *(RecordChange("task", task_id, None) for task_id in task_ids),
+                *(RecordChange("cluster network", network_id, None) for network_id in network_ids),
             ]
         )
 
-    async def try_disk(self) -> None:
+    async def probe_disk(self) -> None:
         """Test the disk: write as much as a small task needs, and delete it again."""
-        await asyncio.to_thread(self._try_disk)
+        await asyncio.to_thread(self._probe_disk)
 
     async def close(self) -> None:
         """Close the file, if it is open."""
-        if self._opened is not None:
-            opened, self._opened = self._opened, None
-            await opened.close()
+        if self._database is not None:
+            database, self._database = self._database, None
+            await database.close()
 
-    def _try_disk(self) -> None:
-        trial = self._path.with_suffix(".trial")
+    def _probe_disk(self) -> None:
+        probe = self._path.with_suffix(".trial")
         try:
             try:
-                with trial.open("wb") as file:
-                    file.write(bytes(_TRIAL_BYTES))
+                with probe.open("wb") as file:
+                    file.write(bytes(_PROBE_BYTES))
                     file.flush()
                     os.fsync(file.fileno())
             finally:
-                trial.unlink(missing_ok=True)
+                probe.unlink(missing_ok=True)
         except OSError as error:
             raise Internal(f"cannot write to {self._path.parent}: {error.strerror}") from error
 
-    async def _records(self) -> DatabaseRecords:
-        if self._opened is None:
-            self._opened = await open_records(self._path)
-        return self._opened
+    async def _open(self) -> DatabaseRecords:
+        if self._database is None:
+            self._database = await open_records(self._path)
+        return self._database

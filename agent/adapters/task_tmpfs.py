@@ -1,4 +1,4 @@
-"""The files of tasks, with a tmpfs for each task."""
+"""The secrets and configs of tasks, in one tmpfs for each task."""
 
 from __future__ import annotations
 
@@ -31,24 +31,24 @@ class TmpfsTaskFiles:
 
     async def place(self, task_id: str, files: Sequence[TaskFile]) -> list[PlacedFile]:
         """Write a task's files."""
-        return await _done(lambda: self._place(task_id, files)) if files else []
+        return await _run_in_thread(lambda: self._place(task_id, files)) if files else []
 
     async def remove(self, task_id: str) -> None:
         """Remove a task's files."""
-        await _done(lambda: self._remove(task_id))
+        await _run_in_thread(lambda: self._remove(task_id))
 
     async def tasks(self) -> set[str]:
         """Return the tasks that have files."""
-        return await _done(self._tasks)
+        return await _run_in_thread(self._tasks)
 
     def _place(self, task_id: str, files: Sequence[TaskFile]) -> list[PlacedFile]:
         self._remove(task_id)
         directory = self._root / task_id
         directory.mkdir(mode=0o700, parents=True)
-        pages = sum(len(each.content) // _PAGE_BYTES + 1 for each in files) + _SPARE_PAGES
-        _mount_in_memory(directory, f"mode=0700,size={pages * _PAGE_BYTES}")
+        pages = sum(len(file.content) // _PAGE_BYTES + 1 for file in files) + _SPARE_PAGES
+        _mount_tmpfs(directory, f"mode=0700,size={pages * _PAGE_BYTES}")
         try:
-            return [self._write(directory / str(n), each) for n, each in enumerate(files)]
+            return [self._write(directory / str(n), file) for n, file in enumerate(files)]
         except BaseException:
             self._remove(task_id)
             raise
@@ -71,10 +71,10 @@ class TmpfsTaskFiles:
     def _tasks(self) -> set[str]:
         if not self._root.is_dir():
             return set()
-        return {each.name for each in self._root.iterdir() if is_mounted(each)}
+        return {path.name for path in self._root.iterdir() if is_mounted(path)}
 
 
-def _mount_in_memory(directory: Path, options: str) -> None:
+def _mount_tmpfs(directory: Path, options: str) -> None:
     """Mount a tmpfs that is never swapped out, if the kernel supports that (6.4)."""
     flags = MS_NOSUID | MS_NODEV
     try:
@@ -85,8 +85,8 @@ def _mount_in_memory(directory: Path, options: str) -> None:
         mount("tmpfs", directory, "tmpfs", flags, options)
 
 
-async def _done(work: Callable[[], T]) -> T:
+async def _run_in_thread(work: Callable[[], T]) -> T:
     try:
         return await finish_in_thread(work)
     except OSError as error:
-        raise Internal(f"cannot keep the files of a task: {error.strerror}") from error
+        raise Internal(f"cannot store the files of a task: {error.strerror}") from error

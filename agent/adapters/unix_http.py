@@ -15,8 +15,8 @@ from api.errors import SkepError, Unavailable
 _TIMEOUT_S = 60.0
 
 
-class Failed(SkepError):
-    """The server refused the request; the message is its own."""
+class ErrorResponse(SkepError):
+    """The server responded with an error; the message comes from the server."""
 
     def __init__(self, message: str, http_status: int) -> None:
         super().__init__(message)
@@ -24,7 +24,7 @@ class Failed(SkepError):
 
 
 @contextmanager
-def ask(
+def send_request(
     path: Path,
     method: str,
     target: str,
@@ -35,25 +35,25 @@ def ask(
     """Send a request and yield the answer, which must be read within the block.
 
     A mapping is sent as JSON, an iterator's bytes as they arrive.
-    Errors:  Unavailable if nothing listens, Failed for a status from 400 on.
+    Errors:  Unavailable if nothing listens, ErrorResponse for a status of 400 or higher.
     """
     connection = _UnixConnection(path, timeout_s)
     try:
         content = json.dumps(body) if isinstance(body, Mapping) else body
         try:
-            sent = {"Content-Type": "application/json", **headers}
-            connection.request(method, target, content, sent)
+            all_headers = {"Content-Type": "application/json", **headers}
+            connection.request(method, target, content, all_headers)
             answer = connection.getresponse()
         except OSError as error:
             raise Unavailable(f"cannot reach {path}: {error.strerror or error}") from error
         if answer.status >= 400:
-            raise Failed(_message(answer.read(), answer.status), answer.status)
+            raise ErrorResponse(_error_message(answer.read(), answer.status), answer.status)
         yield answer
     finally:
         connection.close()
 
 
-def _message(content: bytes, status: int) -> str:
+def _error_message(content: bytes, status: int) -> str:
     try:
         return str(json.loads(content)["message"])
     except (ValueError, KeyError, TypeError):

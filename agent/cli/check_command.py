@@ -16,8 +16,8 @@ from agent.core.requirements import (
     PROGRAMS,
     PROXY,
     Requirement,
+    find_missing,
     install_command,
-    missing,
 )
 from api.errors import Unsupported
 from engine.gateway.haproxy.process import find_program
@@ -35,8 +35,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Print what is missing; return 0 if nothing necessary is."""
     del parsed
-    programs = missing(PROGRAMS, _programs())
-    features = missing(FEATURES, _features())
+    programs = find_missing(PROGRAMS, _programs())
+    features = find_missing(FEATURES, _features())
     foreign = foreign_modules(Path(__file__).parents[2]) + former_distribution()
     for each in (*programs, *features):
         sys.stdout.write(f"{_line(each)}\n")

@@ -14,12 +14,12 @@ from typing import Any
 
 import msgspec
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from agent.cli.backup_folder import name_at, surplus
 from agent.cli.backup_key import ask_key, keep_key, key_in
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.table import table
-from agent.own_program import command
+from agent.own_program import build_command
 from api.errors import InvalidArgument, SkepError, Unavailable, Unsupported
 from process.atomic_files import fsync_paths
 
@@ -89,7 +89,7 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _status(parsed: argparse.Namespace, socket: Path) -> None:
-    with ask(socket, "GET", "/cluster/status") as answer:
+    with send_request(socket, "GET", "/cluster/status") as answer:
         content = answer.read()
     if parsed.json:
         sys.stdout.write(content.decode())
@@ -161,7 +161,7 @@ def _verify(parsed: argparse.Namespace, _: Path) -> None:
 def _check(file: Path, key: str) -> None:
     """Verify the backup with a program of the managers. Errors: InvalidArgument with its reason."""
     done = subprocess.run(
-        command("manager.check_backup", [str(file)]),
+        build_command("manager.check_backup", [str(file)]),
         input=key.encode(),
         capture_output=True,
         check=False,
@@ -178,7 +178,7 @@ def _check(file: Path, key: str) -> None:
 
 def _download(socket: Path, file: Path, known: str) -> str:
     """Write a backup to a file, encrypted with the known key if there is one; return its key."""
-    with ask(
+    with send_request(
         socket, "GET", "/cluster/backup", headers={KEY_HEADER: known} if known else {}
     ) as answer:
         key = str(answer.headers[KEY_HEADER])
@@ -203,7 +203,7 @@ def _restore(parsed: argparse.Namespace, socket: Path) -> None:
         "ListenAddr": parsed.listen_addr,
         "DataPathAddr": parsed.data_path_addr,
     }
-    with ask(socket, "POST", "/cluster/restore", order) as answer:
+    with send_request(socket, "POST", "/cluster/restore", order) as answer:
         node_id = msgspec.json.decode(answer.read())
     sys.stdout.write(
         f"The cluster is restored with this node ({node_id}) as its only manager.\n"
@@ -217,13 +217,13 @@ def _label(parsed: argparse.Namespace, socket: Path) -> None:
     """Add labels to the cluster's, replacing those with the same names."""
     if odd := [each for each in parsed.labels if not each.partition("=")[0] or "=" not in each]:
         raise InvalidArgument(f"{odd[0]} is no KEY=VALUE")
-    with ask(socket, "GET", "/swarm") as answer:
+    with send_request(socket, "GET", "/swarm") as answer:
         swarm = msgspec.json.decode(answer.read())
     spec = swarm["Spec"]
     fresh = dict(each.split("=", 1) for each in parsed.labels)
     labels = {**(spec.get("Labels") or {}), **fresh}
     target = f"/swarm/update?version={swarm['Version']['Index']}"
-    with ask(socket, "POST", target, {**spec, "Labels": labels}):
+    with send_request(socket, "POST", target, {**spec, "Labels": labels}):
         pass
 
 

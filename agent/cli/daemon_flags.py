@@ -8,8 +8,8 @@ from typing import Any
 from msgspec.inspect import BoolType, IntType, StructType, UnionType, type_info
 
 from agent.cli.daemon_help import HELP
-from agent.core.docker_keys import FOREIGN
-from agent.startup.options import Options
+from agent.core.docker_keys import UNSUPPORTED_KEYS
+from agent.startup.options import DaemonOptions
 
 # Keys with lists or maps: the flag that adds one element, and the element's form.
 _REPEATED = {
@@ -41,7 +41,7 @@ FILE_ALONE = frozenset({"builder", "proxies", "host-gateway-ips"})
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add a flag for every key. dockerd's flags without an effect here are accepted, but hidden."""
-    options = type_info(Options)
+    options = type_info(DaemonOptions)
     assert isinstance(options, StructType)
     for field in options.fields:
         key = field.encode_name
@@ -69,7 +69,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def _add_foreign(parser: argparse.ArgumentParser) -> None:
-    for key, foreign in FOREIGN.items():
+    for key, foreign in UNSUPPORTED_KEYS.items():
         if not foreign.flag:
             continue
         names = [_SHORT[key]] if key in _SHORT else []
@@ -100,7 +100,7 @@ def flags_as_keys(parsed: argparse.Namespace) -> dict[str, Any]:
     return given
 
 
-_KEYS = frozenset({*Options.__struct_encode_fields__, *FOREIGN})
+_KEYS = frozenset({*DaemonOptions.__struct_encode_fields__, *UNSUPPORTED_KEYS})
 
 
 def _boolean(text: str) -> bool:

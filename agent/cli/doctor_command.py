@@ -11,9 +11,16 @@ from typing import TypeVar
 
 import msgspec
 
-from agent.adapters.unix_http import Failed, ask
+from agent.adapters.unix_http import ErrorResponse, send_request
 from agent.cli.host_flag import add_host_flag, socket_of
-from agent.core.diagnosis import Info, Managers, of_certificate, of_disk, of_managers, of_node
+from agent.core.diagnosis import (
+    ReportedCluster,
+    ReportedInfo,
+    diagnose_certificate,
+    diagnose_disk,
+    diagnose_managers,
+    diagnose_node,
+)
 from api.errors import SkepError
 from api.types.gateway_status import GatewayStatus
 
@@ -39,13 +46,15 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _examine(socket: Path) -> list[str]:
-    info = _get(socket, "/info", Info)
+    info = _get(socket, "/info", ReportedInfo)
     disk = os.statvfs(info.DockerRootDir)
-    found = of_disk(info.DockerRootDir, disk.f_bavail * disk.f_frsize) + of_node(info.Swarm)
+    found = diagnose_disk(info.DockerRootDir, disk.f_bavail * disk.f_frsize) + diagnose_node(
+        info.Swarm
+    )
     found += _of_certificate(Path(info.DockerRootDir) / "swarm/certificates/node.crt")
     if info.Swarm.ControlAvailable:
-        managers = _get(socket, "/cluster/status", Managers)
-        found += of_managers(managers) + (_of_gateway(socket) if managers.HasQuorum else [])
+        managers = _get(socket, "/cluster/status", ReportedCluster)
+        found += diagnose_managers(managers) + (_of_gateway(socket) if managers.HasQuorum else [])
     differences = _get(socket, "/skep/networks/differences", list[str])
     return found + [f"network: {each}" for each in differences]
 
@@ -53,7 +62,7 @@ def _examine(socket: Path) -> list[str]:
 def _of_gateway(socket: Path) -> list[str]:
     try:
         problems = _get(socket, "/cluster/gateway", GatewayStatus).Problems
-    except Failed as error:
+    except ErrorResponse as error:
         # A leader of an older version has no gateway.
         problems = [] if error.http_status == 404 else [error.message]
     return [f"gateway: {problem}" for problem in problems]
@@ -69,9 +78,11 @@ def _of_certificate(file: Path) -> list[str]:
     from pki.certificates import load_certificate  # noqa: PLC0415 - it is heavy
 
     leaf = load_certificate(content)
-    return of_certificate(leaf.not_valid_before_utc, leaf.not_valid_after_utc, datetime.now(UTC))
+    return diagnose_certificate(
+        leaf.not_valid_before_utc, leaf.not_valid_after_utc, datetime.now(UTC)
+    )
 
 
 def _get(socket: Path, target: str, kind: type[T]) -> T:
-    with ask(socket, "GET", target) as answer:
+    with send_request(socket, "GET", target) as answer:
         return msgspec.json.decode(answer.read(), type=kind)

@@ -7,7 +7,7 @@ import sys
 
 import msgspec
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.table import table
 from api.errors import SkepError
@@ -27,7 +27,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Print the routes, then a line for each problem; return 0 if there is none."""
     try:
-        with ask(socket_of(parsed.host), "GET", "/cluster/gateway") as answer:
+        with send_request(socket_of(parsed.host), "GET", "/cluster/gateway") as answer:
             content = answer.read()
     except SkepError as error:
         sys.stderr.write(f"skep gateway status: {error.message}\n")

@@ -14,21 +14,21 @@ from agent.cli.confirmation import agreed
 from agent.core.daemon_json import decode
 from agent.core.installation import (
     CONFIGURATION,
-    DOCKERS_CONFIGURATION,
-    DOCKERS_SOCKET,
-    DOCKERS_UNITS,
+    DOCKER_CONFIGURATION,
+    DOCKER_SOCKET,
+    DOCKER_UNITS,
     PACKAGED_UNITS,
-    Control,
-    Found,
-    Link,
-    Remove,
-    Step,
-    Write,
+    CreateSymlink,
+    InstallState,
+    InstallStep,
+    RemoveFile,
+    Systemctl,
+    WriteFile,
     configuration_notes,
     describe,
-    install_steps,
-    restore_steps,
-    unit_for,
+    plan_install,
+    plan_restore,
+    render_unit,
 )
 from agent.startup.config import read_config
 from api.errors import InvalidArgument
@@ -64,13 +64,13 @@ def run(parsed: argparse.Namespace) -> int:
         found = _look(root, replace_docker=parsed.replace_docker)
         unit = "" if found.has_packaged_unit else _unit()
         steps = (
-            restore_steps(found)
+            plan_restore(found)
             if parsed.restore_docker
-            else install_steps(found, unit, replace_docker=parsed.replace_docker)
+            else plan_install(found, unit, replace_docker=parsed.replace_docker)
         )
         sys.stdout.writelines(f"{describe(each)}\n" for each in steps)
         sys.stdout.writelines(f"note: {line}\n" for line in configuration_notes(found))
-        if parsed.replace_docker and found.dockers_units:
+        if parsed.replace_docker and found.docker_units:
             sys.stdout.write("Docker's running containers end with its daemon.\n")
         if not parsed.yes and not agreed("Do it?"):
             return 1
@@ -87,18 +87,18 @@ def run(parsed: argparse.Namespace) -> int:
     return 0
 
 
-def _look(root: Path, *, replace_docker: bool) -> Found:
+def _look(root: Path, *, replace_docker: bool) -> InstallState:
     units = [
         unit
-        for unit in DOCKERS_UNITS
+        for unit in DOCKER_UNITS
         if any((root / place / "systemd/system" / unit).exists() for place in _UNIT_PLACES)
     ]
-    return Found(
+    return InstallState(
         has_packaged_unit=any((root / each).exists() for each in PACKAGED_UNITS),
-        dockers_units=units,
-        has_taken_socket=(root / DOCKERS_SOCKET).is_symlink(),
+        docker_units=units,
+        has_taken_socket=(root / DOCKER_SOCKET).is_symlink(),
         configuration=_checked(root / CONFIGURATION) if replace_docker else None,
-        dockers_configuration=_checked(root / DOCKERS_CONFIGURATION) if replace_docker else None,
+        docker_configuration=_checked(root / DOCKER_CONFIGURATION) if replace_docker else None,
     )
 
 
@@ -117,22 +117,22 @@ def _unit() -> str:
     """Return a unit that starts this installation."""
     text = (_INSTALLED_UNIT if _INSTALLED_UNIT.exists() else _UNIT).read_text()
     program = Path(sys.prefix) / "bin/skep"
-    return unit_for(text, str(program))
+    return render_unit(text, str(program))
 
 
-def _do(step: Step, root: Path) -> None:
+def _do(step: InstallStep, root: Path) -> None:
     match step:
-        case Write():
+        case WriteFile():
             path = root / step.path
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(step.content)
-        case Link():
+        case CreateSymlink():
             path = root / step.path
             path.unlink(missing_ok=True)
             path.symlink_to(step.target)
-        case Remove():
+        case RemoveFile():
             (root / step.path).unlink(missing_ok=True)
-        case Control():
+        case Systemctl():
             _control(step.words)
 
 

@@ -16,8 +16,8 @@ COMMANDS = {
     "network": ("agent.cli.network_command", "find faults of overlay networks"),
     "gateway": ("agent.cli.gateway_command", "show HTTP routes and their certificates"),
     "rollout": ("agent.cli.rollout_command", "control canaries and blue-green switches"),
-    "secret": ("agent.cli.content_command", "create new versions of secrets"),
-    "config": ("agent.cli.content_command", "create new versions of configs"),
+    "secret": ("agent.cli.rotate_command", "create new versions of secrets"),
+    "config": ("agent.cli.rotate_command", "create new versions of configs"),
     "service": (
         "agent.cli.service_command",
         "show a service's history, and return to an earlier revision",

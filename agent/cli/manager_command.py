@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
-from agent.own_program import command
+from agent.own_program import build_command
 
 
 def pass_on(arguments: Sequence[str]) -> int:
     """Replace this process by the manager, which parses its own flags."""
-    words = command("manager", arguments)
+    words = build_command("manager", arguments)
     os.execv(words[0], words)  # noqa: S606 - no shell

@@ -11,7 +11,7 @@ from pathlib import Path
 from agent.cli.confirmation import agreed
 from agent.cli.host_flag import socket_of
 from agent.core.migration.inventory import Json, is_running, name_of, restart_policy_of
-from agent.core.migration.plan import KINDS, Plan, plan
+from agent.core.migration.plan import KINDS, MigrationPlan, plan
 from agent.core.migration.requests import keeps_subnets
 from agent.migration.daemon import Daemon
 from agent.migration.env import MigrationEnv
@@ -125,7 +125,7 @@ def _kinds(text: str) -> set[str]:
     return kinds
 
 
-def _summary(found: Plan) -> Iterator[str]:
+def _summary(found: MigrationPlan) -> Iterator[str]:
     if found.is_empty:
         yield (
             "Nothing to transfer." if found.remarks else "Everything has been transferred already."

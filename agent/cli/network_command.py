@@ -6,7 +6,7 @@ import argparse
 import json
 import sys
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, socket_of
 from api.errors import SkepError
 
@@ -25,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(parsed: argparse.Namespace) -> int:
     """Print a line for each difference; return 0 if there is none."""
     try:
-        with ask(socket_of(parsed.host), "GET", "/skep/networks/differences") as answer:
+        with send_request(socket_of(parsed.host), "GET", "/skep/networks/differences") as answer:
             differences: list[str] = json.loads(answer.read())
     except SkepError as error:
         sys.stderr.write(f"skep network doctor: {error.message}\n")

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.rollout_format import format_numbers, format_result, format_summary
 from agent.cli.rollout_watch import EXIT_CODES, NO_LEADER, Watch
@@ -82,7 +82,7 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _list(socket: Path) -> None:
-    with ask(socket, "GET", "/cluster/rollouts") as answer:
+    with send_request(socket, "GET", "/cluster/rollouts") as answer:
         found = msgspec.json.decode(answer.read(), type=list[RolloutStatus])
     _write(table([_HEADINGS, *map(_row, found)]))
 
@@ -112,7 +112,7 @@ def _history(socket: Path, parsed: argparse.Namespace) -> None:
     """Print a service's revisions, and then its past rollouts, newest first."""
     if not parsed.json:
         show_history(socket, parsed.service)
-    with ask(socket, "GET", f"{_path(parsed.service)}s") as answer:
+    with send_request(socket, "GET", f"{_path(parsed.service)}s") as answer:
         content = answer.read()
     if parsed.json:
         _write([content.decode().rstrip()])
@@ -137,5 +137,5 @@ def _path(service: str) -> str:
 
 
 def _ask(socket: Path, method: str, target: str) -> RolloutStatus:
-    with ask(socket, method, target) as answer:
+    with send_request(socket, method, target) as answer:
         return msgspec.json.decode(answer.read(), type=RolloutStatus)

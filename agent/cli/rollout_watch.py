@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from agent.adapters.unix_http import Failed, ask
+from agent.adapters.unix_http import ErrorResponse, send_request
 from agent.cli.rollout_format import format_numbers, format_summary
 from api.errors import SkepError, Unavailable
 from api.types.rollouts import RolloutStatus
@@ -81,7 +81,7 @@ class Watch:
     def _poll(self) -> ExitCode | None:
         try:
             status = self._get(f"{self._path}/rollout", RolloutStatus)
-        except Failed as error:
+        except ErrorResponse as error:
             if error.http_status != http.HTTPStatus.NOT_FOUND or self._revision is not None:
                 raise
             return self._poll_service(error)
@@ -139,9 +139,9 @@ class Watch:
     def _get(self, target: str, kind: type[T]) -> T:
         """Return a decoded answer. Errors: Unavailable if a retry may help; Failed."""
         try:
-            with ask(self._socket, "GET", target, timeout_s=_REQUEST_TIMEOUT_S) as answer:
+            with send_request(self._socket, "GET", target, timeout_s=_REQUEST_TIMEOUT_S) as answer:
                 return msgspec.json.decode(answer.read(), type=kind)
-        except Failed as error:
+        except ErrorResponse as error:
             if error.http_status >= http.HTTPStatus.INTERNAL_SERVER_ERROR:
                 raise Unavailable(error.message) from error
             raise

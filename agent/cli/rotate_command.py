@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, socket_of
 from api.errors import InvalidArgument, SkepError
 from api.types.contents import Rotated
@@ -36,7 +36,7 @@ def run(parsed: argparse.Namespace) -> int:
         data = _read(parsed.file)
         target = f"/{noun}s/{quote(parsed.name, safe='')}/rotate"
         body = {"Data": base64.b64encode(data).decode()}
-        with ask(socket_of(parsed.host), "POST", target, body) as answer:
+        with send_request(socket_of(parsed.host), "POST", target, body) as answer:
             found = msgspec.json.decode(answer.read(), type=Rotated)
     except SkepError as error:
         sys.stderr.write(f"skep {noun} rotate: {error.message}\n")

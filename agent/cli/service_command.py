@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.table import table
 from agent.core.spec_changes import describe_changes
@@ -52,7 +52,7 @@ def _history(parsed: argparse.Namespace, socket: Path) -> None:
 
 def show_history(socket: Path, service: str, *, is_json: bool = False) -> None:
     """Print the revisions of a service, newest first."""
-    with ask(socket, "GET", f"/services/{quote(service, safe='')}/revisions") as answer:
+    with send_request(socket, "GET", f"/services/{quote(service, safe='')}/revisions") as answer:
         content = answer.read()
     if is_json:
         sys.stdout.write(content.decode())
@@ -77,7 +77,7 @@ def _row(revision: ServiceRevision, older: ServiceRevision | None) -> tuple[str,
 
 def _rollback(parsed: argparse.Namespace, socket: Path) -> None:
     target = f"/services/{quote(parsed.service, safe='')}/revisions/{parsed.to}"
-    with ask(socket, "POST", target) as answer:
+    with send_request(socket, "POST", target) as answer:
         response = msgspec.json.decode(answer.read(), type=ServiceUpdateResponse)
     for warning in response.Warnings or ():
         sys.stderr.write(f"Warning: {warning}\n")

@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from agent.cli import take_over
 from agent.startup.config import read_file
 from agent.startup.system_stop import MARK
@@ -51,7 +51,7 @@ def main() -> int:
 
 
 def _bridges() -> list[BridgeSpec]:
-    with ask(_SOCKET, "GET", "/networks") as answer:
+    with send_request(_SOCKET, "GET", "/networks") as answer:
         networks: list[dict[str, Any]] = json.loads(answer.read())
     return [_bridge(each) for each in networks if each["Driver"] == "bridge"]
 

@@ -16,7 +16,7 @@ from typing import Any
 
 import msgspec
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.take_over import is_listening
 from agent.cli.upgrade_start import (
@@ -27,15 +27,15 @@ from agent.cli.upgrade_start import (
     running_command_line,
 )
 from agent.core.upgrade import (
-    Cluster,
-    File,
-    Finding,
-    Manager,
-    Node,
-    check_closed_manager,
+    ClusterUpgrade,
+    ManagerVersion,
+    NodeUpgrade,
+    StoredFile,
+    UpgradeFinding,
     check_cluster,
     check_file_modes,
     check_node,
+    check_unavailable_manager,
     schema_read_by,
 )
 from api.errors import InvalidArgument, SkepError
@@ -95,7 +95,7 @@ def run(parsed: argparse.Namespace) -> int:
         return 1
     is_free = True
     for finding in findings:
-        must_wait = finding.is_obstacle and not (finding.is_downtime and parsed.allow_downtime)
+        must_wait = finding.is_blocker and not (finding.is_downtime and parsed.allow_downtime)
         is_free = is_free and not must_wait
         sys.stdout.write(f"{'WAIT: ' if must_wait else ''}{finding.text}\n")
     sys.stdout.write(
@@ -121,12 +121,12 @@ def _release(folder: Path | None) -> _Release:
     return _Release(folder, version, formats["CLUSTER_SCHEMA"], formats["FILES"])
 
 
-def _findings(socket: Path, data_root: Path | None, release: _Release) -> Iterator[Finding]:
+def _findings(socket: Path, data_root: Path | None, release: _Release) -> Iterator[UpgradeFinding]:
     info = _info(socket)
     root = data_root or Path(info.get("DockerRootDir") or Settings().data_root)
     running = _running_version(socket) if info else ""
     yield from check_node(
-        Node(
+        NodeUpgrade(
             installed=release.version,
             running=running,
             files=[*_files(root, release)],
@@ -136,9 +136,9 @@ def _findings(socket: Path, data_root: Path | None, release: _Release) -> Iterat
     )
     line = running_command_line(socket, root) if info else CommandLine()
     if line is None:
-        yield Finding(
+        yield UpgradeFinding(
             "The daemon's configuration cannot be read: run this as root on its machine.",
-            is_obstacle=True,
+            is_blocker=True,
         )
     else:
         yield from check_start(release.folder, line)
@@ -150,7 +150,9 @@ def _findings(socket: Path, data_root: Path | None, release: _Release) -> Iterat
         yield from check_file_modes(running, _services(socket))
 
 
-def _swarm_findings(socket: Path, swarm: Mapping[str, Any], release: _Release) -> Iterator[Finding]:
+def _swarm_findings(
+    socket: Path, swarm: Mapping[str, Any], release: _Release
+) -> Iterator[UpgradeFinding]:
     state = swarm.get("LocalNodeState", "inactive")
     managers = {each["NodeID"] for each in swarm.get("RemoteManagers") or []}
     if swarm.get("ControlAvailable"):
@@ -159,9 +161,9 @@ def _swarm_findings(socket: Path, swarm: Mapping[str, Any], release: _Release) -
         yield from check_cluster(_cluster(socket, release, is_autolock=is_autolock))
     elif state == "locked" or swarm.get("NodeID") in managers:
         is_older = release.schema < CLUSTER_SCHEMA
-        yield check_closed_manager(is_locked=state == "locked", is_older=is_older)
+        yield check_unavailable_manager(is_locked=state == "locked", is_older=is_older)
     elif state != "inactive":
-        yield Finding(
+        yield UpgradeFinding(
             "A worker can be upgraded at any time; run this on a manager to check the cluster."
         )
 
@@ -169,7 +171,7 @@ def _swarm_findings(socket: Path, swarm: Mapping[str, Any], release: _Release) -
 def _services(socket: Path) -> list[Service]:
     """Return the services; none without a quorum, which is a finding of its own."""
     try:
-        with ask(socket, "GET", "/services") as answer:
+        with send_request(socket, "GET", "/services") as answer:
             return msgspec.json.decode(answer.read(), type=list[Service])
     except SkepError:
         return []
@@ -179,46 +181,46 @@ def _info(socket: Path) -> dict[str, Any]:
     """Return the daemon's information; {} if none runs."""
     if not is_listening(socket):
         return {}
-    with ask(socket, "GET", "/info") as answer:
+    with send_request(socket, "GET", "/info") as answer:
         found: dict[str, Any] = json.loads(answer.read())
     return found
 
 
 def _running_version(socket: Path) -> str:
     """Return the daemon's own version; releases up to 0.2.0 have no component for it."""
-    with ask(socket, "GET", "/version") as answer:
+    with send_request(socket, "GET", "/version") as answer:
         found = json.loads(answer.read())
     versions = {component["Name"]: component["Version"] for component in found["Components"]}
     return str(versions.get(OWN_COMPONENT, found["Version"]))
 
 
-def _cluster(socket: Path, release: _Release, *, is_autolock: bool) -> Cluster:
+def _cluster(socket: Path, release: _Release, *, is_autolock: bool) -> ClusterUpgrade:
     """Return the managers' information; a manager of 0.1.0 shows only their versions."""
-    with ask(socket, "GET", "/cluster/status") as answer:
+    with send_request(socket, "GET", "/cluster/status") as answer:
         found = json.loads(answer.read())
     managers = [
-        Manager(
+        ManagerVersion(
             hostname=each["Hostname"],
             version=each["Version"],
             schema=each.get("Schema") or schema_read_by(each["Version"]),
             is_leader=each["IsLeader"],
             is_reachable=each["IsReachable"],
-            is_here=each["NodeID"] == found["NodeID"],
+            is_local=each["NodeID"] == found["NodeID"],
         )
         for each in found["Members"]
     ]
-    return Cluster(
+    return ClusterUpgrade(
         managers, found.get("Schema") or _FIRST, release.version, release.schema, is_autolock
     )
 
 
-def _files(root: Path, release: _Release) -> Iterator[File]:
+def _files(root: Path, release: _Release) -> Iterator[StoredFile]:
     """Yield the existing files with their versions."""
     for name, readable in release.files.items():
         path = root / name
         if path.exists():
             written = _json_version(path) if path.suffix == ".json" else _database_version(path)
-            yield File(name, written, readable)
+            yield StoredFile(name, written, readable)
 
 
 def _json_version(path: Path) -> int | None:

@@ -15,7 +15,7 @@ from agent.cli import daemon_command
 from agent.cli.daemon_flags import flags_as_keys
 from agent.cli.take_over import listener_pid
 from agent.core.claim import LOCK
-from agent.core.upgrade import Finding, check_tls
+from agent.core.upgrade import UpgradeFinding, check_tls
 from agent.startup.config import DEFAULT_FILE, read_config, read_file
 from api.errors import SkepError
 from api.http.listeners import UnixAddress
@@ -48,24 +48,24 @@ def running_command_line(socket: Path, data_root: Path) -> CommandLine | None:
     return None
 
 
-def check_start(release: Path, line: CommandLine) -> Iterator[Finding]:
+def check_start(release: Path, line: CommandLine) -> Iterator[UpgradeFinding]:
     """Yield the warnings and errors of the version in the folder `release`, in its own words."""
     validated = _python(release, line, "-m", "agent", "daemon", *line.arguments, "--validate")
     lines = validated.stderr.splitlines()
     for warning in (each for each in lines if each.startswith(_WARNING)):
-        yield Finding(f"Configuration: {warning.removeprefix(_WARNING)}.")
+        yield UpgradeFinding(f"Configuration: {warning.removeprefix(_WARNING)}.")
     # Releases up to 0.2.0 have the manager's wiring in manager/manager.py.
     wiring = "wiring" if (release / "manager/wiring.py").exists() else "manager"
     imports = f"import agent.daemon, manager.{wiring}"
     outcome = validated if validated.returncode else _python(release, line, "-c", imports)
     if outcome.returncode:
         reason = outcome.stderr.strip().rpartition("\n")[2]
-        yield Finding(f"The daemon would not start: {reason}", is_obstacle=True)
+        yield UpgradeFinding(f"The daemon would not start: {reason}", is_blocker=True)
     else:
-        yield Finding("The daemon will start with its present configuration.")
+        yield UpgradeFinding("The daemon will start with its present configuration.")
 
 
-def check_clients(line: CommandLine, running: str) -> Iterator[Finding]:
+def check_clients(line: CommandLine, running: str) -> Iterator[UpgradeFinding]:
     """Yield the changes for clients over TCP that the installed version brings."""
     parser = argparse.ArgumentParser(exit_on_error=False)
     daemon_command.add_arguments(parser)

@@ -1,7 +1,7 @@
 """Choose the addresses on which a swarm node listens, is advertised, and carries data.
 
 Users give addresses, names of interfaces, or nothing. The choice depends on the list of the
-machine's interfaces; those of container networks never represent the machine.
+machine's interfaces; interfaces of container networks are never chosen automatically.
 Source:  Docker's documentation of `docker swarm init`: `--advertise-addr`, `--listen-addr` and
          `--data-path-addr`. Its command line matches some of these messages.
 """
@@ -16,7 +16,7 @@ from api.addresses import has_plain_zone
 from api.errors import InvalidArgument
 
 DEFAULT_PORT = 2377
-_LARGEST_PORT = 65535
+_MAX_PORT = 65535
 
 Address = IPv4Address | IPv6Address
 
@@ -31,8 +31,8 @@ class Interface:
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
-    """The addresses to choose from, without those of inactive interfaces.
+class HostNetwork:
+    """The machine's active interfaces, from which a node's addresses are chosen.
 
     `container_subnets` are the engine's networks in CIDR form. `default_advertise` is
     swarm-default-advertise-addr in the configuration, "" if it is not set.
@@ -44,7 +44,7 @@ class Machine:
 
 
 @dataclass(frozen=True, slots=True)
-class Addresses:
+class NodeAddresses:
     """A node's addresses as host:port; `data_path` has no port and may be empty.
 
     `listen` may be the unspecified address. `local` is an address of this machine without a port.
@@ -111,30 +111,32 @@ _BAD_DEFAULT = (
 )
 
 
-def choose(machine: Machine, listen: str, advertise: str, data_path: str) -> Addresses:
+def choose_addresses(
+    network: HostNetwork, listen: str, advertise: str, data_path: str
+) -> NodeAddresses:
     """Return the addresses for the user's three settings, each "" if not given.
 
     Errors:  BadAddress, NoSystemAddress, AmbiguousAddress, AmbiguousInterface.
     """
-    listen_host, port = _listen(machine, listen)
-    host, advertised_port = _advertise(machine, advertise, port)
-    return Addresses(
-        listen=join(str(listen_host), port),
-        advertise=join(str(host), advertised_port),
-        data_path=_data_path(machine, data_path),
-        local=_local(machine, listen_host, host),
+    listen_host, port = _resolve_listen(network, listen)
+    host, advertised_port = _resolve_advertise(network, advertise, port)
+    return NodeAddresses(
+        listen=join_host_port(str(listen_host), port),
+        advertise=join_host_port(str(host), advertised_port),
+        data_path=_resolve_data_path(network, data_path),
+        local=_choose_local(network, listen_host, host),
     )
 
 
-def remote(text: str) -> str:
+def parse_remote(text: str) -> str:
     """Return the address of a manager to join, with its port. Errors: BadAddress."""
-    host, port = split(text.removeprefix("tcp://"), DEFAULT_PORT)
-    if not host or any(letter in host for letter in "/ @"):
+    host, port = split_host_port(text.removeprefix("tcp://"), DEFAULT_PORT)
+    if not host or any(character in host for character in "/ @"):
         raise BadAddress(f'invalid remoteAddr "{text}": invalid bind address format: {text}')
-    return join(host, port)
+    return join_host_port(host, port)
 
 
-def split(text: str, default_port: int) -> tuple[str, int]:
+def split_host_port(text: str, default_port: int) -> tuple[str, int]:
     """Split `host`, `host:port` or `[host]:port` into host and port; the host may be "".
 
     Errors:  BadAddress for an invalid port.
@@ -148,66 +150,68 @@ def split(text: str, default_port: int) -> tuple[str, int]:
         host, _, port_text = text.partition(":")
     if not port_text:
         return host, default_port
-    if not port_text.isdecimal() or not 0 < int(port_text) <= _LARGEST_PORT:
+    if not port_text.isdecimal() or not 0 < int(port_text) <= _MAX_PORT:
         raise BadAddress(f"invalid port in address {text}: {port_text}")
     return host, int(port_text)
 
 
-def join(host: str, port: int) -> str:
+def join_host_port(host: str, port: int) -> str:
     """Return `host:port`, with brackets around IPv6."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _listen(machine: Machine, text: str) -> tuple[Address, int]:
-    host, port = split(text.removeprefix("tcp://"), DEFAULT_PORT)
+def _resolve_listen(network: HostNetwork, text: str) -> tuple[Address, int]:
+    host, port = split_host_port(text.removeprefix("tcp://"), DEFAULT_PORT)
     if not host:
         return IPv4Address(0), port
-    found = _of_interface(machine, host) or _parsed(host)
-    if found is None:
+    address = _interface_address(network, host) or _parse_ip(host)
+    if address is None:
         raise BadAddress(_BAD_LISTEN)
-    return found, port
+    return address, port
 
 
-def _advertise(machine: Machine, text: str, port: int) -> tuple[Address, int]:
+def _resolve_advertise(network: HostNetwork, text: str, port: int) -> tuple[Address, int]:
     if text:
-        host, port = split(text, port)
-        return _named(machine, host, _BAD_ADVERTISE), port
-    if machine.default_advertise:
-        return _named(machine, machine.default_advertise, _BAD_DEFAULT), port
-    return system_address(machine), port
+        host, port = split_host_port(text, port)
+        return _resolve_host(network, host, _BAD_ADVERTISE), port
+    if network.default_advertise:
+        return _resolve_host(network, network.default_advertise, _BAD_DEFAULT), port
+    return _find_system_address(network), port
 
 
-def _data_path(machine: Machine, text: str) -> str:
-    return str(_named(machine, text, _BAD_DATA_PATH)) if text else ""
+def _resolve_data_path(network: HostNetwork, text: str) -> str:
+    return str(_resolve_host(network, text, _BAD_DATA_PATH)) if text else ""
 
 
-def _named(machine: Machine, host: str, complaint: str) -> Address:
-    found = _of_interface(machine, host) or _parsed(host)
-    if found is None or found.is_unspecified:
-        raise BadAddress(complaint)
-    return found
+def _resolve_host(network: HostNetwork, host: str, error_message: str) -> Address:
+    address = _interface_address(network, host) or _parse_ip(host)
+    if address is None or address.is_unspecified:
+        raise BadAddress(error_message)
+    return address
 
 
-def _local(machine: Machine, listen: Address, advertise: Address) -> str:
+def _choose_local(network: HostNetwork, listen: Address, advertise: Address) -> str:
     if not listen.is_unspecified:
         return str(listen)
-    if advertise.is_loopback or any(advertise in each.addresses for each in machine.interfaces):
+    if advertise.is_loopback or any(
+        advertise in interface.addresses for interface in network.interfaces
+    ):
         return str(advertise)
     try:
-        return str(system_address(machine))
+        return str(_find_system_address(network))
     except BadAddress as error:
         raise BadAddress(_NO_LISTEN) from error
 
 
-def system_address(machine: Machine) -> Address:
+def _find_system_address(network: HostNetwork) -> Address:
     """Return the machine's only address for other machines, preferring IPv4.
 
     Errors:  NoSystemAddress, AmbiguousAddress.
     """
     chosen: tuple[str, Address] | None = None
-    for interface in machine.interfaces:
-        usable = [each for each in interface.addresses if _is_usable(each)]
-        if interface.is_loopback or any(_is_of_containers(machine, each) for each in usable):
+    for interface in network.interfaces:
+        usable = [ip for ip in interface.addresses if _is_usable(ip)]
+        if interface.is_loopback or any(_is_in_container_subnet(network, ip) for ip in usable):
             continue
         address = _only_address(interface.name, usable)
         if address is None:
@@ -222,7 +226,7 @@ def system_address(machine: Machine) -> Address:
 
 def _only_address(name: str, usable: Sequence[Address]) -> Address | None:
     for version in (4, 6):
-        match [each for each in usable if each.version == version]:
+        match [ip for ip in usable if ip.version == version]:
             case [first, second, *_]:
                 raise AmbiguousAddress((name, first), (name, second))
             case [address]:
@@ -230,14 +234,14 @@ def _only_address(name: str, usable: Sequence[Address]) -> Address | None:
     return None
 
 
-def _of_interface(machine: Machine, name: str) -> Address | None:
+def _interface_address(network: HostNetwork, name: str) -> Address | None:
     """Return an interface's address; None if there is no interface with this name."""
-    for interface in machine.interfaces:
+    for interface in network.interfaces:
         if interface.name != name:
             continue
-        usable = [each for each in interface.addresses if each.is_loopback or _is_usable(each)]
+        usable = [ip for ip in interface.addresses if ip.is_loopback or _is_usable(ip)]
         for version in (4, 6):
-            match [each for each in usable if each.version == version]:
+            match [ip for ip in usable if ip.version == version]:
                 case [first, second, *_]:
                     raise AmbiguousInterface(name, first, second)
                 case [address]:
@@ -246,7 +250,7 @@ def _of_interface(machine: Machine, name: str) -> Address | None:
     return None
 
 
-def _parsed(host: str) -> Address | None:
+def _parse_ip(host: str) -> Address | None:
     try:
         return ip_address(host) if has_plain_zone(host) else None
     except ValueError:
@@ -262,5 +266,5 @@ def _is_usable(address: Address) -> bool:
     )
 
 
-def _is_of_containers(machine: Machine, address: Address) -> bool:
-    return any(address in ip_network(each, strict=False) for each in machine.container_subnets)
+def _is_in_container_subnet(network: HostNetwork, address: Address) -> bool:
+    return any(address in ip_network(subnet, strict=False) for subnet in network.container_subnets)

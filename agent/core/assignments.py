@@ -1,6 +1,6 @@
-"""Assignments of a node: apply changes to the full list, and join pieces into changes.
+"""A node's assignments: its tasks, and the secrets, configs and networks that they need.
 
-The first change is complete: everything else is removed. Later changes are incremental.
+The first change of a stream is complete and replaces everything. Later changes are incremental.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from typing import TypeAlias
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 
-Item: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | ClusterNetwork
-Key: TypeAlias = tuple[type[Item], str]
+Assignment: TypeAlias = AssignedTask | AssignedSecret | AssignedConfig | ClusterNetwork
+AssignmentKey: TypeAlias = tuple[type[Assignment], str]
 
 
 @dataclass(frozen=True, slots=True)
-class Piece:
-    """A message of the stream: part of a change, and its end unless more follows."""
+class AssignmentsMessage:
+    """One message of a change; it is the last one unless `more_follows`."""
 
-    items: tuple[Item, ...] = ()
-    removed: tuple[Key, ...] = ()
+    items: tuple[Assignment, ...] = ()
+    removed: tuple[AssignmentKey, ...] = ()
     is_complete: bool = False
     more_follows: bool = False
 
@@ -35,29 +35,31 @@ class Assignments:
     configs: Mapping[str, AssignedConfig] = field(default_factory=dict)
     networks: Mapping[str, ClusterNetwork] = field(default_factory=dict)
 
-    def changed(self, pieces: Iterable[Piece]) -> Assignments:
-        """Return the assignments after a change in one or more pieces."""
-        pieces = list(pieces)
-        kept: dict[Key, Item] = {} if any(each.is_complete for each in pieces) else self._items()
-        for piece in pieces:
-            for key in piece.removed:
-                kept.pop(key, None)
-            kept.update({(type(item), item.ID): item for item in piece.items})
+    def apply(self, messages: Iterable[AssignmentsMessage]) -> Assignments:
+        """Return the assignments after a change, given as one or more messages."""
+        messages = list(messages)
+        items: dict[AssignmentKey, Assignment] = (
+            {} if any(message.is_complete for message in messages) else self._items()
+        )
+        for message in messages:
+            for key in message.removed:
+                items.pop(key, None)
+            items.update({(type(item), item.ID): item for item in message.items})
         return Assignments(
-            tasks={id_: item for (_, id_), item in kept.items() if isinstance(item, AssignedTask)},
+            tasks={id_: item for (_, id_), item in items.items() if isinstance(item, AssignedTask)},
             secrets={
-                id_: item for (_, id_), item in kept.items() if isinstance(item, AssignedSecret)
+                id_: item for (_, id_), item in items.items() if isinstance(item, AssignedSecret)
             },
             configs={
-                id_: item for (_, id_), item in kept.items() if isinstance(item, AssignedConfig)
+                id_: item for (_, id_), item in items.items() if isinstance(item, AssignedConfig)
             },
             networks={
-                id_: item for (_, id_), item in kept.items() if isinstance(item, ClusterNetwork)
+                id_: item for (_, id_), item in items.items() if isinstance(item, ClusterNetwork)
             },
         )
 
-    def _items(self) -> dict[Key, Item]:
-        by_kind: tuple[Mapping[str, Item], ...] = (
+    def _items(self) -> dict[AssignmentKey, Assignment]:
+        by_kind: tuple[Mapping[str, Assignment], ...] = (
             self.tasks,
             self.secrets,
             self.configs,

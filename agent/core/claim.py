@@ -1,7 +1,8 @@
 """Check that the daemon may use a directory: it is empty, or marked by an earlier daemon.
 
 An unmarked directory belongs to another program, whatever its layout: other engines also have
-`containers`, `volumes` and `swarm`, and the daemon would delete whatever its records do not name.
+`containers`, `volumes` and `swarm`, and the daemon would delete every entry that is missing from
+its records.
 """
 
 from __future__ import annotations
@@ -17,25 +18,25 @@ LOCK = "daemon.lock"
 
 # A refused start leaves only a lock; new file systems have lost+found.
 _HARMLESS = frozenset({LOCK, "lost+found"})
-_MOST_NAMED = 6
+_MAX_LISTED = 6
 # With userns-remap, a data root has one directory per mapping: 100000.100000.
-REMAPPED_PART = re.compile(r"[0-9]+\.[0-9]+")
+REMAPPED_ROOT_NAME = re.compile(r"[0-9]+\.[0-9]+")
 
 
 class ForeignDirectory(SkepError):
     """The daemon's directory has files of another program."""
 
-    def __init__(self, key: str, directory: str, mark: str, strangers: Collection[str]) -> None:
-        named = sorted(strangers)[:_MOST_NAMED]
-        more = len(strangers) - len(named)
-        shown = ", ".join(named) + (f" and {more} more" if more else "")
+    def __init__(self, key: str, directory: str, mark: str, entries: Collection[str]) -> None:
+        listed = sorted(entries)[:_MAX_LISTED]
+        more = len(entries) - len(listed)
+        listing = ", ".join(listed) + (f" and {more} more" if more else "")
         super().__init__(
-            f"{key}: {directory} is not empty and not Skep's (it has no {mark}); it holds {shown}. "
-            f"Nothing was changed there. Choose an empty directory or a new one as {key}"
+            f"{key}: {directory} is not empty and not Skep's (it has no {mark}); it holds "
+            f"{listing}. Nothing was changed there. Choose an empty or new directory as {key}"
         )
 
 
-def strangers(names: Iterable[str], mark: str) -> list[str]:
+def find_foreign_entries(names: Iterable[str], mark: str) -> list[str]:
     """Return the entries that forbid using a directory; [] if it is marked or empty."""
-    found = set(names)
-    return [] if mark in found else sorted(found - _HARMLESS)
+    entries = set(names)
+    return [] if mark in entries else sorted(entries - _HARMLESS)

@@ -1,4 +1,4 @@
-"""Count connections into a container from the kernel's tables.
+"""Count a container's inbound TCP connections from the kernel's tables.
 
 Source:  Linux, Documentation/networking/proc_net_tcp.rst; net/tcp_states.h.
 """
@@ -9,40 +9,41 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
-_ESTABLISHED, _OPENING, _SENDING, _HALF_CLOSED, _LISTENING = "01", "03", "04", "08", "0A"
-# Not accepted yet.
-_NO_OWNER = "0"
+_ESTABLISHED, _SYN_RECV, _FIN_WAIT1, _CLOSE_WAIT, _LISTEN = "01", "03", "04", "08", "0A"
+# A connection has no inode until it is accepted.
+_NO_INODE = "0"
 
 
-class Incoming(Struct, frozen=True):
+class InboundConnections(Struct, frozen=True):
     """The number of connections waiting to be accepted, and of accepted open ones."""
 
     waiting: int = 0
     accepted: int = 0
 
 
-def incoming(*tables: str) -> Incoming:
+def count_inbound(*tables: str) -> InboundConnections:
     """Return the counts from the contents of /proc/PID/net/tcp and tcp6.
 
     Both are needed together, since an IPv6 listener also accepts IPv4.
     """
-    rows = [row for table in tables for row in _rows(table)]
-    ports = {port for port, state, _ in rows if state == _LISTENING}
-    into = [(state, owner) for port, state, owner in rows if port in ports]
+    rows = [row for table in tables for row in _parse_table(table)]
+    ports = {port for port, state, _ in rows if state == _LISTEN}
+    inbound = [(state, inode) for port, state, inode in rows if port in ports]
     waiting = sum(
-        state == _OPENING or (state in {_ESTABLISHED, _HALF_CLOSED} and owner == _NO_OWNER)
-        for state, owner in into
+        state == _SYN_RECV or (state in {_ESTABLISHED, _CLOSE_WAIT} and inode == _NO_INODE)
+        for state, inode in inbound
     )
     accepted = sum(
-        state == _SENDING or (state == _ESTABLISHED and owner != _NO_OWNER) for state, owner in into
+        state == _FIN_WAIT1 or (state == _ESTABLISHED and inode != _NO_INODE)
+        for state, inode in inbound
     )
-    return Incoming(waiting, accepted)
+    return InboundConnections(waiting, accepted)
 
 
 def listening_ports(*tables: str) -> set[int]:
     """Return the ports with a listener, from the contents of /proc/PID/net/tcp and tcp6."""
-    rows = (row for table in tables for row in _rows(table))
-    return {int(port, 16) for port, state, _ in rows if state == _LISTENING}
+    rows = (row for table in tables for row in _parse_table(table))
+    return {int(port, 16) for port, state, _ in rows if state == _LISTEN}
 
 
 def exposed_tcp_ports(exposed: Iterable[str]) -> set[int]:
@@ -51,8 +52,8 @@ def exposed_tcp_ports(exposed: Iterable[str]) -> set[int]:
     return {int(number) for number in numbers if number.isdecimal()}
 
 
-def _rows(table: str) -> Iterator[tuple[str, str, str]]:
-    """Yield each line's port, state and socket owner."""
+def _parse_table(table: str) -> Iterator[tuple[str, str, str]]:
+    """Yield each line's port, state and inode."""
     for line in table.splitlines()[1:]:
-        words = line.split()
-        yield words[1].rpartition(":")[2], words[3], words[9]
+        columns = line.split()
+        yield columns[1].rpartition(":")[2], columns[3], columns[9]

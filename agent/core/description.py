@@ -1,4 +1,4 @@
-"""The description of a node for its managers, made from the engine's own information."""
+"""Build a node's description for the managers from the engine's system information."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def describe(info: SystemInfo, version: str) -> NodeDescription:
                         for name in names
                     ),
                 ),
-                key=lambda each: (each.Type, each.Name),
+                key=lambda plugin: (plugin.Type, plugin.Name),
             ),
         ),
     )

@@ -1,4 +1,4 @@
-"""Find faults of a node in the reports of its daemon and managers, and describe them."""
+"""The checks of `skep doctor`: find problems in the reports of a node's daemon and managers."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from msgspec import Struct
 
 from api.types.swarm import LocalNodeState
 
-_LOW_BYTES = 1 << 29
-# Nodes renew their certificates long before. An older one means that the node was refused, or away,
-# for weeks.
-_SHORT = timedelta(days=7)
-_SHORT_SHARE = 0.15
+_MIN_FREE_BYTES = 1 << 29
+# Nodes renew their certificates long before this margin. A certificate within it means that the
+# node was refused, or offline, for weeks.
+_EXPIRY_MARGIN = timedelta(days=7)
+_EXPIRY_MARGIN_FRACTION = 0.15
 
 
-class SwarmPart(Struct, frozen=True):
+class ReportedSwarm(Struct, frozen=True):
     """`Swarm` of GET /info."""
 
     LocalNodeState: str = ""
@@ -24,14 +24,14 @@ class SwarmPart(Struct, frozen=True):
     Error: str = ""
 
 
-class Info(Struct, frozen=True):
+class ReportedInfo(Struct, frozen=True):
     """GET /info."""
 
     DockerRootDir: str
-    Swarm: SwarmPart = SwarmPart()
+    Swarm: ReportedSwarm = ReportedSwarm()
 
 
-class Manager(Struct, frozen=True):
+class ReportedManager(Struct, frozen=True):
     """A member of GET /cluster/status."""
 
     Hostname: str
@@ -39,24 +39,24 @@ class Manager(Struct, frozen=True):
     Error: str = ""
 
 
-class Managers(Struct, frozen=True):
+class ReportedCluster(Struct, frozen=True):
     """GET /cluster/status."""
 
     HasQuorum: bool
-    Members: Sequence[Manager]
+    Members: Sequence[ReportedManager]
 
 
-def of_disk(directory: str, free_bytes: int) -> list[str]:
-    """Return the faults of the data root's disk."""
-    if free_bytes >= _LOW_BYTES:
+def diagnose_disk(directory: str, free_bytes: int) -> list[str]:
+    """Return the problems of the data root's disk."""
+    if free_bytes >= _MIN_FREE_BYTES:
         return []
     return [f"disk: {free_bytes >> 20} MiB are free at {directory}"]
 
 
-def of_node(swarm: SwarmPart) -> list[str]:
-    """Return the faults of the node's place in its swarm."""
+def diagnose_node(swarm: ReportedSwarm) -> list[str]:
+    """Return the problems of the node's swarm membership."""
     if swarm.LocalNodeState == LocalNodeState.LOCKED:
-        return ["manager: it is locked; open it by docker swarm unlock"]
+        return ["manager: it is locked; unlock it with docker swarm unlock"]
     if swarm.Error:
         return [f"swarm: {swarm.Error}"]
     if swarm.LocalNodeState == LocalNodeState.PENDING:
@@ -64,22 +64,26 @@ def of_node(swarm: SwarmPart) -> list[str]:
     return []
 
 
-def of_managers(found: Managers) -> list[str]:
-    """Return the faults of the managers as a group."""
-    lost = [
-        f"manager {each.Hostname}: {each.Error or 'it does not answer'}"
-        for each in found.Members
-        if not each.IsReachable
+def diagnose_managers(cluster: ReportedCluster) -> list[str]:
+    """Return the problems of the managers as a group."""
+    problems = [
+        f"manager {member.Hostname}: {member.Error or 'it does not answer'}"
+        for member in cluster.Members
+        if not member.IsReachable
     ]
-    return lost if found.HasQuorum else ["managers: there is no quorum, nothing can change", *lost]
+    return (
+        problems
+        if cluster.HasQuorum
+        else ["managers: there is no quorum, nothing can change", *problems]
+    )
 
 
-def of_certificate(first: datetime, last: datetime, now: datetime) -> list[str]:
-    """Return the faults of the node's certificate, from its dates, or of the clock."""
-    if now < first:
-        return [f"clock: it shows {now:%F %T} UTC, before the node's certificate was made"]
-    if now > last:
-        return [f"certificate: it expired at {last:%F %T} UTC"]
-    if last - now < min(_SHORT, (last - first) * _SHORT_SHARE):
-        return [f"certificate: it expires at {last:%F %T} UTC, and was not renewed in time"]
+def diagnose_certificate(not_before: datetime, not_after: datetime, now: datetime) -> list[str]:
+    """Return the problems of the node's certificate, from its dates, or of the clock."""
+    if now < not_before:
+        return [f"clock: it shows {now:%F %T} UTC, before the node's certificate was issued"]
+    if now > not_after:
+        return [f"certificate: it expired at {not_after:%F %T} UTC"]
+    if not_after - now < min(_EXPIRY_MARGIN, (not_after - not_before) * _EXPIRY_MARGIN_FRACTION):
+        return [f"certificate: it expires at {not_after:%F %T} UTC, and was not renewed in time"]
     return []

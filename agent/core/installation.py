@@ -1,4 +1,4 @@
-"""The steps of `skep install`, which users can see before they are carried out."""
+"""Plan the steps of `skep install`, so that the user can review them before they run."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from typing import Any
 UNIT = "etc/systemd/system/skep.service"
 PACKAGED_UNITS = ("lib/systemd/system/skep.service", "usr/lib/systemd/system/skep.service")
 CONFIGURATION = "etc/skep/daemon.json"
-DOCKERS_CONFIGURATION = "etc/docker/daemon.json"
+DOCKER_CONFIGURATION = "etc/docker/daemon.json"
 SOCKET = "run/skep.sock"
-DOCKERS_SOCKET = "run/docker.sock"
-LINK_AT_BOOT = "etc/tmpfiles.d/skep-docker-socket.conf"
-DOCKERS_UNITS = ("docker.socket", "docker.service")
-# packaging/deb/daemon.json: no choice of the user's.
+DOCKER_SOCKET = "run/docker.sock"
+TMPFILES_CONF = "etc/tmpfiles.d/skep-docker-socket.conf"
+DOCKER_UNITS = ("docker.socket", "docker.service")
+# packaging/deb/daemon.json: these are defaults, not the user's settings.
 _PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
 
 _OWN_FILES = "Skep has its own files"
 _OWN_BRIDGE = f"Docker's bridge keeps its name and addresses; set others in /{CONFIGURATION}"
-_LEFT_TO_DOCKER = {
+_SKIPPED_KEYS = {
     **dict.fromkeys(("data-root", "exec-root", "pidfile", "containerd"), _OWN_FILES),
     **dict.fromkeys(("bridge", "bip", "fixed-cidr"), _OWN_BRIDGE),
     "hosts": f"Skep listens on /{SOCKET}; add other addresses in /{CONFIGURATION}",
@@ -29,7 +29,7 @@ _LEFT_TO_DOCKER = {
 
 
 @dataclass(frozen=True, slots=True)
-class Write:
+class WriteFile:
     """Write a file."""
 
     path: str
@@ -37,7 +37,7 @@ class Write:
 
 
 @dataclass(frozen=True, slots=True)
-class Link:
+class CreateSymlink:
     """Create a symbolic link, replacing an unused socket."""
 
     path: str
@@ -45,24 +45,24 @@ class Link:
 
 
 @dataclass(frozen=True, slots=True)
-class Remove:
+class RemoveFile:
     """Remove a file or link, if it exists."""
 
     path: str
 
 
 @dataclass(frozen=True, slots=True)
-class Control:
+class Systemctl:
     """Call systemctl."""
 
-    words: tuple[str, ...]
+    arguments: tuple[str, ...]
 
 
-Step = Write | Link | Remove | Control
+InstallStep = WriteFile | CreateSymlink | RemoveFile | Systemctl
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Found:
+class InstallState:
     """The present state: the package's unit, Docker's units, configurations (None: no file).
 
     `has_taken_socket`: Docker's socket is a link to Skep's.
@@ -70,77 +70,80 @@ class Found:
 
     has_packaged_unit: bool = False
     has_taken_socket: bool = False
-    dockers_units: Sequence[str] = ()
+    docker_units: Sequence[str] = ()
     configuration: Mapping[str, Any] | None = None
-    dockers_configuration: Mapping[str, Any] | None = None
+    docker_configuration: Mapping[str, Any] | None = None
 
 
-def install_steps(found: Found, unit: str, *, replace_docker: bool) -> list[Step]:
-    """Return the steps to start Skep now and at boot; with `replace_docker`, in Docker's place."""
-    steps: list[Step] = []
-    start = [Control(("daemon-reload",)), Control(("enable", "--now", "skep.service"))]
-    if not found.has_packaged_unit:
-        steps.append(Write(UNIT, unit))
+def plan_install(state: InstallState, unit: str, *, replace_docker: bool) -> list[InstallStep]:
+    """Return the steps to start Skep now and at boot, optionally instead of Docker."""
+    steps: list[InstallStep] = []
+    start = [Systemctl(("daemon-reload",)), Systemctl(("enable", "--now", "skep.service"))]
+    if not state.has_packaged_unit:
+        steps.append(WriteFile(UNIT, unit))
     if replace_docker:
-        if found.dockers_units:
-            steps.append(Control(("disable", "--now", *found.dockers_units)))
-        if found.dockers_configuration and not _has_own_configuration(found):
-            merged = _merged(found.configuration or {}, found.dockers_configuration)
-            steps.append(Write(CONFIGURATION, merged))
-            start.append(Control(("restart", "skep.service")))
-        steps.append(Write(LINK_AT_BOOT, f"L+ /{DOCKERS_SOCKET} - - - - /{SOCKET}\n"))
-        steps.append(Link(DOCKERS_SOCKET, f"/{SOCKET}"))
+        if state.docker_units:
+            steps.append(Systemctl(("disable", "--now", *state.docker_units)))
+        if state.docker_configuration and not _has_own_configuration(state):
+            merged = _merge_configuration(state.configuration or {}, state.docker_configuration)
+            steps.append(WriteFile(CONFIGURATION, merged))
+            start.append(Systemctl(("restart", "skep.service")))
+        steps.append(WriteFile(TMPFILES_CONF, f"L+ /{DOCKER_SOCKET} - - - - /{SOCKET}\n"))
+        steps.append(CreateSymlink(DOCKER_SOCKET, f"/{SOCKET}"))
     return [*steps, *start]
 
 
-def configuration_notes(found: Found) -> list[str]:
+def configuration_notes(state: InstallState) -> list[str]:
     """Return a line for each of Docker's settings that Skep does not take over."""
-    dockers = found.dockers_configuration or {}
-    if dockers and _has_own_configuration(found):
-        return [f"/{DOCKERS_CONFIGURATION} is not taken over: /{CONFIGURATION} has your settings"]
+    docker = state.docker_configuration or {}
+    if docker and _has_own_configuration(state):
+        return [f"/{DOCKER_CONFIGURATION} is not taken over: /{CONFIGURATION} has your settings"]
     return [
-        f'"{key}": {json.dumps(value)} is not taken over: {_LEFT_TO_DOCKER[key]}'
-        for key, value in dockers.items()
-        if key in _LEFT_TO_DOCKER
+        f'"{key}": {json.dumps(value)} is not taken over: {_SKIPPED_KEYS[key]}'
+        for key, value in docker.items()
+        if key in _SKIPPED_KEYS
     ]
 
 
-def unit_for(template: str, program: str) -> str:
+def render_unit(template: str, program: str) -> str:
     """Return the packaged unit with another program, quoted as systemd.service(5) requires."""
-    word = program.replace("%", "%%")
-    if not re.fullmatch(r"[\w%/.+@:-]+", word):
-        word = '"' + word.replace("\\", "\\\\").replace('"', '\\"') + '"'
-    return template.replace("/usr/bin/skep", word)
+    quoted = program.replace("%", "%%")
+    if not re.fullmatch(r"[\w%/.+@:-]+", quoted):
+        quoted = '"' + quoted.replace("\\", "\\\\").replace('"', '\\"') + '"'
+    return template.replace("/usr/bin/skep", quoted)
 
 
-def _has_own_configuration(found: Found) -> bool:
-    return found.configuration not in (None, _PACKAGED_CONFIGURATION)
+def _has_own_configuration(state: InstallState) -> bool:
+    return state.configuration not in (None, _PACKAGED_CONFIGURATION)
 
 
-def restore_steps(found: Found) -> list[Step]:
-    """Return the steps to give Docker its place back; Skep stays, with its own socket."""
-    steps: list[Step] = [Remove(LINK_AT_BOOT)]
-    if found.has_taken_socket:
-        steps.append(Remove(DOCKERS_SOCKET))
-    if found.dockers_units:
-        steps.append(Control(("enable", "--now", *found.dockers_units)))
+def plan_restore(state: InstallState) -> list[InstallStep]:
+    """Return the steps to re-enable Docker; Skep keeps running on its own socket."""
+    steps: list[InstallStep] = [RemoveFile(TMPFILES_CONF)]
+    if state.has_taken_socket:
+        steps.append(RemoveFile(DOCKER_SOCKET))
+    if state.docker_units:
+        steps.append(Systemctl(("enable", "--now", *state.docker_units)))
     return steps
 
 
-def describe(step: Step) -> str:
+def describe(step: InstallStep) -> str:
     """Return a line that describes a step."""
     match step:
-        case Write():
+        case WriteFile():
             return f"write /{step.path}"
-        case Link():
+        case CreateSymlink():
             return f"link /{step.path} to {step.target}"
-        case Remove():
+        case RemoveFile():
             return f"remove /{step.path}"
-        case Control():
-            return f"systemctl {' '.join(step.words)}"
+        case Systemctl():
+            return f"systemctl {' '.join(step.arguments)}"
 
 
-def _merged(packaged: Mapping[str, Any], dockers: Mapping[str, Any]) -> str:
+def _merge_configuration(packaged: Mapping[str, Any], docker: Mapping[str, Any]) -> str:
     """Return Docker's settings; the package's log rotation stays unless they choose a driver."""
-    kept = {key: value for key, value in dockers.items() if key not in _LEFT_TO_DOCKER}
-    return json.dumps(kept if "log-driver" in kept else {**packaged, **kept}, indent=2) + "\n"
+    settings = {key: value for key, value in docker.items() if key not in _SKIPPED_KEYS}
+    return (
+        json.dumps(settings if "log-driver" in settings else {**packaged, **settings}, indent=2)
+        + "\n"
+    )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from agent.core.addresses import Addresses
+from agent.core.addresses import NodeAddresses
 
 VERSION = 1
 
@@ -17,15 +17,15 @@ class KnownManager(Struct, frozen=True, rename="camel"):
 
 
 class PendingJoin(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A join without a certificate so far. The token is deleted from disk once there is one."""
+    """A join that has no certificate yet. The token is deleted from disk once it has one."""
 
     remotes: tuple[str, ...]
     token: str
     availability: str = ""
 
 
-class NodeState(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A node's saved state; addresses as in `Addresses`.
+class SavedNodeState(Struct, frozen=True, kw_only=True, rename="camel"):
+    """A node's saved state; addresses as in `NodeAddresses`.
 
     `pending` is set until the first certificate.
     """
@@ -39,14 +39,14 @@ class NodeState(Struct, frozen=True, kw_only=True, rename="camel"):
     version: int = VERSION
 
 
-def first_state(addresses: Addresses, pending: PendingJoin | None = None) -> NodeState:
+def initial_state(addresses: NodeAddresses, pending: PendingJoin | None = None) -> SavedNodeState:
     """Return the state of a node that creates or joins a swarm."""
     remotes = pending.remotes if pending is not None else (addresses.advertise,)
-    return NodeState(
+    return SavedNodeState(
         listen=addresses.listen,
         advertise=addresses.advertise,
         local=addresses.local,
         data_path=addresses.data_path,
-        managers=tuple(KnownManager("", each) for each in remotes),
+        managers=tuple(KnownManager("", address) for address in remotes),
         pending=pending,
     )

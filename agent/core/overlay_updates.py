@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
+from dataclasses import dataclass
+from typing import Generic, TypeVar
 
 from msgspec.structs import replace
 
@@ -17,60 +18,73 @@ from api.types.overlay import (
 T = TypeVar("T", bound=Member | OverlayService)
 
 
-def merge_updates(first: OverlayUpdate, then: OverlayUpdate) -> OverlayUpdate:
+def merge_updates(first: OverlayUpdate, second: OverlayUpdate) -> OverlayUpdate:
     """Merge two updates; the size depends on the number of changed objects, not of changes."""
-    if then.is_complete:
-        return then
-    networks = {each.network_id: each for each in first.networks}
-    for update in then.networks:
+    if second.is_complete:
+        return second
+    networks = {update.network_id: update for update in first.networks}
+    for update in second.networks:
         before = networks.get(update.network_id)
-        networks[update.network_id] = update if before is None else _of_one(before, update)
-    keys = first.keys if then.keys is None else then.keys
-    return replace(first, networks=tuple(networks.values()), keys=keys, sequence=then.sequence)
+        networks[update.network_id] = update if before is None else _merge_network(before, update)
+    keys = first.keys if second.keys is None else second.keys
+    return replace(first, networks=tuple(networks.values()), keys=keys, sequence=second.sequence)
 
 
-def _of_one(first: NetworkUpdate, then: NetworkUpdate) -> NetworkUpdate:
-    if then.is_gone or then.network is not None:
-        return then
-    members, removed_members = _folded(
-        (first.members, first.removed_members), (then.members, then.removed_members)
+def _merge_network(first: NetworkUpdate, second: NetworkUpdate) -> NetworkUpdate:
+    # A removal or a complete network supersedes all earlier changes.
+    if second.is_gone or second.network is not None:
+        return second
+    members = _Delta(first.members, first.removed_members).merge(
+        _Delta(second.members, second.removed_members)
     )
-    services, removed_services = _folded(
-        (first.services, first.removed_services), (then.services, then.removed_services)
+    services = _Delta(first.services, first.removed_services).merge(
+        _Delta(second.services, second.removed_services)
     )
     return replace(
         first,
-        members=members,
-        removed_members=removed_members,
-        services=services,
-        removed_services=removed_services,
-        targets=_folded_targets(first, then),
+        members=members.changed,
+        removed_members=members.removed_ids,
+        services=services.changed,
+        removed_services=services.removed_ids,
+        targets=_merge_targets(first, second),
     )
 
 
-def _folded_targets(first: NetworkUpdate, then: NetworkUpdate) -> tuple[TargetsChange, ...]:
+def _merge_targets(first: NetworkUpdate, second: NetworkUpdate) -> tuple[TargetsChange, ...]:
     """Merge changes of targets; a complete service replaces its earlier changes."""
-    whole = {each.id for each in then.services}.union(then.removed_services)
-    folded = {each.service_id: each for each in first.targets if each.service_id not in whole}
-    for change in then.targets:
-        before = folded.get(change.service_id, TargetsChange(service_id=change.service_id))
-        gone = set(change.removed)
-        staying = {key: each for key, each in before.targets.items() if key not in gone}
+    replaced = {service.id for service in second.services}.union(second.removed_services)
+    merged = {
+        change.service_id: change for change in first.targets if change.service_id not in replaced
+    }
+    for change in second.targets:
+        before = merged.get(change.service_id, TargetsChange(service_id=change.service_id))
+        removed_now = set(change.removed)
+        remaining = {
+            key: weight for key, weight in before.targets.items() if key not in removed_now
+        }
         removed = dict.fromkeys((*before.removed, *change.removed))
-        folded[change.service_id] = replace(
+        merged[change.service_id] = replace(
             change,
-            targets={**staying, **change.targets},
+            targets={**remaining, **change.targets},
             removed=tuple(key for key in removed if key not in change.targets),
         )
-    return tuple(folded.values())
+    return tuple(merged.values())
 
 
-def _folded(
-    first: tuple[tuple[T, ...], tuple[str, ...]], then: tuple[tuple[T, ...], tuple[str, ...]]
-) -> tuple[tuple[T, ...], tuple[str, ...]]:
-    """Merge two lists of changed and removed objects."""
-    later = {each.id for each in then[0]}.union(then[1])
-    fresh: list[T] = [*(each for each in first[0] if each.id not in later), *then[0]]
-    gone = dict.fromkeys((*first[1], *then[1]))
-    back = {each.id for each in then[0]}
-    return tuple(fresh), tuple(each for each in gone if each not in back)
+@dataclass(frozen=True, slots=True)
+class _Delta(Generic[T]):
+    """Objects that were added or changed, and the ids of removed objects."""
+
+    changed: tuple[T, ...]
+    removed_ids: tuple[str, ...]
+
+    def merge(self, later: _Delta[T]) -> _Delta[T]:
+        """Combine two deltas; the later one wins for each id."""
+        changed_ids = {item.id for item in later.changed}
+        superseded = changed_ids.union(later.removed_ids)
+        remaining = (item for item in self.changed if item.id not in superseded)
+        removed_ids = dict.fromkeys((*self.removed_ids, *later.removed_ids))
+        return _Delta(
+            changed=(*remaining, *later.changed),
+            removed_ids=tuple(id_ for id_ in removed_ids if id_ not in changed_ids),
+        )

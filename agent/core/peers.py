@@ -1,7 +1,7 @@
 """The managers that a node knows, and the choice of the next one to contact.
 
-Each manager has a weight from 1 to 64, which grows with answers and shrinks with failures. So
-managers that answered recently are preferred, and failing ones are rarely tried.
+Each manager has a weight from 1 to 64, which grows with successes and shrinks with failures. So
+managers that responded recently are preferred, and failing ones are rarely tried.
 """
 
 from __future__ import annotations
@@ -9,75 +9,75 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-_LEAST, _MOST = 1, 64
-_FRESH = 8
+_MIN_WEIGHT, _MAX_WEIGHT = 1, 64
+_DEFAULT_WEIGHT = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Peer:
+class WeightedPeer:
     """A manager; its node id is "" if only the address is known."""
 
     node_id: str
     address: str
-    standing: int = _FRESH
+    weight: int = _DEFAULT_WEIGHT
 
 
 @dataclass(frozen=True, slots=True)
-class Peers:
+class WeightedPeers:
     """All known managers by address."""
 
-    known: tuple[Peer, ...] = ()
+    entries: tuple[WeightedPeer, ...] = ()
 
     @property
     def addresses(self) -> list[str]:
-        """Return their addresses."""
-        return [each.address for each in self.known]
+        """The managers' addresses."""
+        return [peer.address for peer in self.entries]
 
-    def updated(self, managers: Iterable[tuple[str, str]]) -> Peers:
-        """Return the peers after an update by the managers, as (node id, address).
+    def with_managers(self, managers: Iterable[tuple[str, str]]) -> WeightedPeers:
+        """Return the peers after the managers have sent their list of (node id, address).
 
         An empty list changes nothing: a node without any manager's address could never reconnect.
         """
-        standings = {each.address: each.standing for each in self.known}
-        fresh = {
-            address: Peer(node_id, address, standings.get(address, _FRESH))
+        weights = {peer.address: peer.weight for peer in self.entries}
+        peers = {
+            address: WeightedPeer(node_id, address, weights.get(address, _DEFAULT_WEIGHT))
             for node_id, address in managers
         }
-        return Peers(tuple(fresh.values())) if fresh else self
+        return WeightedPeers(tuple(peers.values())) if peers else self
 
-    def with_address(self, node_id: str, address: str) -> Peers:
+    def with_address(self, node_id: str, address: str) -> WeightedPeers:
         """Return the peers with this one added."""
         if address in self.addresses:
             return self
-        return Peers((*self.known, Peer(node_id, address)))
+        return WeightedPeers((*self.entries, WeightedPeer(node_id, address)))
 
-    def observed(self, address: str, *, is_good: bool) -> Peers:
-        """Return the peers after an answer or a failure of one."""
-        return Peers(
+    def observe(self, address: str, *, succeeded: bool) -> WeightedPeers:
+        """Return the peers with one weight adjusted after a success or a failure."""
+        return WeightedPeers(
             tuple(
-                replace(each, standing=_moved(each.standing, is_good=is_good))
-                if each.address == address
-                else each
-                for each in self.known
+                replace(peer, weight=_adjust_weight(peer.weight, succeeded=succeeded))
+                if peer.address == address
+                else peer
+                for peer in self.entries
             )
         )
 
-    def choose(self, chance: float, besides: Sequence[str] = ()) -> str | None:
-        """Return a random address by weight; `chance` is from 0 to 1, `besides` are tried last.
+    def choose(self, fraction: float, tried: Sequence[str] = ()) -> str | None:
+        """Pick an address by weight; `fraction` is random in [0, 1), and `tried` come last.
 
         Returns None if no manager is known.
         """
-        candidates = [each for each in self.known if each.address not in besides]
-        candidates = candidates or list(self.known)
+        candidates = [peer for peer in self.entries if peer.address not in tried]
+        candidates = candidates or list(self.entries)
         if not candidates:
             return None
-        mark = chance * sum(each.standing for each in candidates)
-        for each in candidates:
-            mark -= each.standing
-            if mark < 0:
-                return each.address
+        remaining = fraction * sum(peer.weight for peer in candidates)
+        for peer in candidates:
+            remaining -= peer.weight
+            if remaining < 0:
+                return peer.address
         return candidates[-1].address
 
 
-def _moved(standing: int, *, is_good: bool) -> int:
-    return min(standing * 2, _MOST) if is_good else max(standing // 4, _LEAST)
+def _adjust_weight(weight: int, *, succeeded: bool) -> int:
+    return min(weight * 2, _MAX_WEIGHT) if succeeded else max(weight // 4, _MIN_WEIGHT)

@@ -9,15 +9,17 @@ from api.types.container_spec import Privileges, SeccompOptions, SELinuxContext
 def security_options(privileges: Privileges | None) -> list[str]:
     """Return the SecurityOpt of a container.
 
-    Errors:  Unsupported for credentials of Windows, InvalidArgument.
+    Errors:  Unsupported for Windows credential specs, InvalidArgument.
     """
     if privileges is None:
         return []
     if privileges.CredentialSpec is not None:
-        raise Unsupported("credential specs are for containers of Windows: this node runs Linux's")
+        raise Unsupported(
+            "credential specs are for Windows containers: this node runs Linux containers"
+        )
     return [
-        *_selinux(privileges.SELinuxContext),
-        *_seccomp(privileges.Seccomp),
+        *_selinux_options(privileges.SELinuxContext),
+        *_seccomp_options(privileges.Seccomp),
         *(
             ["apparmor=unconfined"]
             if privileges.AppArmor is not None and privileges.AppArmor.Mode == "disabled"
@@ -27,7 +29,7 @@ def security_options(privileges: Privileges | None) -> list[str]:
     ]
 
 
-def _selinux(context: SELinuxContext | None) -> list[str]:
+def _selinux_options(context: SELinuxContext | None) -> list[str]:
     if context is None:
         return []
     if context.Disable:
@@ -41,7 +43,7 @@ def _selinux(context: SELinuxContext | None) -> list[str]:
     return [f"label={name}:{value}" for name, value in parts.items() if value]
 
 
-def _seccomp(seccomp: SeccompOptions | None) -> list[str]:
+def _seccomp_options(seccomp: SeccompOptions | None) -> list[str]:
     match seccomp.Mode if seccomp is not None else "":
         case "" | "default":
             return []

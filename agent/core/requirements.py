@@ -19,26 +19,29 @@ class Requirement:
     is_needed: bool = True
 
 
-def _everywhere(name: str, **others: str) -> Mapping[str, str]:
+def _packages(name: str, **others: str) -> Mapping[str, str]:
+    """Return the package's name by package manager; `others` are the exceptions."""
     return {"apt-get": name, "dnf": name, "zypper": name, "apk": name, "pacman": name, **others}
 
 
 PROGRAMS = (
-    Requirement(("runc", "crun"), "runs containers", _everywhere("runc")),
-    Requirement(("conmon",), "holds their output and exit code", _everywhere("conmon")),
+    Requirement(("runc", "crun"), "runs containers", _packages("runc")),
+    Requirement(
+        ("conmon",), "collects the output and exit code of containers", _packages("conmon")
+    ),
     Requirement(
         ("libnftables.so.1",),
         "the firewall",
-        _everywhere("nftables", **{"apt-get": "libnftables1"}),
+        _packages("nftables", **{"apt-get": "libnftables1"}),
     ),
-    Requirement(("setpriv",), "starts managers of a swarm", _everywhere("util-linux")),
+    Requirement(("setpriv",), "starts managers of a swarm", _packages("util-linux")),
     Requirement(
-        ("ps",), "docker top", _everywhere("procps-ng", **{"apt-get": "procps", "apk": "procps"})
+        ("ps",), "docker top", _packages("procps-ng", **{"apt-get": "procps", "apk": "procps"})
     ),
     Requirement(
         ("docker-init", "catatonit", "tini-static"),  # only static programs run in any image
         "docker run --init",
-        _everywhere("catatonit", **{"apt-get": "tini", "apk": "tini-static"}),
+        _packages("catatonit", **{"apt-get": "tini", "apk": "tini-static"}),
         is_needed=False,
     ),
     Requirement(
@@ -47,9 +50,9 @@ PROGRAMS = (
         {},
         is_needed=False,
     ),
-    Requirement(("git",), "docker build from repositories", _everywhere("git"), is_needed=False),
+    Requirement(("git",), "docker build from repositories", _packages("git"), is_needed=False),
 )
-PROXY = Requirement(("haproxy",), "the HTTP gateway", _everywhere("haproxy"), is_needed=False)
+PROXY = Requirement(("haproxy",), "the HTTP gateway", _packages("haproxy"), is_needed=False)
 FEATURES = (
     Requirement(("overlay",), "images and containers (overlayfs)", {}),
     Requirement(("veth",), "networks", {}),
@@ -59,13 +62,23 @@ FEATURES = (
 )
 
 
-def missing(wanted: Sequence[Requirement], found: Collection[str]) -> list[Requirement]:
+def find_missing(
+    requirements: Sequence[Requirement], available: Collection[str]
+) -> list[Requirement]:
     """Return the requirements that are not met."""
-    return [each for each in wanted if not any(one in found for one in each.any_of)]
+    return [
+        requirement
+        for requirement in requirements
+        if not any(name in available for name in requirement.any_of)
+    ]
 
 
-def install_command(lacking: Sequence[Requirement], manager: str) -> str:
+def install_command(missing: Sequence[Requirement], manager: str) -> str:
     """Return the command that installs the missing packages, "" if no package would help."""
-    names = dict.fromkeys(each.packages[manager] for each in lacking if each.packages.get(manager))
-    verb = {"apk": "add", "pacman": "-S"}.get(manager, "install")
-    return f"{manager} {verb} {' '.join(names)}" if names else ""
+    names = dict.fromkeys(
+        requirement.packages[manager]
+        for requirement in missing
+        if requirement.packages.get(manager)
+    )
+    subcommand = {"apk": "add", "pacman": "-S"}.get(manager, "install")
+    return f"{manager} {subcommand} {' '.join(names)}" if names else ""

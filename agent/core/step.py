@@ -1,6 +1,6 @@
-r"""The next action of an agent on a task, from the task's state and its desired state.
+r"""The task state machine: the agent's next step, from the observed and the desired state.
 
-    state \ wish       HOLD         RUN          END
+    state \ intent      HOLD         RUN          STOP
     new … assigned     accept       accept       shut down
     accepted           to prepare   to prepare   shut down
     preparing          prepare      prepare      shut down
@@ -21,19 +21,18 @@ from enum import Enum, auto
 from api.types.tasks import TaskState
 
 
-class Wish(Enum):
+class Intent(Enum):
     """The desired state, as far as it matters to a node."""
 
-    HOLD = auto()  # get ready, but wait for the end of a restart delay
+    HOLD = auto()  # prepare the task, but do not start it before its restart delay has passed
     RUN = auto()
-    END = auto()
+    STOP = auto()
 
 
-class Call(Enum):
+class ControllerCall(Enum):
     """A call to the task's controller."""
 
-    NOTHING = auto()
-    MARK = auto()  # only the state changes
+    TRANSITION = auto()  # only the state changes
     PREPARE = auto()
     START = auto()
     WAIT = auto()
@@ -41,61 +40,65 @@ class Call(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class TaskStep:
     """A call, and the task's state and message after its success."""
 
-    call: Call
+    call: ControllerCall
     state: TaskState
     message: str
 
 
 _NOTHING = None
-_ACCEPT = Step(Call.MARK, TaskState.ACCEPTED, "accepted")
-_TO_PREPARE = Step(Call.MARK, TaskState.PREPARING, "preparing")
-_PREPARE = Step(Call.PREPARE, TaskState.READY, "prepared")
-_TO_START = Step(Call.MARK, TaskState.STARTING, "starting")
-_START = Step(Call.START, TaskState.RUNNING, "started")
-_WAIT = Step(Call.WAIT, TaskState.COMPLETE, "finished")
-_SHUT_DOWN = Step(Call.SHUT_DOWN, TaskState.SHUTDOWN, "shutdown")
+_ACCEPT = TaskStep(ControllerCall.TRANSITION, TaskState.ACCEPTED, "accepted")
+_TO_PREPARE = TaskStep(ControllerCall.TRANSITION, TaskState.PREPARING, "preparing")
+_PREPARE = TaskStep(ControllerCall.PREPARE, TaskState.READY, "prepared")
+_TO_START = TaskStep(ControllerCall.TRANSITION, TaskState.STARTING, "starting")
+_START = TaskStep(ControllerCall.START, TaskState.RUNNING, "started")
+_WAIT = TaskStep(ControllerCall.WAIT, TaskState.COMPLETE, "finished")
+_SHUT_DOWN = TaskStep(ControllerCall.SHUT_DOWN, TaskState.SHUTDOWN, "shutdown")
 
-_TABLE: dict[TaskState, dict[Wish, Step | None]] = {
-    TaskState.NEW: {Wish.HOLD: _ACCEPT, Wish.RUN: _ACCEPT, Wish.END: _SHUT_DOWN},
-    TaskState.PENDING: {Wish.HOLD: _ACCEPT, Wish.RUN: _ACCEPT, Wish.END: _SHUT_DOWN},
-    TaskState.ASSIGNED: {Wish.HOLD: _ACCEPT, Wish.RUN: _ACCEPT, Wish.END: _SHUT_DOWN},
-    TaskState.ACCEPTED: {Wish.HOLD: _TO_PREPARE, Wish.RUN: _TO_PREPARE, Wish.END: _SHUT_DOWN},
-    TaskState.PREPARING: {Wish.HOLD: _PREPARE, Wish.RUN: _PREPARE, Wish.END: _SHUT_DOWN},
-    TaskState.READY: {Wish.HOLD: _NOTHING, Wish.RUN: _TO_START, Wish.END: _SHUT_DOWN},
-    TaskState.STARTING: {Wish.HOLD: _START, Wish.RUN: _START, Wish.END: _SHUT_DOWN},
-    TaskState.RUNNING: {Wish.HOLD: _WAIT, Wish.RUN: _WAIT, Wish.END: _SHUT_DOWN},
-    TaskState.COMPLETE: dict.fromkeys(Wish),
-    TaskState.SHUTDOWN: dict.fromkeys(Wish),
-    TaskState.FAILED: dict.fromkeys(Wish),
-    TaskState.REJECTED: dict.fromkeys(Wish),
-    TaskState.REMOVE: dict.fromkeys(Wish),
-    TaskState.ORPHANED: dict.fromkeys(Wish),
+_TABLE: dict[TaskState, dict[Intent, TaskStep | None]] = {
+    TaskState.NEW: {Intent.HOLD: _ACCEPT, Intent.RUN: _ACCEPT, Intent.STOP: _SHUT_DOWN},
+    TaskState.PENDING: {Intent.HOLD: _ACCEPT, Intent.RUN: _ACCEPT, Intent.STOP: _SHUT_DOWN},
+    TaskState.ASSIGNED: {Intent.HOLD: _ACCEPT, Intent.RUN: _ACCEPT, Intent.STOP: _SHUT_DOWN},
+    TaskState.ACCEPTED: {
+        Intent.HOLD: _TO_PREPARE,
+        Intent.RUN: _TO_PREPARE,
+        Intent.STOP: _SHUT_DOWN,
+    },
+    TaskState.PREPARING: {Intent.HOLD: _PREPARE, Intent.RUN: _PREPARE, Intent.STOP: _SHUT_DOWN},
+    TaskState.READY: {Intent.HOLD: _NOTHING, Intent.RUN: _TO_START, Intent.STOP: _SHUT_DOWN},
+    TaskState.STARTING: {Intent.HOLD: _START, Intent.RUN: _START, Intent.STOP: _SHUT_DOWN},
+    TaskState.RUNNING: {Intent.HOLD: _WAIT, Intent.RUN: _WAIT, Intent.STOP: _SHUT_DOWN},
+    TaskState.COMPLETE: dict.fromkeys(Intent),
+    TaskState.SHUTDOWN: dict.fromkeys(Intent),
+    TaskState.FAILED: dict.fromkeys(Intent),
+    TaskState.REJECTED: dict.fromkeys(Intent),
+    TaskState.REMOVE: dict.fromkeys(Intent),
+    TaskState.ORPHANED: dict.fromkeys(Intent),
 }
 
 
-def wish_of(desired: TaskState) -> Wish:
+def intent_of(desired: TaskState) -> Intent:
     """Return what a desired state means on a node. Jobs have COMPLETE, which means to run.
 
     A desired state before READY means READY, since a node has no earlier state to wait in.
     """
     if desired <= TaskState.READY:
-        return Wish.HOLD
-    return Wish.RUN if desired <= TaskState.COMPLETE else Wish.END
+        return Intent.HOLD
+    return Intent.RUN if desired <= TaskState.COMPLETE else Intent.STOP
 
 
-def step(state: TaskState, desired: TaskState) -> Step | None:
+def next_step(state: TaskState, desired: TaskState) -> TaskStep | None:
     """Return the next step for a task in this state; None if there is none."""
-    return _TABLE[state][wish_of(desired)]
+    return _TABLE[state][intent_of(desired)]
 
 
-def failed(state: TaskState) -> TaskState:
+def failure_state(state: TaskState) -> TaskState:
     """Return a task's final state after a step from `state` has failed."""
     return TaskState.REJECTED if state < TaskState.STARTING else TaskState.FAILED
 
 
-def is_over(state: TaskState) -> bool:
+def is_terminal(state: TaskState) -> bool:
     """Return whether a task in this state has ended."""
     return state >= TaskState.COMPLETE

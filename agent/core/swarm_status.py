@@ -1,4 +1,4 @@
-"""A node's place in a swarm, in the API's terms, and the requests that it refuses there."""
+"""A node's swarm status, and the API states and errors that follow from it."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ class ManagerPhase(Enum):
     """The state of the local manager."""
 
     ABSENT = auto()  # none should run
-    STARTING = auto()  # or starting again, after it ended
+    STARTING = auto()  # or restarting after an exit
     LOCKED = auto()
     SERVING = auto()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Standing:
-    """A node's place in its swarm; without a swarm, all fields have their defaults.
+class SwarmStatus:
+    """A node's swarm status; outside a swarm, all fields have their defaults.
 
     `role` is the certificate's, None without one. `has_session` means that the managers know the
     node, and that it is still registered.
@@ -47,42 +47,42 @@ class Standing:
         return self.role is NodeRole.MANAGER
 
 
-def local_state(standing: Standing) -> LocalNodeState:
+def local_state(status: SwarmStatus) -> LocalNodeState:
     """Return the state for GET /info."""
-    if not standing.in_swarm:
+    if not status.in_swarm:
         return LocalNodeState.INACTIVE
-    if standing.manager is ManagerPhase.LOCKED:
+    if status.manager is ManagerPhase.LOCKED:
         return LocalNodeState.LOCKED
-    if standing.error or standing.is_expired:
+    if status.error or status.is_expired:
         return LocalNodeState.ERROR
-    return LocalNodeState.ACTIVE if standing.has_session else LocalNodeState.PENDING
+    return LocalNodeState.ACTIVE if status.has_session else LocalNodeState.PENDING
 
 
-def has_control(standing: Standing) -> bool:
+def has_control(status: SwarmStatus) -> bool:
     """Return whether this node can read and change the cluster."""
-    return standing.in_swarm and standing.manager is ManagerPhase.SERVING
+    return status.in_swarm and status.manager is ManagerPhase.SERVING
 
 
-def ping_header(standing: Standing) -> str:
+def ping_header(status: SwarmStatus) -> str:
     """Return the `Swarm` header of GET /_ping."""
-    state = local_state(standing)
+    state = local_state(status)
     if state is not LocalNodeState.ACTIVE:
         return state
-    return f"{state}/{'manager' if has_control(standing) else 'worker'}"
+    return f"{state}/{'manager' if has_control(status) else 'worker'}"
 
 
-def refusal(standing: Standing) -> SkepError | None:
-    """Return why the local manager cannot be used; None if it can."""
-    match standing:
-        case Standing(manager=ManagerPhase.SERVING):
+def manager_unavailable_error(status: SwarmStatus) -> SkepError | None:
+    """Return the error for requests that need the local manager; None if it serves."""
+    match status:
+        case SwarmStatus(manager=ManagerPhase.SERVING):
             return None
-        case Standing(manager=ManagerPhase.LOCKED):
+        case SwarmStatus(manager=ManagerPhase.LOCKED):
             return SwarmLocked()
-        case Standing(is_expired=True):
+        case SwarmStatus(is_expired=True):
             return CertificatesExpired()
-        case Standing(in_swarm=False) | Standing(role=None):
+        case SwarmStatus(in_swarm=False) | SwarmStatus(role=None):
             return NotManager()
-        case Standing(manager=ManagerPhase.STARTING) | Standing(role=NodeRole.MANAGER):
+        case SwarmStatus(manager=ManagerPhase.STARTING) | SwarmStatus(role=NodeRole.MANAGER):
             return ManagerNotReady()
         case _:
             return WorkerNode()

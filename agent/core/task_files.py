@@ -1,7 +1,7 @@
 """Convert a task's secrets and configs to files: path, owner, mode and content.
 
 Source:  docker service create, `--secret` and `--config`: targets, owners and modes. Templates in
-         their content know `secret`, `config` and `env`, besides the placeholders of services.
+         their content can use `secret`, `config` and `env`, besides the placeholders of services.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from api.types.objects import Driver
 from api.types.secrets import FileTarget
 
 _SECRETS = "/run/secrets"
-_LARGEST_MODE = 0o7777
+_MODE_MASK = 0o7777
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,36 +59,36 @@ def files_of(
 ) -> list[TaskFile]:
     """Return the files of a task.
 
-    Errors:  MissingDependency, TemplateError, InvalidArgument for an owner that is no number.
+    Errors:  MissingDependency, TemplateError, InvalidArgument for an owner that is not a number.
     """
     spec = container_spec(task, node)
-    own_secrets: dict[str, bytes] = {}
-    own_configs: dict[str, bytes] = {}
-    found: list[tuple[FileTarget, str, bytes, Driver | None]] = []
+    task_secrets: dict[str, bytes] = {}
+    task_configs: dict[str, bytes] = {}
+    files: list[tuple[FileTarget, str, bytes, Driver | None]] = []
     for secret_ref in spec.Secrets:
         secret = secrets.get(secret_ref.SecretID)
         if secret is None:
             raise MissingDependency("secret", secret_ref.SecretName or secret_ref.SecretID)
         if secret_ref.File is not None:
-            own_secrets[secret_ref.File.Name] = secret.Data
-            place = _under(_SECRETS, secret_ref.File.Name or secret.Name)
-            found.append((secret_ref.File, place, secret.Data, secret.Templating))
+            task_secrets[secret_ref.File.Name] = secret.Data
+            path = _resolve_path(_SECRETS, secret_ref.File.Name or secret.Name)
+            files.append((secret_ref.File, path, secret.Data, secret.Templating))
     for config_ref in spec.Configs:
         config = configs.get(config_ref.ConfigID)
         if config is None:
             raise MissingDependency("config", config_ref.ConfigName or config_ref.ConfigID)
         if config_ref.File is not None:
-            own_configs[config_ref.File.Name] = config.Data
-            place = _under("/", config_ref.File.Name or config.Name)
-            found.append((config_ref.File, place, config.Data, config.Templating))
+            task_configs[config_ref.File.Name] = config.Data
+            path = _resolve_path("/", config_ref.File.Name or config.Name)
+            files.append((config_ref.File, path, config.Data, config.Templating))
     functions = payload_functions(
-        secret=_lookup("secret", own_secrets),
-        config=_lookup("config", own_configs),
-        env=_lookup("env", _environment(spec.Env), b""),
+        secret=_make_lookup("secret", task_secrets),
+        config=_make_lookup("config", task_configs),
+        env=_make_lookup("env", _parse_env(spec.Env), b""),
     )
     context = template_context(task, node).to_record()
 
-    def content(data: bytes, templating: Driver | None) -> bytes:
+    def expand(data: bytes, templating: Driver | None) -> bytes:
         if templating is None or not templating.Name:
             return data
         if templating.Name != "golang":
@@ -97,34 +97,34 @@ def files_of(
 
     return [
         TaskFile(
-            target=place,
-            uid=_number("UID", target.UID),
-            gid=_number("GID", target.GID),
-            mode=target.Mode & _LARGEST_MODE,
-            content=content(data, templating),
+            target=path,
+            uid=_parse_id("UID", target.UID),
+            gid=_parse_id("GID", target.GID),
+            mode=target.Mode & _MODE_MASK,
+            content=expand(data, templating),
         )
-        for target, place, data, templating in found
+        for target, path, data, templating in files
     ]
 
 
-def _under(directory: str, name: str) -> str:
+def _resolve_path(directory: str, name: str) -> str:
     return posixpath.normpath(posixpath.join(directory, name))
 
 
-def _number(what: str, text: str) -> int:
+def _parse_id(kind: str, text: str) -> int:
     if not text:
         return 0
     if not text.isdecimal() or int(text) >= 1 << 32:
-        raise InvalidArgument(f'the {what} of a secret or config must be a number, not "{text}"')
+        raise InvalidArgument(f'the {kind} of a secret or config must be a number, not "{text}"')
     return int(text)
 
 
-def _environment(env: list[str]) -> dict[str, bytes]:
-    pairs = (each.partition("=") for each in env)
+def _parse_env(env: list[str]) -> dict[str, bytes]:
+    pairs = (variable.partition("=") for variable in env)
     return {name: value.encode() for name, _, value in pairs}
 
 
-def _lookup(kind: str, values: Mapping[str, bytes], default: bytes | None = None) -> Lookup:
+def _make_lookup(kind: str, values: Mapping[str, bytes], default: bytes | None = None) -> Lookup:
     by_name = {name.encode(): value for name, value in values.items()}
 
     def find(name: bytes) -> bytes:

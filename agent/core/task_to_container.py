@@ -5,6 +5,7 @@ Source of names, labels and fields: Docker's containers of services, as `docker 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -19,8 +20,10 @@ from api.types.assignments import AssignedTask
 from api.types.cluster_networks import ClusterNetwork, PublishMode
 from api.types.container_spec import ContainerSpec
 from api.types.containers import ContainerCreateRequest, HostConfig, LogConfig, Mount
+from api.types.gateway import PORT_LABEL
 from api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkingConfig, PortBinding
 from api.types.resources import GenericResource, ResourceRequirements
+from api.types.tasks import READY_PORT_LABEL
 
 LABEL = "com.docker.swarm."
 # Marks cluster networks that stand for one of the node's own: host, none, bridge.
@@ -31,7 +34,7 @@ _RESOURCE = "DOCKER_RESOURCE_"
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """The node's properties for placeholders."""
+    """The node's properties for template placeholders."""
 
     node_id: str
     hostname: str
@@ -70,12 +73,12 @@ def container_of(
         Hostname=spec.Hostname,
         WorkingDir=spec.Dir,
         Image=spec.Image,
-        ExposedPorts={port: {} for port in _ports(task)} or UNSET,
+        ExposedPorts={port: {} for port in _port_bindings(task)} or UNSET,
         Healthcheck=spec.Healthcheck or UNSET,
         Entrypoint=spec.Command or None,
         Cmd=spec.Args or None,
         HostConfig=host_config,
-        NetworkingConfig=_networking(task, networks),
+        NetworkingConfig=_networking_config(task, networks),
     )
     return TaskContainer(task_name(task), request)
 
@@ -107,6 +110,13 @@ def template_context(task: AssignedTask, node: NodeFacts) -> TemplateContext:
     )
 
 
+def http_port(task: AssignedTask) -> int:
+    """Return the port to which the gateway or a proxy sends a task's requests; 0 for none."""
+    text = task.ServiceLabels.get(PORT_LABEL) or task.ServiceLabels.get(READY_PORT_LABEL, "")
+    digits = re.search("[0-9]{1,5}", text)  # the label may have quotes, or end with `/tcp`
+    return int(digits[0]) if digits else 0
+
+
 def task_name(task: AssignedTask) -> str:
     """Return the name of a task and of its container: `<service>.<slot>.<id>`."""
     return f"{task.ServiceName}.{_slot(task)}.{task.ID}"
@@ -117,7 +127,7 @@ def _slot(task: AssignedTask) -> str:
 
 
 def _labels(task: AssignedTask, spec: ContainerSpec) -> dict[str, str]:
-    own = {
+    task_labels = {
         "task": "",
         "task.id": task.ID,
         "task.name": task_name(task),
@@ -125,15 +135,15 @@ def _labels(task: AssignedTask, spec: ContainerSpec) -> dict[str, str]:
         "service.id": task.ServiceID,
         "service.name": task.ServiceName,
     }
-    return {**spec.Labels, **{LABEL + name: value for name, value in own.items()}}
+    return {**spec.Labels, **{LABEL + name: value for name, value in task_labels.items()}}
 
 
 def _host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
     dns = spec.DNSConfig
     return HostConfig(
         GroupAdd=spec.Groups or None,
-        PortBindings=_ports(task) or None,
-        Mounts=[_mount(each) for each in spec.Mounts] or UNSET,
+        PortBindings=_port_bindings(task) or None,
+        Mounts=[_check_mount(mount) for mount in spec.Mounts] or UNSET,
         ReadonlyRootfs=spec.ReadOnly,
         Isolation=spec.Isolation,
         Init=UNSET if spec.Init is None else spec.Init,
@@ -155,7 +165,7 @@ def _host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
     )
 
 
-def _mount(mount: Mount) -> Mount:
+def _check_mount(mount: Mount) -> Mount:
     if mount.Type == "cluster":
         raise Unsupported("this node has no plugin for the cluster's volumes")
     return mount
@@ -163,11 +173,11 @@ def _mount(mount: Mount) -> Mount:
 
 def _extra_hosts(lines: list[str]) -> list[str]:
     """Convert lines in the form of hosts(5) to `name:address`, with the first name only."""
-    words = (line.split() for line in lines)
-    return [f"{names[0]}:{address}" for address, *names in filter(None, words) if names]
+    rows = (line.split() for line in lines)
+    return [f"{names[0]}:{address}" for address, *names in filter(None, rows) if names]
 
 
-def _ports(task: AssignedTask) -> dict[str, list[PortBinding] | None]:
+def _port_bindings(task: AssignedTask) -> dict[str, list[PortBinding] | None]:
     """Return the ports that are published on the task's own node."""
     bindings: dict[str, list[PortBinding] | None] = {}
     for port in task.Ports:
@@ -184,37 +194,37 @@ def _limits(task: AssignedTask) -> dict[str, int | None]:
     limits = resources.Limits if resources else None
     if resources is None:
         return {}
-    found: dict[str, int | None] = {"MemorySwappiness": resources.MemorySwappiness}
+    fields: dict[str, int | None] = {"MemorySwappiness": resources.MemorySwappiness}
     if limits is not None:
-        found |= {
+        fields |= {
             "Memory": limits.MemoryBytes,
             "NanoCpus": limits.NanoCPUs,
             "PidsLimit": limits.Pids or None,
         }
     if resources.SwapBytes is not None:
-        found["MemorySwap"] = _memory_and_swap(resources, resources.SwapBytes)
-    return found
+        fields["MemorySwap"] = _memory_and_swap(resources, resources.SwapBytes)
+    return fields
 
 
 def _memory_and_swap(resources: ResourceRequirements, swap_bytes: int) -> int:
     if swap_bytes < 0:
         return -1
     if resources.Limits is None or not resources.Limits.MemoryBytes:
-        raise InvalidArgument("a limit of swap needs a limit of memory")
+        raise InvalidArgument("a swap limit needs a memory limit")
     return resources.Limits.MemoryBytes + swap_bytes
 
 
 def _resource_env(resources: list[GenericResource]) -> list[str]:
     """Return variables that name the container's generic resources."""
-    found: dict[str, list[str]] = {}
-    for each in resources:
-        if each.NamedResourceSpec is not None:
-            named = each.NamedResourceSpec
-            found.setdefault(named.Kind, []).append(named.Value)
-        elif each.DiscreteResourceSpec is not None:
-            counted = each.DiscreteResourceSpec
-            found.setdefault(counted.Kind, []).append(str(counted.Value))
-    return [f"{_RESOURCE}{kind.upper()}={','.join(values)}" for kind, values in found.items()]
+    by_kind: dict[str, list[str]] = {}
+    for resource in resources:
+        if resource.NamedResourceSpec is not None:
+            named = resource.NamedResourceSpec
+            by_kind.setdefault(named.Kind, []).append(named.Value)
+        elif resource.DiscreteResourceSpec is not None:
+            discrete = resource.DiscreteResourceSpec
+            by_kind.setdefault(discrete.Kind, []).append(str(discrete.Value))
+    return [f"{_RESOURCE}{kind.upper()}={','.join(values)}" for kind, values in by_kind.items()]
 
 
 def _grace_s(spec: ContainerSpec) -> int | None:
@@ -224,7 +234,7 @@ def _grace_s(spec: ContainerSpec) -> int | None:
     return -(-spec.StopGracePeriod // _NANOS)
 
 
-def _predefined(network: ClusterNetwork) -> bool:
+def _is_predefined(network: ClusterNetwork) -> bool:
     return network.Spec.Labels.get(PREDEFINED) == "true"
 
 
@@ -234,36 +244,38 @@ def _network_mode(task: AssignedTask, networks: Mapping[str, ClusterNetwork]) ->
     The ingress network is the mode only for tasks without another network.
     Errors:  NoSuchNetwork: the network was removed, and the task must not use another one instead.
     """
-    if missing := [each.NetworkID for each in task.Networks if each.NetworkID not in networks]:
+    if missing := [
+        attachment.NetworkID for attachment in task.Networks if attachment.NetworkID not in networks
+    ]:
         raise NoSuchNetwork(missing[0])
-    found = [networks[each.NetworkID] for each in task.Networks]
-    for network in sorted(found, key=lambda each: each.Spec.Ingress):
-        return network.Spec.Name if _predefined(network) else network.ID
+    attached = [networks[attachment.NetworkID] for attachment in task.Networks]
+    for network in sorted(attached, key=lambda network: network.Spec.Ingress):
+        return network.Spec.Name if _is_predefined(network) else network.ID
     return ""
 
 
-def _networking(
+def _networking_config(
     task: AssignedTask, networks: Mapping[str, ClusterNetwork]
 ) -> NetworkingConfig | None:
     """Return the endpoints on the cluster's networks, with the addresses from the managers."""
-    if any(_predefined(networks[each.NetworkID]) for each in task.Networks):
+    if any(_is_predefined(networks[attachment.NetworkID]) for attachment in task.Networks):
         return None
     endpoints: dict[str, EndpointSettings | None] = {}
-    for each in task.Networks:
-        network = networks[each.NetworkID]
+    for attachment in task.Networks:
+        network = networks[attachment.NetworkID]
         # Aliases belong to the service's address; the managers send them.
         endpoints[network.ID] = EndpointSettings(
-            IPAMConfig=_addresses(each.Addresses), DriverOpts=each.DriverOpts or None
+            IPAMConfig=_ipam_config(attachment.Addresses), DriverOpts=attachment.DriverOpts or None
         )
     return NetworkingConfig(EndpointsConfig=endpoints) if endpoints else None
 
 
-def _addresses(given: list[str]) -> EndpointIPAMConfig | None:
+def _ipam_config(addresses: list[str]) -> EndpointIPAMConfig | None:
     """Return the managers' addresses without their prefix length."""
-    bare = [each.partition("/")[0] for each in given]
-    ipv4 = [each for each in bare if ":" not in each]
-    ipv6 = [each for each in bare if ":" in each]
-    if not bare:
+    ips = [address.partition("/")[0] for address in addresses]
+    ipv4 = [ip for ip in ips if ":" not in ip]
+    ipv6 = [ip for ip in ips if ":" in ip]
+    if not ips:
         return None
     return EndpointIPAMConfig(
         IPv4Address=ipv4[0] if ipv4 else UNSET, IPv6Address=ipv6[0] if ipv6 else UNSET

@@ -12,8 +12,8 @@ from types import MappingProxyType
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from agent.adapters.unix_http import Failed, ask
-from agent.core.migration.inventory import Side, root_ids_of
+from agent.adapters.unix_http import ErrorResponse, send_request
+from agent.core.migration.inventory import Inventory, root_ids_of
 from api.errors import SkepError, Unavailable
 
 _TIMEOUT_S = 600.0
@@ -58,10 +58,10 @@ class Daemon:
         with self._ask(method, target, chunks, {"Content-Type": "application/x-tar"}) as answer:
             return answer.read()
 
-    def side(self) -> Side:
+    def side(self) -> Inventory:
         """Return all objects, with containers and networks as `inspect` shows them."""
         containers = self.get("/containers/json?all=1")
-        return Side(
+        return Inventory(
             images=self.get("/images/json?all=1"),
             networks=self.get("/networks"),
             volumes=self.get("/volumes")["Volumes"] or (),
@@ -94,9 +94,9 @@ class Daemon:
         headers: Mapping[str, str] = MappingProxyType({}),
     ) -> Iterator[HTTPResponse]:
         try:
-            with ask(self._path, method, target, body, headers, _TIMEOUT_S) as answer:
+            with send_request(self._path, method, target, body, headers, _TIMEOUT_S) as answer:
                 yield answer
-        except Failed as error:
+        except ErrorResponse as error:
             raise Refused(f"{self._name}: {error.message}") from error
         except (HTTPException, OSError) as error:
             raise Unavailable(f"{self._name} broke off its answer: {error}") from error

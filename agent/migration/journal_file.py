@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from agent.core.migration.journal import Journal, Switch
+from agent.core.migration.journal import MigrationJournal, Switchover
 from api.errors import Conflict, InvalidArgument
 from process.atomic_files import replace_file
 
@@ -22,9 +22,9 @@ class JournalFile:
     def __init__(self, path: Path) -> None:
         self._path = path
         try:
-            self.current = msgspec.json.decode(path.read_bytes(), type=Journal)
+            self.current = msgspec.json.decode(path.read_bytes(), type=MigrationJournal)
         except FileNotFoundError:
-            self.current = Journal()
+            self.current = MigrationJournal()
         except msgspec.MsgspecError as error:
             raise InvalidArgument(f"{path} is damaged: {error}") from error
 
@@ -33,14 +33,14 @@ class JournalFile:
         self._write(replace(self.current, images={**self.current.images, old_id: new_id}))
 
     def note_volume(self, name: str, last_start: str | None) -> None:
-        """Record a volume's copy: see `Journal.volumes`."""
+        """Record a volume's copy: see `MigrationJournal.volumes`."""
         self._write(replace(self.current, volumes={**self.current.volumes, name: last_start}))
 
-    def note_switch(self, switch: Switch | None) -> None:
+    def note_switch(self, switch: Switchover | None) -> None:
         """Record the switch that is under way, or its end."""
         self._write(replace(self.current, switch=switch))
 
-    def _write(self, journal: Journal) -> None:
+    def _write(self, journal: MigrationJournal) -> None:
         replace_file(self._path, msgspec.json.encode(journal))
         self.current = journal
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from agent.core.migration.inventory import Side, name_of, volumes_of
-from agent.core.migration.plan import Plan
+from agent.core.migration.inventory import Inventory, name_of, volumes_of
+from agent.core.migration.plan import MigrationPlan
 from agent.core.migration.requests import network_request
 from agent.migration.env import MigrationEnv
 from agent.migration.images import copy_images, families_of
@@ -15,7 +15,7 @@ from agent.migration.volumes import copy_volume
 from api.errors import SkepError
 
 
-def move(env: MigrationEnv, old: Side, plan: Plan) -> int:
+def move(env: MigrationEnv, old: Inventory, plan: MigrationPlan) -> int:
     """Run all steps, also after one has failed; return the number of failures."""
     steps = list(_steps(env, old, plan))
     failures = 0
@@ -31,7 +31,9 @@ def move(env: MigrationEnv, old: Side, plan: Plan) -> int:
     return failures
 
 
-def _steps(env: MigrationEnv, old: Side, plan: Plan) -> Iterator[tuple[str, Callable[[], object]]]:
+def _steps(
+    env: MigrationEnv, old: Inventory, plan: MigrationPlan
+) -> Iterator[tuple[str, Callable[[], object]]]:
     for family in families_of(env.old, plan.images):
         names = [name for image in family for name in image.names or [image.image_id[7:19]]]
         yield f"image {', '.join(names)}", partial(copy_images, env, family)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from agent.core.migration.changed_files import deleted_paths, own_paths
-from agent.core.migration.inventory import Json, Side, name_of
+from agent.core.migration.changed_files import changed_paths, deleted_paths
+from agent.core.migration.inventory import Inventory, Json, name_of
 from agent.core.migration.requests import container_request
 from agent.migration.daemon import query
 from agent.migration.env import MigrationEnv
@@ -12,7 +12,7 @@ from agent.migration.images import image_for
 _SHOWN_PATHS = 5
 
 
-def create_successor(env: MigrationEnv, old: Side, container: Json) -> str:
+def create_successor(env: MigrationEnv, old: Inventory, container: Json) -> str:
     """Return the id of a new container with the same image, settings and files."""
     request = {**container_request(container, old), "Image": image_for(env, container)}
     new_id: str = env.new.post(query("/containers/create", name=name_of(container)), request)["Id"]
@@ -24,7 +24,7 @@ def create_successor(env: MigrationEnv, old: Side, container: Json) -> str:
 def _copy_own_files(env: MigrationEnv, container: Json, new_id: str) -> None:
     source = f"/containers/{container['Id']}"
     changes = env.old.get(f"{source}/changes") or []
-    for path in own_paths(changes, _mount_points(env, container)):
+    for path in changed_paths(changes, _mount_points(env, container)):
         archive = env.old.stream(query(f"{source}/archive", path=path))
         folder = path.rpartition("/")[0] or "/"
         env.new.upload("PUT", query(f"/containers/{new_id}/archive", path=folder), archive)

@@ -13,7 +13,7 @@ import msgspec
 
 from agent.core.migration.inventory import PREDEFINED, Json
 from agent.core.migration.swarm import (
-    Missing,
+    MissingObject,
     SavedSwarm,
     attachments_of,
     completed_jobs,
@@ -79,7 +79,7 @@ def load_swarm(new: Daemon, file: Path, report: Callable[[str], None], *, rerun_
     for name, step in steps:
         try:
             report(f"{name}: {step()}")
-        except (Missing, Refused) as error:
+        except (MissingObject, Refused) as error:
             failures += 1
             report(f"failed: {name}: {error}")
     return failures
@@ -132,7 +132,7 @@ def _ids(new: Daemon, kind: str) -> dict[str, str]:
 def _update_node(new: Daemon, old: Json) -> str:
     node_id = _ids(new, "node").get(hostname_of(old))
     if node_id is None:
-        raise Missing("it has not joined, so its labels and availability are not set")
+        raise MissingObject("it has not joined, so its labels and availability are not set")
     node = new.get(f"/nodes/{node_id}")
     target = query(f"/nodes/{node_id}/update", version=node["Version"]["Index"])
     new.post(target, node_spec(old, node))
@@ -164,7 +164,7 @@ def _create_content(new: Daemon, kind: str, spec: Json) -> str:
         flags = [f"--label {shlex.quote(f'{k}={v}')}" for k, v in labels.items()]
         flags += ["--template-driver golang"] if spec.get("Templating") else []
         command = " ".join(("docker", kind, "create", *flags, spec["Name"], "FILE"))
-        raise Missing(f"its content was not saved: {command}")
+        raise MissingObject(f"its content was not saved: {command}")
     new.post(f"/{kind}s/create", spec)
     return "created"
 

@@ -16,8 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from msgspec.structs import replace
 
 from agent.core.migration.groups import Group
-from agent.core.migration.inventory import Json, Side, is_running, name_of, restart_policy_of
-from agent.core.migration.journal import Member, Switch
+from agent.core.migration.inventory import Inventory, Json, is_running, name_of, restart_policy_of
+from agent.core.migration.journal import MovedContainer, Switchover
 from agent.migration.daemon import Daemon, Refused
 from agent.migration.env import MigrationEnv
 from agent.migration.successor import create_successor
@@ -30,12 +30,12 @@ _LOOK_S = 0.1
 _STOPS_AT_ONCE = 16
 
 
-def switch_over(env: MigrationEnv, old: Side, group: Group, volumes: Sequence[Json]) -> None:
+def switch_over(env: MigrationEnv, old: Inventory, group: Group, volumes: Sequence[Json]) -> None:
     """Move the containers with these volumes. After any exception, call `settle`."""
     if taken := env.new.states().keys() & set(map(name_of, group)):
         raise Conflict(f"a container {min(taken)} was created on Skep meanwhile")
     members = tuple(_member(env.old.get(f"/containers/{each['Id']}/json")) for each in group)
-    switch = Switch(members=members, volumes=tuple(map(name_of, volumes)))
+    switch = Switchover(members=members, volumes=tuple(map(name_of, volumes)))
     env.journal.note_switch(switch)
     _stop(env.old, members)
     for volume in volumes:
@@ -76,8 +76,8 @@ def settle(env: MigrationEnv) -> None:
     env.progress.say(f"{names}: {'now on Skep' if switch.is_committed else 'back on Docker'}")
 
 
-def _member(container: Json) -> Member:
-    return Member(
+def _member(container: Json) -> MovedContainer:
+    return MovedContainer(
         name=name_of(container),
         old_id=container["Id"],
         was_running=is_running(container),
@@ -86,14 +86,14 @@ def _member(container: Json) -> Member:
     )
 
 
-def _stop(old: Daemon, members: Sequence[Member]) -> None:
+def _stop(old: Daemon, members: Sequence[MovedContainer]) -> None:
     """Stop containers side by side: each may take its whole stop timeout."""
     targets = [f"/containers/{each.old_id}/stop" for each in members if each.was_running]
     with ThreadPoolExecutor(_STOPS_AT_ONCE) as pool:
         list(pool.map(old.post, targets))
 
 
-def _start_successor(env: MigrationEnv, member: Member) -> None:
+def _start_successor(env: MigrationEnv, member: MovedContainer) -> None:
     if env.old.states().get(member.name) == "running":
         raise Refused(f"{member.name} was started on Docker meanwhile")
     _set_policy(env.old, member, {"Name": "no"})
@@ -101,7 +101,7 @@ def _start_successor(env: MigrationEnv, member: Member) -> None:
         _start(env.new, member.new_id, member)
 
 
-def _discard_successors(env: MigrationEnv, switch: Switch) -> None:
+def _discard_successors(env: MigrationEnv, switch: Switchover) -> None:
     """Remove the successors. Copied volumes stay until the next attempt replaces them."""
     states = env.new.states()
     for member in reversed(switch.members):
@@ -112,7 +112,7 @@ def _discard_successors(env: MigrationEnv, switch: Switch) -> None:
         env.journal.note_volume(name, None)
 
 
-def _restore(env: MigrationEnv, member: Member) -> None:
+def _restore(env: MigrationEnv, member: MovedContainer) -> None:
     _set_policy(env.old, member, member.restart_policy)
     if member.was_running:
         # A stop of the interrupted run may still be under way, and would end it after the start.
@@ -120,18 +120,18 @@ def _restore(env: MigrationEnv, member: Member) -> None:
         _start(env.old, member.old_id, member)
 
 
-def _set_policy(old: Daemon, member: Member, policy: Json) -> None:
+def _set_policy(old: Daemon, member: MovedContainer, policy: Json) -> None:
     if member.restart_policy:
         old.post(f"/containers/{member.old_id}/update", {"RestartPolicy": policy})
 
 
-def _start(daemon: Daemon, container_id: str, member: Member) -> None:
+def _start(daemon: Daemon, container_id: str, member: MovedContainer) -> None:
     daemon.post(f"/containers/{container_id}/start")
     if member.was_paused:
         daemon.post(f"/containers/{container_id}/pause")
 
 
-def _await_health(new: Daemon, member: Member) -> None:
+def _await_health(new: Daemon, member: MovedContainer) -> None:
     """Wait until a container runs and, if it has a health check, is healthy. Errors: Refused."""
     deadline = time.monotonic() + _HEALTHY_S
     has_retried = False

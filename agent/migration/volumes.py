@@ -6,7 +6,7 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from agent.core.migration.inventory import Json, Side, has_own_files, name_of
+from agent.core.migration.inventory import Inventory, Json, is_managed_volume, name_of
 from agent.core.migration.journal import last_start
 from agent.core.migration.requests import volume_request
 from agent.migration.env import MigrationEnv
@@ -15,7 +15,7 @@ from api.errors import Conflict, Internal
 _LOOK_S = 0.2
 
 
-def copy_volume(env: MigrationEnv, old: Side, volume: Json) -> None:
+def copy_volume(env: MigrationEnv, old: Inventory, volume: Json) -> None:
     """Create a volume with the files of the old one; an unfinished copy is replaced.
 
     Errors:  Conflict if the name was taken after the plan; Refused, Unavailable, Internal.
@@ -27,7 +27,7 @@ def copy_volume(env: MigrationEnv, old: Side, volume: Json) -> None:
         env.new.delete(f"/volumes/{name}")
     env.journal.note_volume(name, None)
     target = env.new.post("/volumes/create", volume_request(volume))["Mountpoint"]
-    if has_own_files(volume):
+    if is_managed_volume(volume):
         source = f"{volume['Mountpoint']}/."
         try:
             _run(env, name, "cp", "--archive", "--reflink=auto", source, target)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.ports.dispatcher import Dispatcher
+from agent.ports.dispatcher import DispatcherClient
 from agent.ports.overlay import OverlayPlane
 from api.types.connections import ConnectionCounts
 from process.clock import Clock
@@ -22,7 +22,9 @@ class CountedConnections:
         self._asked = asyncio.Event()
         self._found: ConnectionCounts | None = None
 
-    async def beat(self, dispatcher: Dispatcher, session_id: str, timeout_s: float) -> float:
+    async def send_heartbeat(
+        self, dispatcher: DispatcherClient, session_id: str, timeout_s: float
+    ) -> float:
         """Send a heartbeat with the counts; return the seconds until the next one."""
         answer = await dispatcher.heartbeat(session_id, timeout_s, self._found)
         if answer.counted_services != self._services:

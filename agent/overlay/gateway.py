@@ -6,7 +6,7 @@ import asyncio
 
 import structlog
 
-from agent.ports.dispatcher import Dispatcher
+from agent.ports.dispatcher import DispatcherClient
 from agent.ports.overlay import OverlayPlane
 from api.errors import SkepError, Unsupported
 from api.types.gateway import GatewayReport
@@ -31,7 +31,7 @@ class Confirmations:
         # An earlier list must not overtake a later one.
         self._lock = asyncio.Lock()
 
-    async def confirm(self, dispatcher: Dispatcher, session_id: str, sequence: int) -> None:
+    async def confirm(self, dispatcher: DispatcherClient, session_id: str, sequence: int) -> None:
         """Confirm the updates up to this one. Errors: those of the dispatcher."""
         async with self._lock:
             self._sequence = sequence
@@ -42,7 +42,7 @@ class Confirmations:
         async with self._lock:
             self._is_draining.clear()
 
-    async def follow_draining(self, dispatcher: Dispatcher, session_id: str) -> None:
+    async def follow_draining(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Confirm the last update again whenever tasks have finished their requests."""
         while True:
             await self._is_draining.wait()
@@ -54,7 +54,7 @@ class Confirmations:
                     await self._send(dispatcher, session_id, draining)
 
     async def _send(
-        self, dispatcher: Dispatcher, session_id: str, draining: frozenset[str]
+        self, dispatcher: DispatcherClient, session_id: str, draining: frozenset[str]
     ) -> None:
         await dispatcher.confirm_overlays(session_id, self._sequence, draining)
         self._draining = draining
@@ -77,7 +77,7 @@ class GatewayWatch:
         """Record that an update was applied, which may have started a gateway."""
         self._updated.set()
 
-    async def report(self, dispatcher: Dispatcher, session_id: str) -> None:
+    async def report(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Send the first report of a session, and then each changed one."""
         sent: GatewayReport | None = None
         self._updated.clear()
@@ -103,7 +103,9 @@ class GatewayWatch:
             await self._plane.repair_gateway()
 
 
-async def _send_report(dispatcher: Dispatcher, session_id: str, report: GatewayReport) -> bool:
+async def _send_report(
+    dispatcher: DispatcherClient, session_id: str, report: GatewayReport
+) -> bool:
     """Send a report; return False if it should be sent again."""
     try:
         await dispatcher.report_gateway(session_id, report)

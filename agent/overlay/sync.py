@@ -13,9 +13,8 @@ import structlog
 from agent.core.overlay_updates import merge_updates
 from agent.overlay.connections import CountedConnections
 from agent.overlay.gateway import Confirmations, GatewayWatch
-from agent.ports.dispatcher import Dispatcher
+from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.overlay import OverlayPlane
-from agent.swarm.session import NoNews
 from api.errors import SkepError, Unavailable, Unsupported
 from api.types.cluster_networks import ClusterNetwork
 from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate, Place, Settled
@@ -47,7 +46,7 @@ class NoManagers(Unavailable):
         super().__init__("no manager is reachable to assign an address on the network")
 
 
-class NodeOverlays:
+class OverlaySync:
     """The overlay networks of this node.
 
     `node_id` and `address`, the address of this node's tunnels, are functions, since both may
@@ -69,7 +68,7 @@ class NodeOverlays:
         self._announced: set[str] = set()
         self._held: Counter[str] = Counter()
         self._left = asyncio.Event()
-        self._session: tuple[Dispatcher, str] | None = None
+        self._session: tuple[DispatcherClient, str] | None = None
         self._attaching = 0
         self._none_attaches = asyncio.Event()
         self._none_attaches.set()
@@ -143,7 +142,7 @@ class NodeOverlays:
                 self._none_attaches.set()
         return place
 
-    def detached(self) -> None:
+    def on_detached(self) -> None:
         """Record that a container left a network: its addresses are released soon."""
         self._left.set()
 
@@ -163,14 +162,19 @@ class NodeOverlays:
         self._held += ids
         try:
             for network in networks:
-                if network.ID not in self._announced and network.ID not in self._plane.known():
+                if (
+                    network.ID not in self._announced
+                    and network.ID not in self._plane.network_ids()
+                ):
                     self._leaving.add(network.ID)  # unless that update arrives
                 await self._plane.put(network, self._address())
             yield
         finally:
             self._held -= ids
 
-    def part_of(self, dispatcher: Dispatcher, session_id: str) -> list[Coroutine[Any, Any, None]]:
+    def session_loops(
+        self, dispatcher: DispatcherClient, session_id: str
+    ) -> list[Coroutine[Any, Any, None]]:
         """Return the work of a session: apply updates, and drop unused networks."""
         return [
             self._listen(dispatcher, session_id),
@@ -184,7 +188,7 @@ class NodeOverlays:
             self._confirmations.follow_draining(dispatcher, session_id),
         ]
 
-    async def take_over(self, update: OverlayUpdate) -> bool:
+    async def apply_update(self, update: OverlayUpdate) -> bool:
         """Apply an update; return whether all of it succeeded.
 
         The failure of one network does not affect the others.
@@ -193,7 +197,7 @@ class NodeOverlays:
         await self._plane.prepare_routes(update, self._node_id())
         if update.is_complete:
             self._announced = {each.network_id for each in update.networks}
-            self._leaving |= self._plane.known() - self._announced
+            self._leaving |= self._plane.network_ids() - self._announced
         for network in update.networks:
             try:
                 await self._take_over(network)
@@ -226,7 +230,7 @@ class NodeOverlays:
             await self.put(update.network)
         await self._plane.apply(update, self._node_id())
 
-    async def _listen(self, dispatcher: Dispatcher, session_id: str) -> None:
+    async def _listen(self, dispatcher: DispatcherClient, session_id: str) -> None:
         failures = 0
         try:
             while not await self._follow(dispatcher, session_id, _APPLY_AGAIN.wait_s(failures, 0)):
@@ -236,9 +240,9 @@ class NodeOverlays:
             await asyncio.get_running_loop().create_future()
         finally:
             self._session = None
-        raise NoNews
+        raise SessionClosed
 
-    async def _follow(self, dispatcher: Dispatcher, session_id: str, again_s: float) -> bool:
+    async def _follow(self, dispatcher: DispatcherClient, session_id: str, again_s: float) -> bool:
         """Apply updates until they end; return False if everything must be sent again.
 
         This happens some time after a failure, whose cause may have passed.
@@ -250,7 +254,7 @@ class NodeOverlays:
         try:
             while (update := await inbox.next()) is not None:
                 self._session = dispatcher, session_id
-                if not await self.take_over(update) and again is None:
+                if not await self.apply_update(update) and again is None:
                     again = asyncio.ensure_future(self._end_later(inbox, again_s))
                 await self._confirmations.confirm(dispatcher, session_id, update.sequence)
             if not hearing.done():
@@ -267,7 +271,7 @@ class NodeOverlays:
         await self._clock.sleep(after_s)
         inbox.end()
 
-    async def _keep_places(self, dispatcher: Dispatcher, session_id: str) -> None:
+    async def _keep_places(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Release the addresses of removed containers, also after a crash."""
         self._left.set()
         while True:
@@ -277,12 +281,12 @@ class NodeOverlays:
                     await self._give_places_up(dispatcher, session_id)
             await self._clock.sleep(_KEEP_AGAIN_S)
 
-    async def _give_places_up(self, dispatcher: Dispatcher, session_id: str) -> None:
+    async def _give_places_up(self, dispatcher: DispatcherClient, session_id: str) -> None:
         # A reservation in progress is not on the list yet.
         await self._none_attaches.wait()
         self._left.clear()
         try:
-            await dispatcher.keep_attachments(session_id, self._plane.attached())
+            await dispatcher.keep_attachments(session_id, self._plane.attachments())
         except BaseException:
             self._left.set()
             raise
@@ -295,7 +299,7 @@ class NodeOverlays:
             await self._clock.sleep(_LOOK_AT_FLOWS_S)
             await self._plane.age_flows()
 
-    async def _watch_keys(self, dispatcher: Dispatcher, session_id: str) -> None:
+    async def _watch_keys(self, dispatcher: DispatcherClient, session_id: str) -> None:
         while True:
             await self._clock.sleep(_LOOK_AT_KEYS_S)
             try:
@@ -347,14 +351,3 @@ class _Inbox:
             await self._changed.wait()
         update, self._waiting = self._waiting, None
         return update
-
-
-def combine_parts(
-    *parts: Callable[[Dispatcher, str], Sequence[Coroutine[Any, Any, None]]],
-) -> Callable[[Dispatcher, str], Sequence[Coroutine[Any, Any, None]]]:
-    """Combine several owners' work for a session."""
-
-    def together(dispatcher: Dispatcher, session_id: str) -> list[Coroutine[Any, Any, None]]:
-        return [each for part in parts for each in part(dispatcher, session_id)]
-
-    return together

@@ -1,1 +1,1 @@
-"""Protocols for everything that the agent's verbs need from outside."""
+"""Protocols for the dependencies of the agent's operations."""

@@ -1,4 +1,4 @@
-"""The cluster's certificate authority, from a node's side."""
+"""Client of the cluster's certificate authority (CA)."""
 
 from __future__ import annotations
 
@@ -10,22 +10,22 @@ from pki.tokens import JoinToken
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    """An unchecked certificate: its PEM chain, and the trusted roots."""
+class IssuedCertificate:
+    """A certificate that is not verified yet: its PEM chain, and the trusted roots."""
 
     chain: bytes
     roots: bytes
 
 
-class Authority(Protocol):
-    """Requests to one manager's authority.
+class CaClient(Protocol):
+    """Requests certificates from a manager's CA.
 
-    All calls raise Unavailable without an answer, or the reason of a refusal.
+    All calls raise Unavailable without a response, or the error with which the CA refused.
     """
 
     async def admit(
         self, address: str, token: JoinToken, request: bytes, availability: str
-    ) -> Answer:
+    ) -> IssuedCertificate:
         """Request a joining node's first certificate for a signing request.
 
         Errors:  FingerprintMismatch, InvalidJoinToken, BadCertificate if this machine's clock is
@@ -33,6 +33,8 @@ class Authority(Protocol):
         """
         ...
 
-    async def issue(self, address: str, credentials: Credentials, request: bytes) -> Answer:
-        """Request the next certificate of the node that has these credentials."""
+    async def issue(
+        self, address: str, credentials: Credentials, request: bytes
+    ) -> IssuedCertificate:
+        """Request a renewed certificate for the node that has these credentials."""
         ...

@@ -8,7 +8,7 @@ from pki.channels import Credentials
 from pki.keyring import KeyFile
 
 
-class CertificateStore(Protocol):
+class NodeCertificateStore(Protocol):
     """The certificate on disk. While a local manager has keys, node.key is encrypted.
 
     All calls raise Internal for a disk failure, BadCertificate or UnusableKey for damage.
@@ -22,29 +22,29 @@ class CertificateStore(Protocol):
         """Return the node's credentials. An encrypted key needs the passphrase."""
         ...
 
-    async def is_sealed(self) -> bool:
+    async def is_key_encrypted(self) -> bool:
         """Return whether the key is encrypted."""
         ...
 
     async def replace(self, credentials: Credentials, passphrase: bytes | None) -> None:
-        """Replace all stored credentials in one step."""
+        """Replace all stored credentials atomically."""
         ...
 
     async def replace_roots(self, roots: bytes) -> None:
         """Replace the trusted roots."""
         ...
 
-    async def seal(self, old: bytes | None, new: bytes | None) -> None:
-        """Encrypt the key with another passphrase, or with none."""
+    async def change_passphrase(self, old: bytes | None, new: bytes | None) -> None:
+        """Re-encrypt the key with the `new` passphrase; None means unencrypted."""
         ...
 
-    async def manager_keys(self) -> KeyFile | None:
+    async def read_manager_keys(self) -> KeyFile | None:
         """Return the local manager's keys, still encrypted; None if there are none."""
         ...
 
-    async def joining(self) -> tuple[bytes, bytes]:
-        """Return the key and the signing request for a join, in PEM.
+    async def load_or_create_join_csr(self) -> tuple[bytes, bytes]:
+        """Return the key and the signing request (CSR) for a join, in PEM.
 
-        They stay until it is complete.
+        They stay on disk until the join is complete.
         """
         ...

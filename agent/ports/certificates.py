@@ -11,6 +11,10 @@ if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs n
     from pki.channels import Credentials
 
 
+# Returns the managers' current addresses, the best first.
+ManagerAddresses = Callable[[], Sequence[str]]
+
+
 class Certificates(Protocol):
     """The certificate of this node, in memory and on disk."""
 
@@ -30,7 +34,7 @@ class Certificates(Protocol):
         ...
 
     @property
-    def end_s(self) -> float:
+    def expiry_s(self) -> float:
         """The certificate's expiry in seconds since the epoch; 0 without one."""
         ...
 
@@ -48,7 +52,7 @@ class Certificates(Protocol):
         ...
 
     async def unlock(self, unlock_key: str) -> None:
-        """Open the key of a locked manager. Errors: InvalidUnlockKey."""
+        """Decrypt the key of a locked manager. Errors: InvalidUnlockKey."""
         ...
 
     async def join(self, remotes: Sequence[str], token: str, availability: str) -> None:
@@ -58,15 +62,15 @@ class Certificates(Protocol):
         """
         ...
 
-    async def keep(self, managers: Managers) -> None:
-        """Renew the certificate when it is due or `want` was called, until cancelled."""
+    async def run_renewal(self, managers: ManagerAddresses) -> None:
+        """Renew the certificate when it is due or requested, until cancelled."""
         ...
 
-    def want(self) -> None:
+    def request_renewal(self) -> None:
         """Renew the certificate now, as the managers request."""
         ...
 
-    async def trust(self, roots: bytes) -> None:
+    async def update_roots(self, roots: bytes) -> None:
         """Replace the trusted roots, in PEM."""
         ...
 
@@ -75,13 +79,5 @@ class Certificates(Protocol):
         ...
 
     async def release(self, forget_manager: Callable[[], Awaitable[None]]) -> None:
-        """Store the key without a manager's lock; then let that manager's keys be removed."""
-        ...
-
-
-class Managers(Protocol):
-    """The managers' present addresses."""
-
-    def __call__(self) -> Sequence[str]:
-        """Return their addresses, the best first."""
+        """Store the key unencrypted; then call `forget_manager` to delete the manager's keys."""
         ...

@@ -1,4 +1,4 @@
-"""The leader's dispatcher, from an agent's side."""
+"""Client of the leader's dispatcher."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
-from agent.core.assignments import Piece
+from agent.core.assignments import AssignmentsMessage
+from api.errors import Unavailable
 from api.types.connections import ConnectionCounts
 from api.types.gateway import GatewayReport
 from api.types.logs import LogOptions, LogPosition
@@ -20,7 +21,7 @@ if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs n
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Registration:
-    """A node's description of itself; addresses as in the swarm's node state."""
+    """The request that opens a session; the addresses come from the node's saved state."""
 
     description: NodeDescription
     previous_session_id: str = ""
@@ -30,16 +31,16 @@ class Registration:
 
 
 @dataclass(frozen=True, slots=True)
-class Elsewhere:
-    """The answer of a manager that does not lead: the leader, with both parts "" if unknown."""
+class LeaderRedirect:
+    """A follower's response that names the leader; both fields are "" if it is unknown."""
 
     node_id: str
     address: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class News:
-    """The managers' information for this node. Every message has all of it."""
+class SessionMessage:
+    """The node's session state, as the managers see it. Every message is complete."""
 
     session_id: str
     heartbeat_s: float
@@ -51,10 +52,10 @@ class News:
 
 
 @dataclass(frozen=True, slots=True)
-class LogOrder:
-    """A reader's request for logs of this node, or its end.
+class SubscriptionMessage:
+    """Opens or closes a subscription to logs of this node's tasks.
 
-    `positions` are by task: the end of what the reader already has.
+    `positions` holds, by task, how far the subscriber has already read.
     """
 
     reading_id: str
@@ -65,8 +66,8 @@ class LogOrder:
 
 
 @dataclass(frozen=True, slots=True)
-class LogPiece:
-    """Complete frames of a task's log and the position after them, or the reason of a failure."""
+class PublishLogsMessage:
+    """Complete frames of a task's log and the position after them, or an error message."""
 
     data: bytes = b""
     problem: str = ""
@@ -75,27 +76,34 @@ class LogPiece:
 
 
 @dataclass(frozen=True, slots=True)
-class Beat:
-    """The answer to a heartbeat: when the next is due, and which services' connections to count."""
+class HeartbeatReply:
+    """When the next heartbeat is due, and the services whose connections to count."""
 
     period_s: float
     counted_services: tuple[str, ...] = ()
 
 
-class Dispatcher(Protocol):
-    """One manager's dispatcher.
+class SessionClosed(Unavailable):
+    """The manager accepted the session but sent nothing, or closed a stream without an error."""
+
+    def __init__(self) -> None:
+        super().__init__("the manager sends nothing")
+
+
+class DispatcherClient(Protocol):
+    """A connection to one manager's dispatcher.
 
     All calls raise Unavailable without an answer, NotFound if the session or node no longer exists,
     Forbidden and Unauthenticated if the node has no access.
     """
 
-    def session(self, registration: Registration) -> AsyncIterator[News | Elsewhere]:
-        """Register, and yield the managers' information until the session ends."""
+    def session(self, registration: Registration) -> AsyncIterator[SessionMessage | LeaderRedirect]:
+        """Register, and yield session messages until the session ends."""
         ...
 
     async def heartbeat(
         self, session_id: str, timeout_s: float, connections: ConnectionCounts | None = None
-    ) -> Beat:
+    ) -> HeartbeatReply:
         """Send a heartbeat with the counted connections, None if this node does not count."""
         ...
 
@@ -103,7 +111,7 @@ class Dispatcher(Protocol):
         """Announce that this agent stops and will return, while the node's tasks continue."""
         ...
 
-    def assignments(self, session_id: str) -> AsyncIterator[Piece]:
+    def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
         """Yield the node's assignments: first all of them, then changes."""
         ...
 
@@ -114,9 +122,9 @@ class Dispatcher(Protocol):
     async def confirm_overlays(
         self, session_id: str, sequence: int, draining: Collection[str] = ()
     ) -> None:
-        """Confirm that this node has applied updates of networks up to this number.
+        """Confirm that this node has applied the overlay updates up to this sequence number.
 
-        `draining` are the tasks that are no targets any more, but have requests from its gateway.
+        `draining` are the tasks that are no longer targets, but still serve its gateway's requests.
         """
         ...
 
@@ -125,7 +133,7 @@ class Dispatcher(Protocol):
         ...
 
     async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
-        """Wait until all nodes have the managers' present state, and a task has drained."""
+        """Wait until all nodes have applied the current state, and the task has drained."""
         ...
 
     async def attach(
@@ -136,14 +144,16 @@ class Dispatcher(Protocol):
         names: Sequence[str],
         addresses: Sequence[str],
     ) -> Place:
-        """Reserve addresses on a network, by its id or name, for a container that is no task.
+        """Reserve addresses on a network, by its id or name, for a standalone container.
 
-        The container may request bare addresses, one per family.
+        The container may request static addresses, one per family and without a prefix length.
         Errors:  NotFound, Forbidden and others, with the reason.
         """
         ...
 
-    async def keep_attachments(self, session_id: str, kept: Collection[tuple[str, str]]) -> None:
+    async def keep_attachments(
+        self, session_id: str, attachments: Collection[tuple[str, str]]
+    ) -> None:
         """Release all containers' addresses except these: (container's id, network's id)."""
         ...
 
@@ -155,16 +165,16 @@ class Dispatcher(Protocol):
         """Report the status of tasks, by task id."""
         ...
 
-    def log_orders(self, session_id: str) -> AsyncIterator[LogOrder]:
-        """Yield requests for logs of this node."""
+    def listen_subscriptions(self, session_id: str) -> AsyncIterator[SubscriptionMessage]:
+        """Yield log subscriptions for this node's tasks."""
         ...
 
     async def publish_logs(
-        self, session_id: str, reading_id: str, pieces: AsyncIterator[LogPiece]
+        self, session_id: str, reading_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
-        """Send a reader's output, no faster than it is read.
+        """Send the logs of a subscription, with backpressure.
 
-        Errors:  NotFound if the reader is gone.
+        Errors:  NotFound if the subscriber is gone.
         """
         ...
 
@@ -176,6 +186,6 @@ class Dispatcher(Protocol):
 class Dispatchers(Protocol):
     """Connects to managers."""
 
-    def connect(self, address: str, credentials: Credentials) -> Dispatcher:
+    def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return the dispatcher at host:port; the connection opens with its first use."""
         ...

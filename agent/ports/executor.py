@@ -1,4 +1,4 @@
-"""The engine's functions that tasks need."""
+"""Runs the containers of tasks on the engine."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from api.types.cluster_networks import PortConfig
 
 
 @dataclass(frozen=True, slots=True)
-class Exit:
-    """How a container ended; `error` is the engine's own message, usually ""."""
+class ExitStatus:
+    """A container's exit code; `error` is the engine's own message, usually ""."""
 
     code: int
     error: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Running:
+class RunningContainer:
     """A container's process and its ports on the host."""
 
     pid: int
@@ -30,7 +30,7 @@ class Running:
 class Executor(Protocol):
     """Runs one container per task. All calls raise SkepError; NoSuchContainer if it was removed."""
 
-    async def provide_image(self, reference: str, auth: str) -> None:
+    async def ensure_image(self, reference: str, auth: str) -> None:
         """Pull the image if it is missing; `auth` has the form of X-Registry-Auth."""
         ...
 
@@ -46,37 +46,39 @@ class Executor(Protocol):
         """Start the container unless it runs."""
         ...
 
-    def running(self, container_id: str) -> Running:
-        """Return the container's details for reports while it runs."""
+    def inspect(self, container_id: str) -> RunningContainer:
+        """Return the container's pid, 0 unless it runs, and its published ports."""
         ...
 
-    async def healthy(self, container_id: str) -> bool:
+    async def wait_healthy(self, container_id: str) -> bool:
         """Wait for the result of the health check; return False if the container is unhealthy.
 
-        Returns True at once without a health check, and when the container ends before a result.
+        Returns True at once without a health check, and if the container exits before a result.
         """
         ...
 
-    async def listening(self, container_id: str, ports: Collection[int], timeout_s: float) -> None:
-        """Wait until the container listens on these TCP ports, has ended, or the time is over.
+    async def wait_listening(
+        self, container_id: str, ports: Collection[int], timeout_s: float
+    ) -> None:
+        """Wait until the container listens on these TCP ports, exits, or the timeout expires.
 
         Without ports, wait for any that it exposes. Returns at once if it has a health check.
         """
         ...
 
-    async def unhealthy(self, container_id: str) -> None:
+    async def wait_unhealthy(self, container_id: str) -> None:
         """Wait until the container becomes unhealthy, possibly for ever."""
         ...
 
-    async def exited(self, container_id: str) -> Exit:
-        """Wait until the container has ended; return how."""
+    async def wait_exit(self, container_id: str) -> ExitStatus:
+        """Wait until the container exits, and return its status."""
         ...
 
-    async def drained(self, container_id: str) -> None:
+    async def wait_drained(self, container_id: str) -> None:
         """Wait briefly until pending connections are accepted and short requests are done.
 
         For a container that receives no new connections, before it is stopped. Does nothing if it
-        has ended.
+        has exited.
         """
         ...
 

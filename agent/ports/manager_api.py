@@ -13,20 +13,20 @@ Header = tuple[bytes, bytes]
 
 
 class ManagerGone(Unavailable):
-    """The local manager ended before its answer was complete; the outcome is unknown."""
+    """The local manager exited before its response was complete; the outcome is unknown."""
 
     def __init__(self) -> None:
         super().__init__(
-            "the local manager ended before it answered: the request may have been carried out, "
-            "look before you repeat it"
+            "the local manager exited before it responded: the request may have taken effect, "
+            "so check before you repeat it"
         )
 
 
 @dataclass(frozen=True, slots=True)
-class Outgoing:
+class ManagerRequest:
     """A request: target with version and query, as in the request line; end-to-end headers.
 
-    `body` is complete, or an iterator of pieces. Pieces without a known length are sent chunked.
+    `body` is complete, or an iterator of chunks, sent chunked unless the length is known.
     """
 
     method: bytes
@@ -35,8 +35,8 @@ class Outgoing:
     body: bytes | AsyncIterator[bytes] = b""
 
 
-class Incoming(Protocol):
-    """An answer whose head has arrived."""
+class ResponseStream(Protocol):
+    """A response whose head has arrived."""
 
     @property
     def status(self) -> int:
@@ -45,22 +45,22 @@ class Incoming(Protocol):
 
     @property
     def headers(self) -> Sequence[Header]:
-        """The headers, with names in lower case, without those of the connection."""
+        """The headers, with names in lower case, except hop-by-hop headers."""
         ...
 
-    def whole(self) -> bytes | None:
+    def buffered_body(self) -> bytes | None:
         """Return the body if all of it arrived with the head."""
         ...
 
-    def pieces(self) -> AsyncIterator[bytes]:
-        """Yield the body as it arrives, no faster than it is read. Errors: ManagerGone."""
+    def iter_chunks(self) -> AsyncIterator[bytes]:
+        """Yield the body as it arrives, with backpressure. Errors: ManagerGone."""
         ...
 
 
-class ManagerApi(Protocol):
+class ManagerClient(Protocol):
     """Sends requests to the local manager."""
 
-    def send(self, request: Outgoing) -> AbstractAsyncContextManager[Incoming]:
+    def send(self, request: ManagerRequest) -> AbstractAsyncContextManager[ResponseStream]:
         """Send a request and return its answer; leaving the context early aborts it.
 
         Errors:  ManagerNotReady if no manager listens, ManagerGone.
@@ -69,23 +69,25 @@ class ManagerApi(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
-    """A complete answer."""
+class ManagerResponse:
+    """A response with its complete body."""
 
     status: int
     body: bytes
     headers: Sequence[Header] = field(default=())
 
 
-async def fetch(manager: ManagerApi, request: Outgoing, limit_bytes: int = 64 << 20) -> Reply:
+async def fetch(
+    manager: ManagerClient, request: ManagerRequest, limit_bytes: int = 64 << 20
+) -> ManagerResponse:
     """Return the complete answer to a request. Errors: as `send`; Unavailable above the limit."""
     async with manager.send(request) as answer:
-        body = answer.whole()
+        body = answer.buffered_body()
         if body is None:
-            pieces = bytearray()
-            async for piece in answer.pieces():
-                pieces += piece
-                if len(pieces) > limit_bytes:
+            buffer = bytearray()
+            async for chunk in answer.iter_chunks():
+                buffer += chunk
+                if len(buffer) > limit_bytes:
                     raise Unavailable(f"the manager's answer is larger than {limit_bytes} bytes")
-            body = bytes(pieces)
-        return Reply(answer.status, body, answer.headers)
+            body = bytes(buffer)
+        return ManagerResponse(answer.status, body, answer.headers)

@@ -14,7 +14,7 @@ class ManagerArguments:
     """How to start a manager.
 
     `init` is the JSON for a new cluster, `join` lists managers of a cluster to join. Without both,
-    the manager continues from its directory; with `force_new_cluster`, as the only one.
+    the manager continues from its directory; with `force_new_cluster`, as the only manager.
     """
 
     state_dir: Path
@@ -26,48 +26,48 @@ class ManagerArguments:
 
 
 @dataclass(frozen=True, slots=True)
-class Ready:
-    """A manager's first line, written once its socket serves."""
+class ManagerReady:
+    """The status line that a manager writes once its socket accepts requests."""
 
     node_id: str
     locked: bool
 
 
 class ManagerFailed(SkepError):
-    """The manager ended before it served; the message is its own."""
+    """The manager exited before it was ready; the message comes from the manager."""
 
     def __init__(self, message: str, http: int = 500) -> None:
         super().__init__(message)
-        self.http = http  # type: ignore[misc] # an instance's own status, as the manager told it
+        self.http = http  # type: ignore[misc] # the manager reports the status per instance
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
-    """How a manager ended: its exit code, negative for a signal, and its last message, if any."""
+class ManagerExit:
+    """A manager's exit code, negative for a signal, and its last error message, if any."""
 
     code: int
     reason: str = ""
 
 
-class Child(Protocol):
+class ManagerProcess(Protocol):
     """A started manager."""
 
-    async def ready(self) -> Ready:
-        """Wait until it serves. Errors: ManagerFailed if it ends before."""
+    async def wait_ready(self) -> ManagerReady:
+        """Wait until the manager serves. Errors: ManagerFailed if it exits first."""
         ...
 
-    async def ended(self) -> Ended:
-        """Wait until it has ended; return how."""
+    async def wait_exit(self) -> ManagerExit:
+        """Wait until the manager exits, and return its status."""
         ...
 
     async def stop(self) -> None:
-        """Stop it, kill it after a while, and wait until it has ended."""
+        """Terminate the manager, kill it after a grace period, and wait until it exits."""
         ...
 
 
-class Launcher(Protocol):
+class ManagerLauncher(Protocol):
     """Starts managers, all with the same socket."""
 
-    async def launch(self, arguments: ManagerArguments) -> Child:
+    async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
         """Start a manager. Errors: ManagerFailed if the process cannot be created."""
         ...

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Protocol
 
-from agent.core.node_state import NodeState
+from agent.core.node_state import SavedNodeState
 
 
 class NodeFile(Protocol):
@@ -16,16 +16,16 @@ class NodeFile(Protocol):
         """The directory that the node and its manager share."""
         ...
 
-    async def load(self) -> NodeState | None:
+    async def load(self) -> SavedNodeState | None:
         """Return the stored state; None if the node is in no swarm. Errors: Internal."""
         ...
 
-    async def save(self, state: NodeState) -> None:
+    async def save(self, state: SavedNodeState) -> None:
         """Replace the stored state; it is durable afterwards. Errors: Internal."""
         ...
 
     async def claim(self) -> None:
-        """Delete old state before a swarm starts here.
+        """Delete leftover state before an init or a join.
 
         Errors:  Internal; Conflict if the directory has other files.
         """
@@ -43,5 +43,5 @@ class NodeFile(Protocol):
         ...
 
     async def has_manager(self) -> bool:
-        """Return whether a manager's log exists."""
+        """Return whether a manager's Raft log exists."""
         ...

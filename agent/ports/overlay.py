@@ -14,11 +14,11 @@ from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 class OverlayPlane(Protocol):
     """Overlay networks on this node. All calls raise SkepError."""
 
-    def known(self) -> set[str]:
+    def network_ids(self) -> set[str]:
         """Return the ids of the overlay networks that the engine knows."""
         ...
 
-    def attached(self) -> set[tuple[str, str]]:
+    def attachments(self) -> set[tuple[str, str]]:
         """Return (container's id, network's id) for containers other than tasks."""
         ...
 
@@ -32,12 +32,12 @@ class OverlayPlane(Protocol):
     async def drop(self, network_id: str) -> bool:
         """Remove a network; return False while containers are on it.
 
-        Removing the ingress network ends the publication of services' ports on this node.
+        Removing the ingress network ends the publishing of service ports on this node.
         """
         ...
 
     async def delete_unanswered_flows(self) -> None:
-        """Delete streams to recently retired targets that do not answer, or have weight 0."""
+        """Delete TCP flows to recently retired targets that do not respond, or have weight 0."""
         ...
 
     async def age_flows(self) -> None:
@@ -72,7 +72,7 @@ class OverlayPlane(Protocol):
         ...
 
     async def draining(self) -> frozenset[str]:
-        """Return the tasks that are no targets any more, but have requests from the gateway."""
+        """Return the tasks that are no longer targets, but still serve the gateway's requests."""
         ...
 
     async def gateway_report(self) -> GatewayReport | None:
@@ -80,11 +80,11 @@ class OverlayPlane(Protocol):
         ...
 
     async def repair_gateway(self) -> None:
-        """Let the gateway repeat its failed steps. Call it every few seconds."""
+        """Retry the gateway's failed steps. Call it every few seconds."""
         ...
 
     async def count_connections(self, services: Collection[str]) -> ConnectionCounts | None:
-        """Return the connections that began on this node to tasks of these services.
+        """Return the connections opened on this node to tasks of these services.
 
         Counting starts with the first call and covers these services only. Returns None if the
         kernel cannot count. Call it every few seconds.

@@ -4,5 +4,5 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-# Returns a number from 0 to 1, 1 not included.
-Chance = Callable[[], float]
+# Returns a number in [0, 1), like `random.random`.
+RandomSource = Callable[[], float]

@@ -1,4 +1,4 @@
-"""Files of tasks, which are in memory and never on disk."""
+"""The secrets and configs of tasks, as files that are in memory and never on disk."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class TaskFiles(Protocol):
         ...
 
     async def remove(self, task_id: str) -> None:
-        """Take a task's files away, if there are any."""
+        """Delete a task's files, if there are any."""
         ...
 
     async def tasks(self) -> set[str]:

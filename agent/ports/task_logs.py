@@ -1,4 +1,4 @@
-"""Logs of the containers of tasks."""
+"""Read the logs of task containers."""
 
 from __future__ import annotations
 
@@ -11,20 +11,21 @@ from api.types.logs import LogOptions, LogPosition
 
 @dataclass(frozen=True, slots=True)
 class LogChunk:
-    """A piece of a log, and how far the log was read with it, where that is known."""
+    """A chunk of a log, and the position after it, if that is known."""
 
     data: bytes
     position: LogPosition | None = None
 
 
-class TaskLogs(Protocol):
-    """Logs by container id."""
+class TaskLogReader(Protocol):
+    """Reads logs by container id."""
 
     def read(self, container_id: str, options: LogOptions, context: str) -> AsyncIterator[LogChunk]:
         """Yield whole frames, or text of a container with a terminal, until the log ends.
 
-        One that follows ends when the container exits. `context` is `key=value,...`, and begins
-        each line where details are asked for.
-        Errors:  NoSuchContainer; LogsUnreadable where the driver keeps nothing.
+        A followed log ends when the container exits. `context` is `key=value,...`, and prefixes
+        each line if details are requested.
+
+        Errors:  NoSuchContainer; LogsUnreadable if the log driver stores nothing locally.
         """
         ...

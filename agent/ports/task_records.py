@@ -20,7 +20,7 @@ class TaskRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class StoredRecords:
     """All stored records."""
 
     tasks: Mapping[str, TaskRecord] = field(default_factory=dict)
@@ -28,12 +28,12 @@ class Kept:
 
 
 class TaskRecords(Protocol):
-    """The records. Completed calls survive a kill. They never include secrets.
+    """The task store. Completed writes survive a kill. Records never include secrets.
 
     All calls raise Internal.
     """
 
-    async def load(self) -> Kept:
+    async def load(self) -> StoredRecords:
         """Return all records."""
         ...
 
@@ -47,7 +47,7 @@ class TaskRecords(Protocol):
         """Delete these records."""
         ...
 
-    async def try_disk(self) -> None:
+    async def probe_disk(self) -> None:
         """Test the disk: write as much as a small task needs, and delete it again."""
         ...
 

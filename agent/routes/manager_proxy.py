@@ -14,8 +14,8 @@ from urllib.parse import quote
 from fastapi import APIRouter, Depends, Request
 from starlette.responses import Response
 
-from agent.core.swarm_status import Standing, refusal
-from agent.ports.manager_api import Header, Incoming, ManagerApi, Outgoing
+from agent.core.swarm_status import SwarmStatus, manager_unavailable_error
+from agent.ports.manager_api import Header, ManagerClient, ManagerRequest, ResponseStream
 from agent.routes.image_pinning import FindDigest, needs_pinning, pin_image, with_warnings
 from api.http.author import header
 from api.http.bodies import StreamAnswer, Whole, read_body, while_connected
@@ -25,7 +25,7 @@ from api.versions import spell, version_of
 
 PREFIXES = ("swarm", "nodes", "services", "tasks", "secrets", "configs", "cluster")
 # Nouns whose requests all go to the manager, and whose answers are short, except for logs.
-PLAIN = ("nodes", "services", "tasks", "secrets", "configs")
+SHORTCUT_PREFIXES = ("nodes", "services", "tasks", "secrets", "configs")
 _METHODS = ["GET", "POST", "PUT", "DELETE"]
 # Smaller bodies are read completely, and sent together with their request.
 _SMALL_BODY_BYTES = 256 << 10
@@ -36,24 +36,24 @@ _SAFE = "/:@!$&'()*+,;=~"
 
 
 @dataclass(frozen=True, slots=True)
-class GatewayEnv:
+class ManagerProxyEnv:
     """The gateway's environment: the node's standing, once it is known, and its manager."""
 
-    standing: Callable[[], Standing]
-    known: Callable[[], Awaitable[None]]
-    manager: ManagerApi
+    status: Callable[[], SwarmStatus]
+    wait_for_status: Callable[[], Awaitable[None]]
+    manager: ManagerClient
     find_digest: FindDigest
 
 
-async def _from_app(request: Request) -> GatewayEnv:
-    env: GatewayEnv = request.app.state.gateway_env
+async def _from_app(request: Request) -> ManagerProxyEnv:
+    env: ManagerProxyEnv = request.app.state.manager_proxy_env
     return env
 
 
 router = APIRouter()
 
 
-async def relay(request: Request, env: Annotated[GatewayEnv, Depends(_from_app)]) -> Response:
+async def relay(request: Request, env: Annotated[ManagerProxyEnv, Depends(_from_app)]) -> Response:
     """Forward a request to the local manager.
 
     Errors:  the reason why this node has none: NotManager, WorkerNode, SwarmLocked,
@@ -63,7 +63,7 @@ async def relay(request: Request, env: Annotated[GatewayEnv, Depends(_from_app)]
 
 
 async def relay_below(
-    rest: str, request: Request, env: Annotated[GatewayEnv, Depends(_from_app)]
+    rest: str, request: Request, env: Annotated[ManagerProxyEnv, Depends(_from_app)]
 ) -> Response:
     """Forward a request for a path below one of the manager's prefixes."""
     del rest
@@ -75,10 +75,10 @@ for prefix in PREFIXES:
     router.add_api_route(f"/{prefix}/{{rest:path}}", relay_below, methods=_METHODS)
 
 
-async def relay_to_manager(env: GatewayEnv, request: Request) -> Response:
+async def relay_to_manager(env: ManagerProxyEnv, request: Request) -> Response:
     """Forward a request and return the answer, complete or as a stream."""
-    await env.known()
-    refused = refusal(env.standing())
+    await env.wait_for_status()
+    refused = manager_unavailable_error(env.status())
     if refused is not None:
         raise refused
     outgoing, warnings = await _outgoing(env, request)
@@ -87,9 +87,9 @@ async def relay_to_manager(env: GatewayEnv, request: Request) -> Response:
         answer = await while_connected(
             request, stack.enter_async_context(env.manager.send(outgoing))
         )
-        whole = answer.whole()
+        whole = answer.buffered_body()
         if warnings and answer.status < 300:
-            whole = whole or b"".join([piece async for piece in answer.pieces()])
+            whole = whole or b"".join([piece async for piece in answer.iter_chunks()])
             whole = with_warnings(whole, warnings)
         if whole is not None:
             return Whole(answer.status, _whole_lines(answer, whole), whole)
@@ -101,15 +101,15 @@ async def relay_to_manager(env: GatewayEnv, request: Request) -> Response:
         return StreamAnswer(pieces, media_type, status=answer.status, headers=headers)
 
 
-async def _outgoing(env: GatewayEnv, request: Request) -> tuple[Outgoing, list[str]]:
+async def _outgoing(env: ManagerProxyEnv, request: Request) -> tuple[ManagerRequest, list[str]]:
     """Return the request for the manager, and warnings to add to its answer."""
     method, target, headers = request.method.encode(), _target(request), _with_author(request)
     is_rollback = request.query_params.get("rollback") == "previous"
     if not needs_pinning(request.method, request.scope["path"], version_of(request)) or is_rollback:
-        return Outgoing(method, target, headers, await _body(request)), []
+        return ManagerRequest(method, target, headers, await _body(request)), []
     auth = request.headers.get("x-registry-auth", "")
     body, warnings = await pin_image(await read_body(request), auth, env.find_digest)
-    return Outgoing(method, target, headers, body), warnings
+    return ManagerRequest(method, target, headers, body), warnings
 
 
 def _target(request: Request) -> bytes:
@@ -132,11 +132,11 @@ async def _body(request: Request) -> bytes | AsyncIterator[bytes]:
     return await request.body() if int(length) <= _SMALL_BODY_BYTES else request.stream()
 
 
-def _headers(answer: Incoming) -> list[Header]:
+def _headers(answer: ResponseStream) -> list[Header]:
     return [pair for pair in answer.headers if pair[0] not in _OWN_HEADERS]
 
 
-def _whole_lines(answer: Incoming, whole: bytes) -> bytes:
+def _whole_lines(answer: ResponseStream, whole: bytes) -> bytes:
     """Return the headers of a complete answer, which may have arrived in chunks."""
     headers = [pair for pair in _headers(answer) if pair[0] != b"content-length"]
     if answer.status not in _BODILESS:
@@ -147,8 +147,8 @@ def _whole_lines(answer: Incoming, whole: bytes) -> bytes:
 class _Pieces:
     """The body of an answer. Closing it releases the connection, even before the first piece."""
 
-    def __init__(self, answer: Incoming, stack: AsyncExitStack) -> None:
-        self._pieces = answer.pieces()
+    def __init__(self, answer: ResponseStream, stack: AsyncExitStack) -> None:
+        self._pieces = answer.iter_chunks()
         self._stack = stack
 
     def __aiter__(self) -> _Pieces:

@@ -15,8 +15,8 @@ from starlette.types import Receive, Scope, Send
 
 from agent.core.metrics import MEDIA_TYPE, Measurement, render
 from agent.core.swarm_status import has_control
-from agent.ports.manager_api import ManagerApi, Outgoing, fetch
-from agent.swarm.env import Membership
+from agent.ports.manager_api import ManagerClient, ManagerRequest, fetch
+from agent.swarm.env import SwarmMembership
 from api.errors import SkepError
 from engine.system.env import Counts
 
@@ -34,8 +34,8 @@ class NodeMetrics:
 
     data_root: Path
     counts: Callable[[], Counts]
-    membership: Membership
-    manager: ManagerApi
+    membership: SwarmMembership
+    manager: ManagerClient
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -53,13 +53,13 @@ class NodeMetrics:
 
     async def _traefik(self, query: bytes) -> tuple[int, bytes, bytes]:
         """Return the manager's answer. After an error, Traefik keeps its last configuration."""
-        if not has_control(self.membership.standing):
+        if not has_control(self.membership.status):
             return _UNAVAILABLE, _PLAIN, b"this node is not a running manager: ask a manager\n"
         network = dict(parse_qsl(query.decode("latin-1"))).get("network", "")
         target = f"/cluster/traefik?{urlencode({'network': network})}".encode()
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):
-                reply = await fetch(self.manager, Outgoing(b"GET", target))
+                reply = await fetch(self.manager, ManagerRequest(b"GET", target))
         except (SkepError, TimeoutError):
             return _UNAVAILABLE, _PLAIN, b"this node's manager does not answer\n"
         return reply.status, b"application/json", reply.body
@@ -86,11 +86,11 @@ class NodeMetrics:
 
     async def _manager(self) -> bytes:
         """Return the local manager's metrics; b"" without an answer."""
-        if not has_control(self.membership.standing):
+        if not has_control(self.membership.status):
             return b""
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):
-                reply = await fetch(self.manager, Outgoing(b"GET", b"/metrics"))
+                reply = await fetch(self.manager, ManagerRequest(b"GET", b"/metrics"))
         except (SkepError, TimeoutError) as error:
             log.warning("metrics.no_manager", error=str(error))
             return b""

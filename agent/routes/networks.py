@@ -35,7 +35,7 @@ _WITH_STATUS = 1, 52
 
 async def _from_app(request: Request) -> NodeNetworks:
     env: NodeNetworks = request.app.state.node_networks
-    await env.known()
+    await env.wait_for_status()
     return env
 
 

@@ -13,11 +13,11 @@ from typing import Any
 import msgspec
 from msgspec import UNSET
 
-from agent.core.daemon_json import decode, wrong_type
-from agent.core.docker_keys import SELINUX, set_aside
+from agent.core.daemon_json import decode, describe_type_error
+from agent.core.docker_keys import SELINUX, filter_unsupported
 from agent.core.generic_resources import parse_generic_resources
 from agent.startup.builder_options import builder_settings
-from agent.startup.options import KEYS, Options, ProxyOptions
+from agent.startup.options import KEYS, DaemonOptions, ProxyOptions
 from agent.startup.origin import Origin, read_origin
 from agent.startup.tls import choose_tls
 from api.errors import InvalidArgument
@@ -113,7 +113,7 @@ def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     try:
-        set_aside(found, KEYS, _absent())
+        filter_unsupported(found, KEYS, _absent())
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     return found
@@ -132,10 +132,10 @@ def make_config(
     """
     said = {key: value for key, value in given.items() if not _is_empty(key, value)}
     try:
-        said, without_effect = set_aside(said, KEYS, _absent())
-        options = msgspec.convert(said, Options)
+        said, without_effect = filter_unsupported(said, KEYS, _absent())
+        options = msgspec.convert(said, DaemonOptions)
     except msgspec.ValidationError as error:
-        raise InvalidConfiguration(f"{file}: {wrong_type(error, said)}") from error
+        raise InvalidConfiguration(f"{file}: {describe_type_error(error, said)}") from error
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     try:
@@ -199,11 +199,11 @@ def _or(value: Any, default: Any) -> Any:
 
 
 _SAME_NAMES = frozenset(field.name for field in fields(Settings)) & frozenset(
-    Options.__struct_fields__
+    DaemonOptions.__struct_fields__
 )
 
 
-def _settings(options: Options) -> Settings:
+def _settings(options: DaemonOptions) -> Settings:
     """Return the engine's settings; keys of the same name are taken over as they are."""
     given: dict[str, Any] = {}
     for name in _SAME_NAMES:
@@ -224,7 +224,7 @@ def _settings(options: Options) -> Settings:
     return settings
 
 
-def _unknown_features(options: Options) -> list[str]:
+def _unknown_features(options: DaemonOptions) -> list[str]:
     """Return a line for each feature of Docker's that is no choice here."""
     return [
         f"features: {name} changes nothing: {_FEATURES.get(name, 'there is no such choice')}"

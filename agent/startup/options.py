@@ -33,7 +33,7 @@ class ProxyOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rena
     no_proxy: str = ""
 
 
-class Options(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
+class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     """The options in file and flags; UNSET where neither has one.
 
     Names are Docker's, but for our own allow-plain-tcp, firewall-table, log-format,
@@ -113,4 +113,4 @@ class Options(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     node_generic_resources: list[str] | UnsetType = UNSET
 
 
-KEYS = frozenset(Options.__struct_encode_fields__)
+KEYS = frozenset(DaemonOptions.__struct_encode_fields__)

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 import structlog
 
-from agent.core.claim import REMAPPED_PART
+from agent.core.claim import REMAPPED_ROOT_NAME
 from process.atomic_files import replace_file
 
 log = structlog.get_logger(__name__)
@@ -59,4 +59,4 @@ def write_origin(data_root: Path, origin: Origin) -> None:
 
 
 def _remapped_parts(data_root: Path) -> list[Path]:
-    return sorted(path for path in data_root.glob("*.*") if REMAPPED_PART.fullmatch(path.name))
+    return sorted(path for path in data_root.glob("*.*") if REMAPPED_ROOT_NAME.fullmatch(path.name))

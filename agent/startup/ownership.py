@@ -13,9 +13,9 @@ from agent.core.claim import (
     DATA_MARK,
     EXEC_MARK,
     LOCK,
-    REMAPPED_PART,
+    REMAPPED_ROOT_NAME,
     ForeignDirectory,
-    strangers,
+    find_foreign_entries,
 )
 from api.errors import SkepError
 
@@ -142,7 +142,7 @@ class DataRoot:
 
 def _check_foreign(key: str, directory: Path, mark: str) -> None:
     """Refuse a directory that is neither empty nor marked. Errors: ForeignDirectory."""
-    found = strangers(_entries(directory, mark), mark)
+    found = find_foreign_entries(_entries(directory, mark), mark)
     if found:
         raise ForeignDirectory(key, str(directory), mark, found)
 
@@ -158,8 +158,8 @@ def _entries(directory: Path, mark: str) -> list[str]:
 
 def _is_passed_over(entry: os.DirEntry[str], mark: str) -> bool:
     if entry.is_dir(follow_symlinks=False):
-        is_part = mark == DATA_MARK and REMAPPED_PART.fullmatch(entry.name)
-        return bool(is_part) and not strangers(os.listdir(entry.path), mark)
+        is_part = mark == DATA_MARK and REMAPPED_ROOT_NAME.fullmatch(entry.name)
+        return bool(is_part) and not find_foreign_entries(os.listdir(entry.path), mark)
     # A socket of systemd or another program holds no data, and is never replaced while in use.
     return stat.S_ISSOCK(entry.stat(follow_symlinks=False).st_mode)
 

@@ -36,7 +36,7 @@ class _Account:
     uid: int
 
 
-def remapped(settings: Settings) -> Settings:
+def apply_userns_remap(settings: Settings) -> Settings:
     """Return the settings with id maps and the data root for them, if configured.
 
     Creates the user dockremap and its ranges for "default", if they are missing.
@@ -60,7 +60,7 @@ def remapped(settings: Settings) -> Settings:
     return replace(settings, id_maps=maps, data_root=settings.data_root / root)
 
 
-def subordinates(text: str, account: str, uid: int) -> list[tuple[int, int]]:
+def parse_subordinate_ids(text: str, account: str, uid: int) -> list[tuple[int, int]]:
     """Return a user's ranges (first id, count) from a file like /etc/subuid.
 
     Lines with the user's id precede lines with the name.
@@ -125,7 +125,11 @@ def _ensure_ranges(account: _Account) -> None:
     for file, flag in ((_SUBUID, "--add-subuids"), (_SUBGID, "--add-subgids")):
         text = _read(file)
         try:
-            first = None if subordinates(text, account.name, account.uid) else free_range(text)
+            first = (
+                None
+                if parse_subordinate_ids(text, account.name, account.uid)
+                else find_free_range(text)
+            )
         except ValueError as error:
             raise CannotRemap(f"{file}: {error}") from error
         if first is not None:
@@ -133,7 +137,7 @@ def _ensure_ranges(account: _Account) -> None:
             log.info("daemon.ids_given", user=account.name, file=str(file), first=first)
 
 
-def free_range(text: str) -> int:
+def find_free_range(text: str) -> int:
     """Return the start of 65,536 ids above all ranges in a file like /etc/subuid.
 
     Errors:  ValueError.
@@ -141,14 +145,14 @@ def free_range(text: str) -> int:
     first = _FIRST_FREE
     for line in text.splitlines():
         name = line.partition(":")[0]
-        for start, count in subordinates(line, name, -1):
+        for start, count in parse_subordinate_ids(line, name, -1):
             first = max(first, start + count)
     return first
 
 
 def _map_of(account: _Account, file: Path, kind: str) -> IdMap:
     try:
-        ranges = subordinates(_read(file), account.name, account.uid)
+        ranges = parse_subordinate_ids(_read(file), account.name, account.uid)
     except ValueError as error:
         raise CannotRemap(f"{file}: {error}") from error
     if not ranges:

@@ -16,7 +16,7 @@ import structlog
 log = structlog.get_logger(__name__)
 
 
-def leave_root_group(root: Path = Path("/sys/fs/cgroup")) -> None:
+def leave_root_cgroup(root: Path = Path("/sys/fs/cgroup")) -> None:
     """Move all processes from a container's root group to /init, if the daemon is among them."""
     if not (root / "cgroup.type").exists():
         return

@@ -8,14 +8,14 @@ from pathlib import Path
 
 from msgspec import UNSET
 
-from agent.startup.options import Options
+from agent.startup.options import DaemonOptions
 from agent.startup.origin import Origin
 from api.http.listeners import TlsFiles
 
 DEFAULT_CERTIFICATES = Path("/etc/skep")
 
 
-def choose_tls(options: Options, origin: Origin) -> tuple[TlsFiles | None, str]:
+def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None, str]:
     """Return the TLS files, None for plain TCP, and a warning or "".
 
     Either value of `tlsverify` means TLS, and clients need a certificate unless it is false.

@@ -17,20 +17,20 @@ import structlog
 from cryptography import x509
 from msgspec.structs import replace
 
-from agent.ports.ca import Answer, Authority
-from agent.ports.certificate_store import CertificateStore
-from agent.ports.certificates import Managers
-from agent.ports.random_source import Chance
+from agent.ports.ca import CaClient, IssuedCertificate
+from agent.ports.certificate_store import NodeCertificateStore
+from agent.ports.certificates import ManagerAddresses
+from agent.ports.random_source import RandomSource
 from api.errors import Internal, SkepError, Unavailable
 from api.types.nodes import NodeRole, TLSInfo
 from pki.certificates import (
+    CertificateRole,
     Identity,
-    Role,
+    find_issuer,
     identity_of,
-    issuer_among,
     load_certificate,
     load_chain,
-    new_request,
+    new_csr,
     to_pem,
 )
 from pki.channels import Credentials
@@ -49,7 +49,7 @@ log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
-_ROLES = {Role.MANAGER: NodeRole.MANAGER, Role.WORKER: NodeRole.WORKER}
+_ROLES = {CertificateRole.MANAGER: NodeRole.MANAGER, CertificateRole.WORKER: NodeRole.WORKER}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _BACKOFF = Backoff(first_s=0.5, longest_s=30.0)
 # The wall clock may jump, so check it regularly instead of sleeping until a time.
@@ -66,11 +66,11 @@ class NodeCertificates:
 
     def __init__(
         self,
-        store: CertificateStore,
-        authority: Authority,
+        store: NodeCertificateStore,
+        authority: CaClient,
         ask_unlock_key: Callable[[], Awaitable[str]],
         clock: Clock,
-        chance: Chance,
+        chance: RandomSource,
     ) -> None:
         self._store = store
         self._authority = authority
@@ -100,7 +100,7 @@ class NodeCertificates:
         return self._credentials
 
     @property
-    def end_s(self) -> float:
+    def expiry_s(self) -> float:
         """The certificate's expiry in seconds since the epoch; 0 without one."""
         return 0.0 if self._shown is None else self._shown.last.timestamp()
 
@@ -116,7 +116,7 @@ class NodeCertificates:
         roots = self._shown.roots
         # After a cancelled rotation, the chain still contains the root that is no longer trusted.
         known = [*load_chain(roots), *load_chain(self._shown.chain)[1:]]
-        issuer = issuer_among(self._shown.leaf, known)
+        issuer = find_issuer(self._shown.leaf, known)
         told = TLSInfo() if issuer is None else tls_info(to_pem(issuer))
         return replace(told, TrustRoot=roots.decode())
 
@@ -132,7 +132,7 @@ class NodeCertificates:
 
     async def unlock(self, unlock_key: str) -> None:
         """Open the key of a locked manager. Errors: InvalidUnlockKey."""
-        keys = await self._store.manager_keys()
+        keys = await self._store.read_manager_keys()
         if keys is not None:
             kek = parse_unlock_key(unlock_key) if keys.is_locked else None
             self._passphrase = unwrap(keys, kek, KEY_FILE).node_key
@@ -146,25 +146,25 @@ class NodeCertificates:
                  answer.
         """
         pinned = parse_join_token(token)
-        key, request = await self._store.joining()
+        key, request = await self._store.load_or_create_join_csr()
 
-        async def ask(address: str) -> Answer:
+        async def ask(address: str) -> IssuedCertificate:
             return await self._authority.admit(address, pinned, request, availability)
 
         await self._take(await _first(remotes, ask), key)
         log.info("certificate.issued", node_id=self.node_id, role=self.role)
 
-    async def keep(self, managers: Managers) -> None:
-        """Renew the certificate when it is due or `want` was called, until cancelled."""
+    async def run_renewal(self, managers: ManagerAddresses) -> None:
+        """Renew the certificate when it is due or `request_renewal` was called, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_valid(managers), name="certificate.renew")
             group.create_task(self._keep_sealed(), name="certificate.seal")
 
-    def want(self) -> None:
+    def request_renewal(self) -> None:
         """Renew the certificate now, as the managers request."""
         self._wanted.set()
 
-    async def trust(self, roots: bytes) -> None:
+    async def update_roots(self, roots: bytes) -> None:
         """Replace the trusted roots, in PEM, the signing one last.
 
         If another root signed the node's certificate, it is renewed.
@@ -179,8 +179,8 @@ class NodeCertificates:
                 if self._credentials is not None:
                     self._credentials = dataclasses.replace(self._credentials, roots=roots)
             self._signal.notify()
-        if issuer_among(self._shown.leaf, told[-1:]) is None:
-            self.want()
+        if find_issuer(self._shown.leaf, told[-1:]) is None:
+            self.request_renewal()
 
     async def changed(self) -> None:
         """Wait for the next change of certificate, key or trusted roots."""
@@ -189,11 +189,11 @@ class NodeCertificates:
     async def release(self, forget_manager: Callable[[], Awaitable[None]]) -> None:
         """Store the key without a manager's lock; then let that manager's keys be removed."""
         async with self._writing:
-            if self._shown is not None and await self._store.is_sealed():
+            if self._shown is not None and await self._store.is_key_encrypted():
                 if self._passphrase is None:
                     log.warning("certificate.locked", node_id=self.node_id)
                 else:
-                    await self._store.seal(self._passphrase, None)
+                    await self._store.change_passphrase(self._passphrase, None)
             await forget_manager()
             self._passphrase = None
         self._signal.notify()
@@ -205,14 +205,14 @@ class NodeCertificates:
             return
         self._show(*public)
         if self._passphrase is None:
-            keys = await self._store.manager_keys()
+            keys = await self._store.read_manager_keys()
             if keys is not None and not keys.is_locked:
                 self._passphrase = unwrap(keys, None, KEY_FILE).node_key
-        is_open = self._passphrase is not None or not await self._store.is_sealed()
+        is_open = self._passphrase is not None or not await self._store.is_key_encrypted()
         self._credentials = await self._store.load(self._passphrase) if is_open else None
         self._signal.notify()
 
-    async def _keep_valid(self, managers: Managers) -> None:
+    async def _keep_valid(self, managers: ManagerAddresses) -> None:
         failures = 0
         while True:
             await self._until_due()
@@ -244,30 +244,30 @@ class NodeCertificates:
             return False
         return self._wanted.is_set() or self._now() >= self._shown.due
 
-    async def _renew(self, managers: Managers) -> None:
+    async def _renew(self, managers: ManagerAddresses) -> None:
         mine = self._credentials
         assert mine is not None
         private = new_key()
-        request = new_request(private)
+        request = new_csr(private)
 
-        async def ask(address: str) -> Answer:
+        async def ask(address: str) -> IssuedCertificate:
             return await self._authority.issue(address, mine, request)
 
         await self._take(await _first(managers(), ask), key_to_pem(private))
 
-    async def _take(self, answer: Answer, key: bytes) -> None:
+    async def _take(self, answer: IssuedCertificate, key: bytes) -> None:
         """Check a certificate, store it, and use it. Errors: BadCertificate."""
         leaf = load_certificate(answer.chain)
         if leaf.public_key() != key_from_pem(key).public_key():
             raise BadCertificate("the received certificate is for another key")
-        if issuer_among(leaf, load_chain(answer.roots)) is None:
+        if find_issuer(leaf, load_chain(answer.roots)) is None:
             raise BadCertificate(
                 "the received certificate is signed by none of the cluster's roots"
             )
         if self.node_id and identity_of(leaf).node_id != self.node_id:
             raise BadCertificate("the received certificate is for another node")
         credentials = Credentials(answer.roots, answer.chain, key)
-        is_manager = identity_of(leaf).role is Role.MANAGER
+        is_manager = identity_of(leaf).role is CertificateRole.MANAGER
         async with self._writing:
             # A worker has no manager that could provide the passphrase after a crash.
             await self._store.replace(credentials, self._passphrase if is_manager else None)
@@ -294,18 +294,18 @@ class NodeCertificates:
         """Return whether the key is available, and encrypted if the local manager has keys."""
         if self.role is not NodeRole.MANAGER:
             return True
-        if self._credentials is not None and await self._store.is_sealed():
+        if self._credentials is not None and await self._store.is_key_encrypted():
             return True
-        keys = await self._store.manager_keys()
+        keys = await self._store.read_manager_keys()
         if keys is None:
             return False
         kek = parse_unlock_key(await self._ask_unlock_key()) if keys.is_locked else None
         async with self._writing:
-            if await self._store.manager_keys() != keys:
+            if await self._store.read_manager_keys() != keys:
                 return False
             self._passphrase = unwrap(keys, kek, KEY_FILE).node_key
             if self._credentials is not None:
-                await self._store.seal(None, self._passphrase)
+                await self._store.change_passphrase(None, self._passphrase)
                 return True
         await self.load()
         return self._credentials is not None

@@ -6,39 +6,39 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from agent.core.addresses import Machine
-from agent.core.node_state import NodeState
-from agent.core.swarm_status import Standing
-from agent.ports.manager_api import ManagerApi
+from agent.core.addresses import HostNetwork
+from agent.core.node_state import SavedNodeState
+from agent.core.swarm_status import SwarmStatus
+from agent.ports.manager_api import ManagerClient
 from agent.ports.node_file import NodeFile
-from agent.swarm.node import Node
+from agent.swarm.node import SwarmNode
 from api.types.nodes import NodeDescription
 from process.clock import Clock
 
 
-class Membership:
+class SwarmMembership:
     """The node while this machine is in a swarm. Verbs that change it hold the lock."""
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
-        self.node: Node | None = None
+        self.node: SwarmNode | None = None
         # Why the node could not rejoin its swarm after a daemon restart.
         self.error = ""
 
     @property
-    def standing(self) -> Standing:
+    def status(self) -> SwarmStatus:
         """The node's place in the swarm."""
         if self.node is not None:
-            return self.node.standing
-        return Standing(in_swarm=bool(self.error), error=self.error)
+            return self.node.status
+        return SwarmStatus(in_swarm=bool(self.error), error=self.error)
 
-    async def known(self) -> None:
+    async def wait_for_status(self) -> None:
         """Wait until the node's place is known, a short time after a daemon start.
 
         An earlier answer could describe a manager as a worker, or a locked one as open.
         """
         if self.node is not None:
-            await self.node.known()
+            await self.node.wait_for_status()
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,14 +53,14 @@ class SwarmEnv:
     local manager, `recovery_timeout_s` until a manager has read a backup or its log.
     """
 
-    membership: Membership
+    membership: SwarmMembership
     file: NodeFile
-    manager: ManagerApi
+    manager: ManagerClient
     clock: Clock
-    machine: Callable[[], Awaitable[Machine]]
+    machine: Callable[[], Awaitable[HostNetwork]]
     source_towards: Callable[[Sequence[str]], Awaitable[str]]
     describe: Callable[[], Awaitable[NodeDescription]]
-    new_node: Callable[[NodeState], Awaitable[Node]]
+    new_node: Callable[[SavedNodeState], Awaitable[SwarmNode]]
     remove_tasks: Callable[[str], Awaitable[None]]
     join_timeout_s: float = 20.0
     manager_timeout_s: float = 60.0

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 
 import msgspec
 
-from agent.ports.manager_api import Incoming, ManagerApi, Outgoing
+from agent.ports.manager_api import ManagerClient, ManagerRequest, ResponseStream
 from api.errors import Internal
 
 # Called with type, action, id and attributes.
@@ -20,9 +20,9 @@ class _Told(msgspec.Struct):
     Attributes: dict[str, str]
 
 
-async def follow_events(manager: ManagerApi, publish: Publish) -> None:
+async def follow_events(manager: ManagerClient, publish: Publish) -> None:
     """Publish the local manager's events until they end. Errors: those of the request."""
-    async with manager.send(Outgoing(b"GET", b"/cluster/events")) as answer:
+    async with manager.send(ManagerRequest(b"GET", b"/cluster/events")) as answer:
         if answer.status != 200:
             raise Internal(f"the manager sends no events: status {answer.status}")
         async for line in _lines(answer):
@@ -31,9 +31,9 @@ async def follow_events(manager: ManagerApi, publish: Publish) -> None:
                 publish(told.Type, told.Action, told.ID, told.Attributes)
 
 
-async def _lines(answer: Incoming) -> AsyncIterator[bytes]:
+async def _lines(answer: ResponseStream) -> AsyncIterator[bytes]:
     rest = b""
-    async for piece in answer.pieces():
+    async for piece in answer.iter_chunks():
         *lines, rest = (rest + piece).split(b"\n")
         for line in lines:
             yield line

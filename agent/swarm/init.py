@@ -6,12 +6,12 @@ import asyncio
 
 import msgspec
 
-from agent.core.addresses import Addresses, choose
-from agent.core.node_state import NodeState, first_state
+from agent.core.addresses import NodeAddresses, choose_addresses
+from agent.core.node_state import SavedNodeState, initial_state
 from agent.swarm.bootstrap import Create, Resume
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import forget
-from agent.swarm.node import Node
+from agent.swarm.node import SwarmNode
 from api.errors import SkepError, Unavailable
 from api.swarm_errors import AlreadyInSwarm, NotManager
 from api.types.nodes import NodeDescription
@@ -52,7 +52,7 @@ async def init(
         old = env.membership.node
         if old is not None and not request.ForceNewCluster:
             raise AlreadyInSwarm
-        addresses = choose(
+        addresses = choose_addresses(
             await env.machine(), request.ListenAddr, request.AdvertiseAddr, request.DataPathAddr
         )
         if old is not None:
@@ -64,7 +64,7 @@ async def init(
             BackupKey=backup_key,
         )
         await env.file.claim()
-        node = await env.new_node(first_state(addresses))
+        node = await env.new_node(initial_state(addresses))
         env.membership.error = ""
         env.membership.node = node
         node.start(Create(msgspec.json.encode(orders)))
@@ -76,22 +76,22 @@ async def init(
         return node.node_id
 
 
-async def _ready(node: Node, timeout_s: float) -> None:
-    """Wait until the node is ready. Errors: InitTimedOut, and those of `Node.ready`."""
+async def _ready(node: SwarmNode, timeout_s: float) -> None:
+    """Wait until the node is ready. Errors: InitTimedOut, and those of `SwarmNode.wait_ready`."""
     try:
         async with asyncio.timeout(timeout_s):
-            await node.ready()
+            await node.wait_ready()
     except TimeoutError as error:
-        raise InitTimedOut(timeout_s, node.obstacle) from error
+        raise InitTimedOut(timeout_s, node.not_ready_reason) from error
 
 
-async def _take_over(env: SwarmEnv, old: Node, addresses: Addresses) -> str:
+async def _take_over(env: SwarmEnv, old: SwarmNode, addresses: NodeAddresses) -> str:
     """Make the local manager the only one. After a failure, its state is unchanged."""
-    if not old.standing.is_manager:
+    if not old.status.is_manager:
         raise NotManager
     await old.stop()
-    fresh: NodeState = msgspec.structs.replace(
-        first_state(addresses), data_path=addresses.data_path or old.state.data_path
+    fresh: SavedNodeState = msgspec.structs.replace(
+        initial_state(addresses), data_path=addresses.data_path or old.state.data_path
     )
     node = await env.new_node(fresh)
     env.membership.node = node

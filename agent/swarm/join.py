@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.core.addresses import choose, remote
-from agent.core.node_state import PendingJoin, first_state
+from agent.core.addresses import choose_addresses, parse_remote
+from agent.core.node_state import PendingJoin, initial_state
 from agent.swarm.bootstrap import Join
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import forget
@@ -25,16 +25,16 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         if env.membership.node is not None:
             raise AlreadyInSwarm
         _check(request)
-        remotes = tuple(map(remote, request.RemoteAddrs))
+        remotes = tuple(map(parse_remote, request.RemoteAddrs))
         machine = await env.machine()
         advertise = request.AdvertiseAddr
         if not advertise and not machine.default_advertise:
             # If there are several addresses, the managers can surely reach the one that connects to
             # them.
             advertise = await env.source_towards(remotes)
-        addresses = choose(machine, request.ListenAddr, advertise, request.DataPathAddr)
+        addresses = choose_addresses(machine, request.ListenAddr, advertise, request.DataPathAddr)
         await env.file.claim()
-        state = first_state(
+        state = initial_state(
             addresses,
             PendingJoin(
                 remotes=remotes, token=request.JoinToken, availability=request.Availability.lower()
@@ -47,9 +47,9 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
         node.start(Join())
         try:
             async with asyncio.timeout(env.join_timeout_s):
-                await node.ready()
+                await node.wait_ready()
         except TimeoutError as error:
-            raise JoinTimedOut(node.obstacle) from error
+            raise JoinTimedOut(node.not_ready_reason) from error
         except BaseException:
             await forget(env, node)
             raise

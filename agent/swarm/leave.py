@@ -8,9 +8,9 @@ import msgspec
 import structlog
 
 from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager_api import Outgoing, fetch
+from agent.ports.manager_api import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
-from agent.swarm.node import Node
+from agent.swarm.node import SwarmNode
 from api.errors import Internal, SkepError
 from api.swarm_errors import CutOffManagerLeaves, LeaveLocked, NotInSwarm
 
@@ -34,7 +34,7 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
             await env.file.clear()
             env.membership.error = ""
             return
-        await node.known()
+        await node.wait_for_status()
         if not force:
             await _check(env, node)
         else:
@@ -47,39 +47,39 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
         await forget(env, node)
 
 
-async def forget(env: SwarmEnv, node: Node) -> None:
+async def forget(env: SwarmEnv, node: SwarmNode) -> None:
     """Stop a node and delete its state."""
     await node.stop()
     env.membership.node = None
     await env.file.clear()
 
 
-async def _check(env: SwarmEnv, node: Node) -> None:
+async def _check(env: SwarmEnv, node: SwarmNode) -> None:
     """Ask the manager what the cluster would lose; only it knows the other managers."""
-    standing = node.standing
-    if standing.manager is ManagerPhase.LOCKED:
+    status = node.status
+    if status.manager is ManagerPhase.LOCKED:
         raise LeaveLocked
-    if not standing.is_manager:
+    if not status.is_manager:
         return
-    if standing.manager is not ManagerPhase.SERVING:
+    if status.manager is not ManagerPhase.SERVING:
         raise CutOffManagerLeaves
     try:
         async with asyncio.timeout(env.manager_timeout_s):
-            reply = await fetch(env.manager, Outgoing(b"POST", b"/swarm/leave?force=0"))
+            reply = await fetch(env.manager, ManagerRequest(b"POST", b"/swarm/leave?force=0"))
     except TimeoutError as error:
         raise CutOffManagerLeaves from error
     if reply.status >= 400:
         raise Refused(reply.status, reply.body)
 
 
-async def _request_removal(env: SwarmEnv, node: Node) -> None:
+async def _request_removal(env: SwarmEnv, node: SwarmNode) -> None:
     """Ask the other managers to remove this one; leave even if that fails."""
-    standing = node.standing
-    if not standing.is_manager or standing.manager is not ManagerPhase.SERVING:
+    status = node.status
+    if not status.is_manager or status.manager is not ManagerPhase.SERVING:
         return
     try:
         async with asyncio.timeout(_FAREWELL_S):
-            await fetch(env.manager, Outgoing(b"POST", b"/swarm/leave?force=1"))
+            await fetch(env.manager, ManagerRequest(b"POST", b"/swarm/leave?force=1"))
     except (SkepError, TimeoutError) as error:
         log.warning("swarm.left_without_farewell", reason=str(error))
 

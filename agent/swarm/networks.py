@@ -12,8 +12,8 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from agent.core.swarm_status import Standing, has_control, refusal
-from agent.ports.manager_api import ManagerApi, Outgoing, fetch
+from agent.core.swarm_status import SwarmStatus, has_control, manager_unavailable_error
+from agent.ports.manager_api import ManagerClient, ManagerRequest, fetch
 from api.errors import Forbidden, NoSuchNetwork, SkepError
 from api.filters import Filters, passes_label_filters
 from api.labels import check_network_labels
@@ -61,19 +61,19 @@ class ScopeDowngrade(Forbidden):
 
 @dataclass(frozen=True, slots=True)
 class NodeNetworks:
-    """The engine's networks and the local manager's; `standing` is valid once it is `known`."""
+    """The engine's networks and the local manager's; call `wait_for_status` before `status`."""
 
     engine: NetworksEnv
     overlay: OverlayEnv
-    standing: Callable[[], Standing]
-    known: Callable[[], Awaitable[None]]
-    manager: ManagerApi
+    status: Callable[[], SwarmStatus]
+    wait_for_status: Callable[[], Awaitable[None]]
+    manager: ManagerClient
 
 
 async def list_all(env: NodeNetworks, wanted: Filters) -> list[Network]:
     """Return the matching networks of node and cluster. Errors: InvalidFilter."""
     own = await list_networks(env.engine, wanted)
-    if not has_control(env.standing()):
+    if not has_control(env.status()):
         return own
     cluster = await _ask(env, "GET", "/networks", kind=_NETWORKS)
     kinds = set(wanted.get("type", ()))
@@ -100,7 +100,7 @@ async def inspect_any(env: NodeNetworks, ref: str, *, scope: str, is_verbose: bo
         return await inspect(env.engine, own.id)
     if scope == LOCAL:
         raise NoSuchNetwork(ref)
-    if not has_control(env.standing()):
+    if not has_control(env.status()):
         found = await inspect(env.engine, ref)
         if found.Scope != SWARM:
             raise NoSuchNetwork(ref)
@@ -146,7 +146,7 @@ async def remove_any(env: NodeNetworks, ref: str) -> None:
     if own is not None:
         await remove(env.engine, own.id)
         return
-    if not has_control(env.standing()):
+    if not has_control(env.status()):
         if (record := env.engine.store.find(ref)) is None or record.scope == LOCAL:
             raise NoSuchNetwork(ref)
         _check_control(env)
@@ -159,7 +159,7 @@ async def prune_all(env: NodeNetworks, wanted: Filters, in_use: set[str]) -> Net
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
     removed = (await prune(env.engine, wanted, in_use)).NetworksDeleted or []
-    if has_control(env.standing()) and not wanted.get("until", ()):
+    if has_control(env.status()) and not wanted.get("until", ()):
         for network in await _ask(env, "GET", "/networks", kind=_NETWORKS):
             if network.Ingress or not passes_label_filters(network.Labels, wanted):
                 continue
@@ -175,7 +175,7 @@ async def _has_cluster_name(env: NodeNetworks, name: str) -> bool:
     """Return whether a network of the cluster is known to have this name."""
     if any(each.name == name for each in env.engine.store.all() if each.scope == SWARM):
         return True
-    if not name or not has_control(env.standing()):
+    if not name or not has_control(env.status()):
         return False
     try:
         async with asyncio.timeout(_NAME_CHECK_S):
@@ -197,7 +197,7 @@ def _own(env: NodeNetworks, ref: str) -> NetworkRecord | None:
 
 
 def _check_control(env: NodeNetworks) -> None:
-    refused = refusal(env.standing())
+    refused = manager_unavailable_error(env.status())
     if refused is not None:
         raise refused
 
@@ -214,7 +214,7 @@ async def _ask(
     headers = [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(body))]
     target = f"/v{spell(CURRENT)}{path}".encode()
     reply = await fetch(
-        env.manager, Outgoing(method.encode(), target, headers if body else (), body)
+        env.manager, ManagerRequest(method.encode(), target, headers if body else (), body)
     )
     if reply.status >= _OK:
         raise ManagerRefused(reply.status, _words(reply.body))

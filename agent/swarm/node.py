@@ -7,29 +7,29 @@ When the managers want another role, the session tells the node to request anoth
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, assert_never
+from typing import TYPE_CHECKING, Any, assert_never
 
 import msgspec
 import structlog
 
-from agent.core.addresses import split
-from agent.core.node_state import KnownManager, NodeState
-from agent.core.peers import Peers
-from agent.core.swarm_status import ManagerPhase, Standing
-from agent.overlay.sync import NodeOverlays, combine_parts
+from agent.core.addresses import split_host_port
+from agent.core.node_state import KnownManager, SavedNodeState
+from agent.core.peers import WeightedPeers
+from agent.core.swarm_status import ManagerPhase, SwarmStatus
+from agent.overlay.sync import OverlaySync
 from agent.ports.certificates import Certificates
-from agent.ports.dispatcher import Dispatchers, News, Registration
-from agent.ports.manager_process import Launcher, ManagerArguments
+from agent.ports.dispatcher import DispatcherClient, Dispatchers, Registration, SessionMessage
+from agent.ports.manager_process import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
-from agent.ports.random_source import Chance
+from agent.ports.random_source import RandomSource
 from agent.swarm.bootstrap import Beginning, Create, Join, Resume
 from agent.swarm.role import Role, Word
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
-from agent.tasks.worker import Worker
+from agent.tasks.worker import TaskWorker
 from api.addresses import local_address
 from api.errors import SkepError, Unavailable
 from api.types.nodes import NodeDescription
@@ -55,24 +55,24 @@ class NodeEnv:
 
     file: NodeFile
     certificates: Certificates
-    launcher: Launcher
+    launcher: ManagerLauncher
     dispatchers: Dispatchers
     clock: Clock
-    chance: Chance
+    random: RandomSource
     describe: Callable[[], Awaitable[NodeDescription]]
-    worker: Worker
+    worker: TaskWorker
     follow_events: Callable[[], Awaitable[None]]
-    overlays: NodeOverlays
+    overlays: OverlaySync
 
 
-class Node:
+class SwarmNode:
     """A node in its swarm, from `start` to `stop`."""
 
-    def __init__(self, env: NodeEnv, state: NodeState) -> None:
+    def __init__(self, env: NodeEnv, state: SavedNodeState) -> None:
         self._env = env
         self.state = state
         self._changed = Notifier()
-        self._supervisor = Supervisor(env.launcher, env.clock, env.chance, self._changed.notify)
+        self._supervisor = Supervisor(env.launcher, env.clock, env.random, self._changed.notify)
         self._task: asyncio.Task[None] | None = None
         self._session: ManagerSession | None = None
         self._has_session = False
@@ -82,7 +82,7 @@ class Node:
         self._known_by_s = 0.0
 
     def start(self, beginning: Beginning) -> None:
-        """Start the node; `ready` returns the outcome."""
+        """Start the node; `wait_ready` returns the outcome."""
         if isinstance(beginning, Resume):
             self._known_by_s = asyncio.get_running_loop().time() + _KNOWN_WITHIN_S
         self._task = asyncio.create_task(self._run(beginning), name="swarm.node")
@@ -100,9 +100,9 @@ class Node:
             await asyncio.wait({self._task})
 
     @property
-    def standing(self) -> Standing:
+    def status(self) -> SwarmStatus:
         """The node's place in the swarm."""
-        return Standing(
+        return SwarmStatus(
             in_swarm=True,
             role=self._env.certificates.role,
             manager=self._supervisor.status.phase,
@@ -112,11 +112,11 @@ class Node:
         )
 
     @property
-    def trouble(self) -> str:
+    def problem(self) -> str:
         """Why the node has had no session yet, or accepts no tasks despite one; or nothing."""
         if self._session_error and not self._has_session:
             return f"no session with a manager: {self._session_error}"
-        return self._env.worker.trouble
+        return self._env.worker.problem
 
     @property
     def node_id(self) -> str:
@@ -126,14 +126,14 @@ class Node:
     @property
     def certificate_end_s(self) -> float:
         """The certificate's expiry in seconds since the epoch; 0 without one."""
-        return self._env.certificates.end_s
+        return self._env.certificates.expiry_s
 
     @property
     def data_path_address(self) -> str:
         """The address of this node's tunnels for overlay networks."""
-        return self.state.data_path or split(self.state.advertise, 0)[0]
+        return self.state.data_path or split_host_port(self.state.advertise, 0)[0]
 
-    async def known(self) -> None:
+    async def wait_for_status(self) -> None:
         """Wait until the local manager's state is known, for a limited time after a start."""
         if self._known_by_s:
             with suppress(TimeoutError):
@@ -141,7 +141,7 @@ class Node:
                     await self._changed.wait_for(self._is_known)
             self._known_by_s = 0.0
 
-    async def ready(self) -> None:
+    async def wait_ready(self) -> None:
         """Wait until the managers know this node and, if it is a manager, it serves.
 
         A locked manager counts as ready.
@@ -152,37 +152,37 @@ class Node:
             await self._task
 
     @property
-    def obstacle(self) -> str:
-        """What `ready` still waits for."""
-        standing = self.standing
-        if standing.role is None:
+    def not_ready_reason(self) -> str:
+        """What `wait_ready` still waits for."""
+        status = self.status
+        if status.role is None:
             fallback = "the node has no certificate yet"
-        elif standing.is_manager and standing.manager is not ManagerPhase.SERVING:
+        elif status.is_manager and status.manager is not ManagerPhase.SERVING:
             fallback = (
                 "the local manager does not serve yet; other managers must reach it at "
                 + self.state.advertise
             )
         else:
-            fallback = self.trouble or "no manager has answered yet"
-        return standing.error or fallback
+            fallback = self.problem or "no manager has answered yet"
+        return status.error or fallback
 
-    async def changed(self, condition: Callable[[Standing], bool]) -> None:
+    async def changed(self, condition: Callable[[SwarmStatus], bool]) -> None:
         """Wait until the node's place in the swarm meets the condition."""
-        await self._changed.wait_for(lambda: condition(self.standing))
+        await self._changed.wait_for(lambda: condition(self.status))
 
-    async def unlocked(self, unlock_key: str) -> None:
+    async def on_unlocked(self, unlock_key: str) -> None:
         """Record that the manager accepted its unlock key, which also opens the node's own key."""
         await self._env.certificates.unlock(unlock_key)
-        self._supervisor.unlocked()
+        self._supervisor.on_unlocked()
 
     def _is_known(self) -> bool:
-        standing = self.standing
+        status = self.status
         is_over = self._task is None or self._task.done()
-        if is_over or self.state.pending is not None or standing.error:
+        if is_over or self.state.pending is not None or status.error:
             return True
-        if standing.is_manager:
-            return standing.manager in {ManagerPhase.SERVING, ManagerPhase.LOCKED}
-        return standing.role is not None
+        if status.is_manager:
+            return status.manager in {ManagerPhase.SERVING, ManagerPhase.LOCKED}
+        return status.role is not None
 
     def _is_settled(self) -> bool:
         if self._task is None or self._task.done():
@@ -190,7 +190,7 @@ class Node:
         phase = self._supervisor.status.phase
         if phase is ManagerPhase.LOCKED:
             return True
-        serves = phase is ManagerPhase.SERVING or not self.standing.is_manager
+        serves = phase is ManagerPhase.SERVING or not self.status.is_manager
         return self._has_session and serves
 
     def _on_end(self, task: asyncio.Task[None]) -> None:
@@ -210,7 +210,7 @@ class Node:
                 group.create_task(self._keep_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")
                 group.create_task(
-                    self._env.certificates.keep(self._routes), name="swarm.certificate"
+                    self._env.certificates.run_renewal(self._routes), name="swarm.certificate"
                 )
         except BaseExceptionGroup as errors:
             if (first := first_error(errors, SkepError)) is None:
@@ -233,7 +233,7 @@ class Node:
                 failures += 1
                 self._refusal = error.message
                 self._changed.notify()
-                wait_s = _JOIN_BACKOFF.wait_s(failures, self._env.chance())
+                wait_s = _JOIN_BACKOFF.wait_s(failures, self._env.random())
                 log.warning("swarm.join_failed", error=error.message, again_in_s=round(wait_s, 1))
                 await self._env.clock.sleep(wait_s)
         self._refusal = ""
@@ -268,28 +268,38 @@ class Node:
     async def _keep_session(self) -> None:
         while self._env.certificates.credentials is None:
             await self._env.certificates.changed()
-        peers = Peers().updated((each.node_id, each.address) for each in self.state.managers)
+        peers = WeightedPeers().with_managers(
+            (each.node_id, each.address) for each in self.state.managers
+        )
         self._session = ManagerSession(
             SessionEnv(
                 dispatchers=self._env.dispatchers,
                 clock=self._env.clock,
-                chance=self._env.chance,
+                random=self._env.random,
                 credentials=self._credentials,
                 credentials_changed=self._until_credentials_change,
                 register=self._registration,
-                on_news=self._on_news,
+                on_message=self._on_news,
                 on_loss=self._on_loss,
-                parts=combine_parts(self._env.worker.part_of, self._env.overlays.part_of),
-                beat=self._env.overlays.connections.beat,
+                loops=self._session_loops,
+                send_heartbeat=self._env.overlays.connections.send_heartbeat,
                 route=self._route,
             ),
             peers,
         )
         await self._session.run()
 
+    def _session_loops(
+        self, dispatcher: DispatcherClient, session_id: str
+    ) -> list[Coroutine[Any, Any, None]]:
+        return [
+            *self._env.worker.session_loops(dispatcher, session_id),
+            *self._env.overlays.session_loops(dispatcher, session_id),
+        ]
+
     async def _follow_events(self) -> None:
         while True:
-            await self.changed(lambda standing: standing.manager is ManagerPhase.SERVING)
+            await self.changed(lambda status: status.manager is ManagerPhase.SERVING)
             try:
                 await self._env.follow_events()
             except SkepError as error:
@@ -297,7 +307,7 @@ class Node:
             await self._env.clock.sleep(_EVENTS_RETRY_S)
 
     async def _registration(self, previous_session_id: str) -> Registration:
-        host, _ = split(self.state.advertise, 0)
+        host, _ = split_host_port(self.state.advertise, 0)
         return Registration(
             description=msgspec.structs.replace(
                 await self._env.describe(), TLSInfo=self._env.certificates.tls_info()
@@ -308,13 +318,13 @@ class Node:
             data_path_address=self.data_path_address,
         )
 
-    async def _on_news(self, news: News) -> None:
+    async def _on_news(self, news: SessionMessage) -> None:
         self._has_session = True
         self._refusal = ""
         certificates = self._env.certificates
-        await certificates.trust(news.roots)
+        await certificates.update_roots(news.roots)
         if news.renew_certificate or news.role is not certificates.role:
-            certificates.want()
+            certificates.request_renewal()
         managers = tuple(KnownManager(*each) for each in news.managers)
         if managers and managers != self.state.managers:
             await self._save(msgspec.structs.replace(self.state, managers=managers))
@@ -337,16 +347,19 @@ class Node:
     def _managers(self) -> list[str]:
         if self._session is None:
             return [each.address for each in self.state.managers]
-        known = sorted(self._session.peers.known, key=lambda each: -each.standing)
+        known = sorted(self._session.peers.entries, key=lambda each: -each.weight)
         return [each.address for each in known]
 
     def _route(self, address: str) -> str:
         """Return the address to dial for a manager: a local one for this node's own."""
         # A worker may advertise the same address as a manager behind the same NAT.
-        if address != self.state.advertise or not self.standing.is_manager:
+        if address != self.state.advertise or not self.status.is_manager:
             return address
         # An address that the machine had at `init` or `join` may be gone since.
-        is_direct = split(address, 0) == (self.state.local, split(self.state.listen, 0)[1])
+        is_direct = split_host_port(address, 0) == (
+            self.state.local,
+            split_host_port(self.state.listen, 0)[1],
+        )
         if is_direct and not self._session_error:
             return address
         return local_address(self.state.listen)
@@ -358,7 +371,7 @@ class Node:
         others = [each for each in self._managers() if each != self.state.advertise]
         return others or [self.state.advertise]
 
-    async def _save(self, state: NodeState) -> None:
+    async def _save(self, state: SavedNodeState) -> None:
         await self._env.file.save(state)
         self.state = state
 

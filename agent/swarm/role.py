@@ -9,7 +9,7 @@ from dataclasses import replace
 import structlog
 
 from agent.ports.certificates import Certificates
-from agent.ports.manager_process import ManagerArguments, Ready
+from agent.ports.manager_process import ManagerArguments, ManagerReady
 from agent.ports.node_file import NodeFile
 from agent.swarm.supervisor import Supervisor
 from api.types.nodes import NodeRole
@@ -17,7 +17,7 @@ from process.tasks import race
 
 log = structlog.get_logger(__name__)
 
-Word = asyncio.Future[Ready]
+Word = asyncio.Future[ManagerReady]
 
 
 class Role:

@@ -13,10 +13,17 @@ from typing import TYPE_CHECKING, Any, Never
 
 import structlog
 
-from agent.core.peers import Peers
-from agent.ports.dispatcher import Dispatcher, Dispatchers, Elsewhere, News, Registration
-from agent.ports.random_source import Chance
-from api.errors import Forbidden, NotFound, SkepError, Unauthenticated, Unavailable
+from agent.core.peers import WeightedPeers
+from agent.ports.dispatcher import (
+    DispatcherClient,
+    Dispatchers,
+    LeaderRedirect,
+    Registration,
+    SessionClosed,
+    SessionMessage,
+)
+from agent.ports.random_source import RandomSource
+from api.errors import Forbidden, NotFound, SkepError, Unauthenticated
 from process.backoff import Backoff
 from process.clock import Clock
 from process.tasks import wait_first
@@ -38,11 +45,11 @@ _FIRST_NEWS_TIMEOUT_S = 5.0
 _PAUSE_TIMEOUT_S = 1.0
 
 
-def _nothing_more(_dispatcher: Dispatcher, _session_id: str) -> Sequence[Never]:
+def _nothing_more(_dispatcher: DispatcherClient, _session_id: str) -> Sequence[Never]:
     return ()
 
 
-async def _beat_alone(dispatcher: Dispatcher, session_id: str, timeout_s: float) -> float:
+async def _beat_alone(dispatcher: DispatcherClient, session_id: str, timeout_s: float) -> float:
     return (await dispatcher.heartbeat(session_id, timeout_s)).period_s
 
 
@@ -50,23 +57,25 @@ async def _beat_alone(dispatcher: Dispatcher, session_id: str, timeout_s: float)
 class SessionEnv:
     """The environment of a session.
 
-    `register` returns the registration, given the session to continue. `credentials_changed` waits
-    until the given credentials are outdated. `on_news` receives the managers' information,
-    `on_loss` the reason of a lost session. `parts` run for as long as the session. `beat` sends a
-    heartbeat, with a timeout, and returns the seconds until the next. `route` returns the address
-    to dial for a manager's advertised address.
+    register:             returns the registration, given the id of the session to resume.
+    credentials_changed:  waits until the given credentials are outdated.
+    on_message:           receives each session message.
+    on_loss:              receives the reason why a session was lost.
+    loops:                returns the coroutines that run for as long as the session.
+    send_heartbeat:       sends a heartbeat, with a timeout; returns the seconds until the next.
+    route:                returns the address to dial for a manager's advertised address.
     """
 
     dispatchers: Dispatchers
     clock: Clock
-    chance: Chance
+    random: RandomSource
     credentials: Callable[[], Credentials]
     credentials_changed: Callable[[Credentials], Awaitable[None]]
     register: Callable[[str], Awaitable[Registration]]
-    on_news: Callable[[News], Awaitable[None]]
+    on_message: Callable[[SessionMessage], Awaitable[None]]
     on_loss: Callable[[SkepError], None]
-    parts: Callable[[Dispatcher, str], Sequence[Coroutine[Any, Any, None]]] = _nothing_more
-    beat: Callable[[Dispatcher, str, float], Awaitable[float]] = _beat_alone
+    loops: Callable[[DispatcherClient, str], Sequence[Coroutine[Any, Any, None]]] = _nothing_more
+    send_heartbeat: Callable[[DispatcherClient, str, float], Awaitable[float]] = _beat_alone
     route: Callable[[str], str] = str
 
 
@@ -80,22 +89,15 @@ class RemovedFromSwarm(Forbidden):
         )
 
 
-class NoNews(Unavailable):
-    """The manager accepted the session but sent nothing, or ended it without a reason."""
-
-    def __init__(self) -> None:
-        super().__init__("the manager sends nothing")
-
-
 class ManagerSession:
     """Keeps the node registered while `run` runs; `peers` are the known managers."""
 
-    def __init__(self, env: SessionEnv, peers: Peers) -> None:
+    def __init__(self, env: SessionEnv, peers: WeightedPeers) -> None:
         self._env = env
         self.peers = peers
         self._session_id = ""
         self._failures = 0
-        self._held: Dispatcher | None = None
+        self._held: DispatcherClient | None = None
 
     async def pause(self) -> None:
         """Inform the managers that this agent stops and will return, if there is a session."""
@@ -112,12 +114,12 @@ class ManagerSession:
         hops = 0
         tried: list[str] = []
         while True:
-            address = leader or self.peers.choose(self._env.chance(), tried)
+            address = leader or self.peers.choose(self._env.random(), tried)
             leader = ""
             if address is None:
                 await self._wait()
                 continue
-            tried = [*tried[-len(self.peers.known) :], address]
+            tried = [*tried[-len(self.peers.entries) :], address]
             try:
                 found = await self._try(address)
             except SkepError as error:
@@ -135,7 +137,7 @@ class ManagerSession:
                 self._failures += 1
                 await self._wait()
 
-    async def _try(self, address: str) -> Elsewhere | None:
+    async def _try(self, address: str) -> LeaderRedirect | None:
         """Hold a session with this manager until it ends.
 
         Returns the leader if it is another manager, None to restart the session at once. Errors:
@@ -149,20 +151,20 @@ class ManagerSession:
             await dispatcher.close()
 
     async def _hold(
-        self, dispatcher: Dispatcher, address: str, credentials: Credentials
-    ) -> Elsewhere | None:
+        self, dispatcher: DispatcherClient, address: str, credentials: Credentials
+    ) -> LeaderRedirect | None:
         registration = await self._env.register(self._session_id)
         messages = dispatcher.session(registration)
         try:
             async with asyncio.timeout(_FIRST_NEWS_TIMEOUT_S):
                 first = await anext(messages)
         except (TimeoutError, StopAsyncIteration) as error:
-            raise NoNews from error
-        if isinstance(first, Elsewhere):
+            raise SessionClosed from error
+        if isinstance(first, LeaderRedirect):
             return first
         self._failures = 0
         self._session_id = first.session_id
-        self.peers = self.peers.observed(address, is_good=True)
+        self.peers = self.peers.observe(address, succeeded=True)
         log.info("session.registered", manager=address, session_id=first.session_id)
         await self._hear(first)
         self._held = dispatcher
@@ -172,29 +174,31 @@ class ManagerSession:
                 self._beat(dispatcher, first),
                 self._until_described_anew(registration),
                 self._env.credentials_changed(credentials),
-                *self._env.parts(dispatcher, first.session_id),
+                *self._env.loops(dispatcher, first.session_id),
             )
         finally:
             self._held = None
 
-    async def _listen(self, messages: AsyncIterator[News | Elsewhere]) -> Elsewhere:
+    async def _listen(
+        self, messages: AsyncIterator[SessionMessage | LeaderRedirect]
+    ) -> LeaderRedirect:
         async for news in messages:
-            if isinstance(news, Elsewhere):
+            if isinstance(news, LeaderRedirect):
                 return news
             await self._hear(news)
-        raise NoNews
+        raise SessionClosed
 
-    async def _hear(self, news: News) -> None:
-        self.peers = self.peers.updated(news.managers)
-        await self._env.on_news(news)
+    async def _hear(self, news: SessionMessage) -> None:
+        self.peers = self.peers.with_managers(news.managers)
+        await self._env.on_message(news)
 
-    async def _beat(self, dispatcher: Dispatcher, news: News) -> None:
+    async def _beat(self, dispatcher: DispatcherClient, news: SessionMessage) -> None:
         period_s = news.heartbeat_s
         while True:
-            await self._env.clock.sleep(period_s * (1 - _JITTER * self._env.chance()))
+            await self._env.clock.sleep(period_s * (1 - _JITTER * self._env.random()))
             # A connected manager may be slow to answer under load.
             limit_s = period_s * _PATIENCE
-            period_s = await self._env.beat(dispatcher, news.session_id, limit_s)
+            period_s = await self._env.send_heartbeat(dispatcher, news.session_id, limit_s)
 
     async def _until_described_anew(self, told: Registration) -> None:
         while True:
@@ -204,7 +208,7 @@ class ManagerSession:
 
     def _note_failure(self, address: str, error: SkepError) -> None:
         self._failures += 1
-        self.peers = self.peers.observed(address, is_good=False)
+        self.peers = self.peers.observe(address, succeeded=False)
         log.warning("session.failed", manager=address, error=error.message)
         if isinstance(error, NotFound):
             self._session_id = ""
@@ -212,4 +216,4 @@ class ManagerSession:
         self._env.on_loss(RemovedFromSwarm(error.message) if is_refusal else error)
 
     async def _wait(self) -> None:
-        await self._env.clock.sleep(_BACKOFF.wait_s(self._failures, self._env.chance()))
+        await self._env.clock.sleep(_BACKOFF.wait_s(self._failures, self._env.random()))

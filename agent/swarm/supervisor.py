@@ -10,14 +10,14 @@ import structlog
 
 from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import (
-    Child,
-    Ended,
-    Launcher,
     ManagerArguments,
+    ManagerExit,
     ManagerFailed,
-    Ready,
+    ManagerLauncher,
+    ManagerProcess,
+    ManagerReady,
 )
-from agent.ports.random_source import Chance
+from agent.ports.random_source import RandomSource
 from process.backoff import Backoff
 from process.clock import Clock
 from process.manager_exit import REMOVED_CODE
@@ -50,16 +50,20 @@ class Supervisor:
     """Runs one manager at a time; calls `on_change` when its status changes."""
 
     def __init__(
-        self, launcher: Launcher, clock: Clock, chance: Chance, on_change: Callable[[], None]
+        self,
+        launcher: ManagerLauncher,
+        clock: Clock,
+        random: RandomSource,
+        on_change: Callable[[], None],
     ) -> None:
         self._launcher = launcher
         self._clock = clock
-        self._chance = chance
+        self._chance = random
         self._on_change = on_change
         self.status = ManagerStatus()
 
     async def run(
-        self, arguments: ManagerArguments, first: asyncio.Future[Ready] | None = None
+        self, arguments: ManagerArguments, first: asyncio.Future[ManagerReady] | None = None
     ) -> None:
         """Keep a manager running until cancelled, and wait for its end.
 
@@ -77,7 +81,9 @@ class Supervisor:
         finally:
             self._set(ManagerPhase.ABSENT, "")
 
-    async def _run(self, arguments: ManagerArguments, first: asyncio.Future[Ready] | None) -> None:
+    async def _run(
+        self, arguments: ManagerArguments, first: asyncio.Future[ManagerReady] | None
+    ) -> None:
         failures = 0
         while True:
             self._set(ManagerPhase.STARTING, self.status.error)
@@ -95,19 +101,19 @@ class Supervisor:
             self._set(ManagerPhase.STARTING, error)
             await self._clock.sleep(wait_s)
 
-    def unlocked(self) -> None:
+    def on_unlocked(self) -> None:
         """Record that a locked manager received its key."""
         if self.status.phase is ManagerPhase.LOCKED:
             self._set(ManagerPhase.SERVING, "")
 
     async def _run_one(
-        self, arguments: ManagerArguments, first: asyncio.Future[Ready] | None
+        self, arguments: ManagerArguments, first: asyncio.Future[ManagerReady] | None
     ) -> tuple[bool, str]:
         """Run one manager until it ends; return whether it ever served, and why it ended."""
-        child: Child | None = None
+        child: ManagerProcess | None = None
         try:
             child = await self._launcher.launch(arguments)
-            ready = await child.ready()
+            ready = await child.wait_ready()
             log.info("manager.ready", node_id=ready.node_id, locked=ready.locked)
             if ready.locked:  # It has not read its state yet, so the last error may still hold.
                 self._set(ManagerPhase.LOCKED, self.status.error)
@@ -115,7 +121,7 @@ class Supervisor:
                 self._set(ManagerPhase.SERVING, "")
             if first is not None and not first.done():
                 first.set_result(ready)
-            return True, _why(await child.ended())
+            return True, _why(await child.wait_exit())
         except ManagerFailed as error:
             if first is not None and not first.done():
                 first.set_exception(error)
@@ -131,7 +137,7 @@ class Supervisor:
             self._on_change()
 
 
-def _why(ended: Ended) -> str:
+def _why(ended: ManagerExit) -> str:
     """Return the reason for a restart. Errors: _Removed if there must be none."""
     if ended.code == REMOVED_CODE:
         raise _Removed

@@ -7,8 +7,8 @@ from contextlib import suppress
 
 import msgspec
 
-from agent.core.swarm_status import ManagerPhase, refusal
-from agent.ports.manager_api import Outgoing, fetch
+from agent.core.swarm_status import ManagerPhase, manager_unavailable_error
+from agent.ports.manager_api import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import Refused
 from api.errors import Unavailable
@@ -28,14 +28,16 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
         node = env.membership.node
         if node is None:
             raise NotManager
-        await node.known()
-        if node.standing.manager is not ManagerPhase.LOCKED:
-            raise refusal(node.standing) or SwarmNotLocked()
+        await node.wait_for_status()
+        if node.status.manager is not ManagerPhase.LOCKED:
+            raise manager_unavailable_error(node.status) or SwarmNotLocked()
         body = msgspec.json.encode(request)
         headers = [(b"content-type", b"application/json")]
         try:
             async with asyncio.timeout(env.recovery_timeout_s):
-                reply = await fetch(env.manager, Outgoing(b"POST", b"/swarm/unlock", headers, body))
+                reply = await fetch(
+                    env.manager, ManagerRequest(b"POST", b"/swarm/unlock", headers, body)
+                )
         except TimeoutError as error:
             raise Unavailable(
                 f"the local manager did not answer within {env.recovery_timeout_s:g} s: restart "
@@ -43,8 +45,8 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
             ) from error
         if reply.status >= 400:
             raise Refused(reply.status, reply.body)
-        await node.unlocked(request.UnlockKey)
+        await node.on_unlocked(request.UnlockKey)
         # The manager is open, but there is no quorum while others are locked.
         with suppress(TimeoutError):
             async with asyncio.timeout(_QUORUM_TIMEOUT_S):
-                await node.ready()
+                await node.wait_ready()

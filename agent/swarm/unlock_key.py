@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import msgspec
 
-from agent.ports.manager_api import ManagerApi, Outgoing, fetch
+from agent.ports.manager_api import ManagerClient, ManagerRequest, fetch
 from api.errors import Unavailable
 from api.types.swarm import UnlockKeyResponse
 
 
-async def ask_unlock_key(manager: ManagerApi) -> str:
+async def ask_unlock_key(manager: ManagerClient) -> str:
     """Return the cluster's unlock key. Errors: Unavailable while the manager does not serve."""
-    reply = await fetch(manager, Outgoing(b"GET", b"/swarm/unlockkey"))
+    reply = await fetch(manager, ManagerRequest(b"GET", b"/swarm/unlockkey"))
     try:
         found = msgspec.json.decode(reply.body, type=UnlockKeyResponse)
     except msgspec.MsgspecError:

@@ -6,7 +6,6 @@ container's present state.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
@@ -14,26 +13,18 @@ from dataclasses import dataclass
 import structlog
 
 from agent.core.task_files import TaskFile
-from agent.core.task_to_container import TaskContainer, task_name
-from agent.ports.executor import Executor, Exit, Running
+from agent.core.task_to_container import TaskContainer, http_port, task_name
+from agent.ports.executor import Executor, ExitStatus, RunningContainer
 from agent.ports.task_files import TaskFiles
 from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
-from api.types.gateway import PORT_LABEL
-from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, READY_PORT_LABEL, UNHEALTHY
+from api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
 from process.durations import duration_ns
 from process.tasks import race
 
 log = structlog.get_logger(__name__)
 
 _HTTP_TIMEOUT = "30s"
-
-
-def http_port(task: AssignedTask) -> int:
-    """Return the port to which the gateway or a proxy sends a task's requests; 0 for none."""
-    text = task.ServiceLabels.get(PORT_LABEL) or task.ServiceLabels.get(READY_PORT_LABEL, "")
-    digits = re.search("[0-9]{1,5}", text)  # the label may have quotes, or end with `/tcp`
-    return int(digits[0]) if digits else 0
 
 
 class TaskFailed(SkepError):
@@ -43,7 +34,7 @@ class TaskFailed(SkepError):
 class NonZeroExit(TaskFailed):
     """The container failed."""
 
-    def __init__(self, exit_: Exit, cause: str = "") -> None:
+    def __init__(self, exit_: ExitStatus, cause: str = "") -> None:
         reason = f": {cause or exit_.error}" if cause or exit_.error else ""
         super().__init__(f"task: non-zero exit ({exit_.code}){reason}")
         self.exit_code = exit_.code
@@ -85,10 +76,10 @@ class Controller:
         """The container's id while it exists."""
         return self._env.executor.find(task_name(self._task))
 
-    def running(self) -> Running | None:
+    def inspect(self) -> RunningContainer | None:
         """Return the container's details for reports; None when it does not exist."""
         container_id = self.container_id
-        return None if container_id is None else self._env.executor.running(container_id)
+        return None if container_id is None else self._env.executor.inspect(container_id)
 
     async def prepare(self) -> None:
         """Create the container. Errors: SkepError, with a message for the user."""
@@ -96,7 +87,7 @@ class Controller:
         if self.container_id is not None:
             return
         files = self._env.contents(self._task)
-        await self._env.executor.provide_image(container.request.Image, self._task.RegistryAuth)
+        await self._env.executor.ensure_image(container.request.Image, self._task.RegistryAuth)
         placed = await self._env.files.place(self._task.ID, files)
         async with self._env.hold_networks(self._task):
             await self._env.executor.create(container, placed)
@@ -114,13 +105,13 @@ class Controller:
                 await self._env.executor.start(container_id)
         except SkepError as error:
             raise TaskFailed(f"starting container failed: {error.message}") from error
-        if not await self._env.executor.healthy(container_id):
+        if not await self._env.executor.wait_healthy(container_id):
             await self._env.executor.stop(container_id)
-            raise NonZeroExit(await self._env.executor.exited(container_id), UNHEALTHY)
+            raise NonZeroExit(await self._env.executor.wait_exit(container_id), UNHEALTHY)
         await self._await_ports(container_id)
         self._has_started = True
-        if not self._env.executor.running(container_id).pid:
-            exit_ = await self._env.executor.exited(container_id)
+        if not self._env.executor.inspect(container_id).pid:
+            exit_ = await self._env.executor.wait_exit(container_id)
             if exit_.code != 0:
                 raise NonZeroExit(exit_)
 
@@ -134,10 +125,12 @@ class Controller:
         executor = self._env.executor
         cause = ""
         try:
-            if not self._has_started and not executor.running(container_id).pid:
+            if not self._has_started and not executor.inspect(container_id).pid:
                 await self._report_earlier_exit(container_id)
                 return
-            async with race(executor.exited(container_id), executor.unhealthy(container_id)) as (
+            async with race(
+                executor.wait_exit(container_id), executor.wait_unhealthy(container_id)
+            ) as (
                 exiting,
                 _,
             ):
@@ -160,11 +153,11 @@ class Controller:
         if PORT_TIMEOUT_LABEL in labels:
             ports |= {own.TargetPort for own in self._task.Ports if own.Protocol in ("", "tcp")}
         if timeout_ns:
-            await self._env.executor.listening(container_id, ports, timeout_ns / 1e9)
+            await self._env.executor.wait_listening(container_id, ports, timeout_ns / 1e9)
 
     async def _report_earlier_exit(self, container_id: str) -> None:
         """Raise NonZeroExit if the container failed before this daemon started."""
-        exit_ = await self._env.executor.exited(container_id)
+        exit_ = await self._env.executor.wait_exit(container_id)
         if exit_.code != 0:
             raise NonZeroExit(exit_, ": ".join(filter(None, (exit_.error, NODE_RESTARTED))))
 
@@ -179,7 +172,7 @@ class Controller:
             try:
                 await self._withdraw(container_id)
                 await self._env.executor.stop(container_id)
-                code = (await self._env.executor.exited(container_id)).code
+                code = (await self._env.executor.wait_exit(container_id)).code
             except NotFound:
                 log.info("task.container_gone", task=task_name(self._task))
         await self._env.files.remove(self._task.ID)
@@ -195,9 +188,9 @@ class Controller:
     async def _withdraw(self, container_id: str) -> None:
         """Keep new connections away from a running container before it is stopped."""
         is_on_networks = any(each.Addresses for each in self._task.Networks)
-        if is_on_networks and self._env.executor.running(container_id).pid:
+        if is_on_networks and self._env.executor.inspect(container_id).pid:
             await self._env.settle(self._task)
-            await self._env.executor.drained(container_id)
+            await self._env.executor.wait_drained(container_id)
 
     async def remove(self) -> None:
         """Stop the task and remove everything of it, if it exists."""

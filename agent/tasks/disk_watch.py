@@ -6,7 +6,7 @@ import asyncio
 
 import structlog
 
-from agent.ports.dispatcher import Dispatcher
+from agent.ports.dispatcher import DispatcherClient
 from agent.ports.task_records import TaskRecords
 from api.errors import SkepError
 from process.clock import Clock
@@ -22,7 +22,7 @@ _PAUSE_TIMEOUT_S = 3.0
 class DiskWatch:
     """Checks the disk after a suspicious failure, and until it works again.
 
-    `trouble` describes the fault, "" for none.
+    `problem` describes the fault, "" for none.
     """
 
     def __init__(self, records: TaskRecords, clock: Clock) -> None:
@@ -30,7 +30,7 @@ class DiskWatch:
         self._clock = clock
         self._requested = asyncio.Event()
         self._changed = Notifier()
-        self.trouble = ""
+        self.problem = ""
 
     def request_check(self) -> None:
         """Request a check, after a failure that the disk may have caused."""
@@ -42,33 +42,33 @@ class DiskWatch:
             await self._requested.wait()
             self._requested.clear()
             await self._look()
-            while self.trouble:
+            while self.problem:
                 await self._clock.sleep(_LOOK_AGAIN_S)
                 await self._look()
             await self._clock.sleep(_LOOK_AGAIN_S)
 
-    async def pause_while_broken(self, dispatcher: Dispatcher, session_id: str) -> None:
+    async def pause_while_broken(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Wait until the node cannot accept tasks, and announce a pause to the managers.
 
         A paused node keeps its tasks and gets no others. Returns when the disk works again: the
         next session makes the node ready.
         Errors:  the SkepError of the call.
         """
-        await self._changed.wait_for(lambda: bool(self.trouble))
+        await self._changed.wait_for(lambda: bool(self.problem))
         await dispatcher.pause(session_id, _PAUSE_TIMEOUT_S)
-        await self._changed.wait_for(lambda: not self.trouble)
+        await self._changed.wait_for(lambda: not self.problem)
 
     async def _look(self) -> None:
-        before = self.trouble
+        before = self.problem
         try:
-            await self._records.try_disk()
+            await self._records.probe_disk()
         except SkepError as error:
-            self.trouble = f"this node takes no new tasks: {error.message}"
+            self.problem = f"this node takes no new tasks: {error.message}"
         else:
-            self.trouble = ""
-        if self.trouble and not before:
-            log.error("disk.takes_no_tasks", reason=self.trouble)
-        elif before and not self.trouble:
+            self.problem = ""
+        if self.problem and not before:
+            log.error("disk.takes_no_tasks", reason=self.problem)
+        elif before and not self.problem:
             log.info("disk.takes_tasks_again")
-        if self.trouble != before:
+        if self.problem != before:
             self._changed.notify()

@@ -8,9 +8,13 @@ from collections.abc import AsyncIterator, Callable
 import structlog
 
 from agent.core.task_to_container import LABEL
-from agent.ports.dispatcher import Dispatcher, LogOrder, LogPiece
-from agent.ports.task_logs import TaskLogs
-from agent.swarm.session import NoNews
+from agent.ports.dispatcher import (
+    DispatcherClient,
+    PublishLogsMessage,
+    SessionClosed,
+    SubscriptionMessage,
+)
+from agent.ports.task_logs import TaskLogReader
 from agent.tasks.runner import TaskRunner
 from api.errors import NotFound, SkepError
 from api.types.assignments import AssignedTask
@@ -28,17 +32,17 @@ class LogPublisher:
     """`runner` finds a task of this node; `seen` is set whenever a task changes its state."""
 
     def __init__(
-        self, logs: TaskLogs, runner: Callable[[str], TaskRunner | None], seen: Notifier
+        self, logs: TaskLogReader, runner: Callable[[str], TaskRunner | None], seen: Notifier
     ) -> None:
         self._logs = logs
         self._runner = runner
         self._seen = seen
 
-    async def run(self, dispatcher: Dispatcher, session_id: str) -> None:
+    async def run(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Serve readers during a session. Errors: the SkepError of its end."""
         sending: dict[str, list[asyncio.Task[None]]] = {}
         try:
-            async for order in dispatcher.log_orders(session_id):
+            async for order in dispatcher.listen_subscriptions(session_id):
                 if order.is_close:
                     for task in sending.pop(order.reading_id, []):
                         task.cancel()
@@ -51,11 +55,13 @@ class LogPublisher:
             for task in left:
                 task.cancel()
             await asyncio.gather(*left, return_exceptions=True)
-        raise NoNews
+        raise SessionClosed
 
-    async def _send(self, dispatcher: Dispatcher, session_id: str, order: LogOrder) -> None:
+    async def _send(
+        self, dispatcher: DispatcherClient, session_id: str, order: SubscriptionMessage
+    ) -> None:
         """Send the logs for one request until they end."""
-        ready: asyncio.Queue[LogPiece | None] = asyncio.Queue(_AHEAD)
+        ready: asyncio.Queue[PublishLogsMessage | None] = asyncio.Queue(_AHEAD)
         reading = asyncio.create_task(self._read_all(order, ready))
         try:
             await dispatcher.publish_logs(session_id, order.reading_id, _pieces(ready))
@@ -67,7 +73,9 @@ class LogPublisher:
             reading.cancel()
             await asyncio.gather(reading, return_exceptions=True)
 
-    async def _read_all(self, order: LogOrder, ready: asyncio.Queue[LogPiece | None]) -> None:
+    async def _read_all(
+        self, order: SubscriptionMessage, ready: asyncio.Queue[PublishLogsMessage | None]
+    ) -> None:
         async with asyncio.TaskGroup() as group:
             for task_id in order.task_ids:
                 position = order.positions.get(task_id)
@@ -76,7 +84,7 @@ class LogPublisher:
         await ready.put(None)
 
     async def _read(
-        self, task_id: str, options: LogOptions, ready: asyncio.Queue[LogPiece | None]
+        self, task_id: str, options: LogOptions, ready: asyncio.Queue[PublishLogsMessage | None]
     ) -> None:
         """Put a task's log into the queue; a task without a container has none."""
         try:
@@ -86,9 +94,11 @@ class LogPublisher:
                 return
             chunks = self._logs.read(container_id, options, _context(runner.task))
             async for chunk in chunks:
-                await ready.put(LogPiece(data=chunk.data, task_id=task_id, position=chunk.position))
+                await ready.put(
+                    PublishLogsMessage(data=chunk.data, task_id=task_id, position=chunk.position)
+                )
         except SkepError as error:
-            await ready.put(LogPiece(problem=f"task {task_id}: {error.message}"))
+            await ready.put(PublishLogsMessage(problem=f"task {task_id}: {error.message}"))
 
     async def _with_container(self, task_id: str, options: LogOptions) -> TaskRunner | None:
         """Return a task; if its log is followed, wait until its container has started."""
@@ -101,7 +111,9 @@ class LogPublisher:
         return runner is not None and runner.status.State >= TaskState.RUNNING
 
 
-async def _pieces(ready: asyncio.Queue[LogPiece | None]) -> AsyncIterator[LogPiece]:
+async def _pieces(
+    ready: asyncio.Queue[PublishLogsMessage | None],
+) -> AsyncIterator[PublishLogsMessage]:
     while (piece := await ready.get()) is not None:
         yield piece
 

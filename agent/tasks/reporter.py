@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from agent.ports.dispatcher import Dispatcher
+from agent.ports.dispatcher import DispatcherClient
 from api.types.tasks import TaskStatus
 from process.notifier import Notifier
 
@@ -36,7 +36,7 @@ class Reporter:
         """Wait until all reports on a task are sent."""
         await self._moved.wait_for(lambda: task_id not in self._waiting)
 
-    async def run(self, dispatcher: Dispatcher, session_id: str) -> None:
+    async def run(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Send reports over this session until it fails. Errors: the SkepError of the call."""
         while True:
             await self._news.wait()

@@ -8,7 +8,15 @@ from collections.abc import Awaitable, Callable
 import structlog
 from msgspec.structs import replace
 
-from agent.core.step import Call, Step, Wish, failed, is_over, step, wish_of
+from agent.core.step import (
+    ControllerCall,
+    Intent,
+    TaskStep,
+    failure_state,
+    intent_of,
+    is_terminal,
+    next_step,
+)
 from agent.core.task_to_container import task_name
 from agent.tasks.controller import Controller, NonZeroExit
 from api.errors import SkepError
@@ -58,8 +66,8 @@ class TaskRunner:
 
     async def run(self) -> None:
         """Drive the task until it has ended."""
-        while not is_over(self.status.State):
-            todo = step(self.status.State, self.task.DesiredState)
+        while not is_terminal(self.status.State):
+            todo = next_step(self.status.State, self.task.DesiredState)
             if todo is None:
                 await self._changed.wait()
                 continue
@@ -75,16 +83,16 @@ class TaskRunner:
         """Remove everything of the task. Errors: SkepError."""
         await self._controller.remove()
 
-    async def give_up(self, reason: str) -> None:
+    async def abort(self, reason: str) -> None:
         """End a task that cannot continue."""
         await self._fail(SkepError(reason))
 
-    async def _perform(self, todo: Step) -> tuple[bool, int | None]:
+    async def _perform(self, todo: TaskStep) -> tuple[bool, int | None]:
         """Carry out a step; return whether it succeeded, and the container's exit code if known.
 
         A change of the desired state to an end interrupts the step.
         """
-        if todo.call is Call.MARK:
+        if todo.call is ControllerCall.TRANSITION:
             return True, None
         async with race(self._call(todo.call), self._until_interrupted(todo)) as (work, _):
             pass
@@ -92,31 +100,31 @@ class TaskRunner:
             return False, None
         return True, work.result()
 
-    async def _until_interrupted(self, todo: Step) -> None:
-        if todo.call is Call.SHUT_DOWN:
+    async def _until_interrupted(self, todo: TaskStep) -> None:
+        if todo.call is ControllerCall.SHUT_DOWN:
             await asyncio.get_running_loop().create_future()
-        await self._changed.wait_for(lambda: wish_of(self.task.DesiredState) is Wish.END)
+        await self._changed.wait_for(lambda: intent_of(self.task.DesiredState) is Intent.STOP)
 
-    async def _call(self, call: Call) -> int | None:
+    async def _call(self, call: ControllerCall) -> int | None:
         match call:
-            case Call.PREPARE:
+            case ControllerCall.PREPARE:
                 await self._controller.prepare()
-            case Call.START:
+            case ControllerCall.START:
                 await self._controller.start()
-            case Call.WAIT:
+            case ControllerCall.WAIT:
                 await self._controller.wait(self._report_unhealthy)
                 return 0
-            case Call.SHUT_DOWN:
+            case ControllerCall.SHUT_DOWN:
                 return await self._controller.shut_down()
             case _:
                 raise AssertionError(call)
         return None
 
-    async def _advance(self, todo: Step, exit_code: int | None) -> None:
+    async def _advance(self, todo: TaskStep, exit_code: int | None) -> None:
         await self._see(replace(self.status, State=todo.state, Message=todo.message), exit_code)
 
     async def _fail(self, error: SkepError) -> None:
-        state = failed(self.status.State)
+        state = failure_state(self.status.State)
         log.warning(
             "task.failed",
             task=task_name(self.task),
@@ -149,7 +157,7 @@ class TaskRunner:
         container_id = self._controller.container_id
         if container_id is None and seen is None:
             return None
-        running = self._controller.running() if container_id is not None else None
+        running = self._controller.inspect() if container_id is not None else None
         before = seen or ContainerStatus()
         return ContainerStatus(
             ContainerID=container_id or before.ContainerID,
@@ -160,5 +168,5 @@ class TaskRunner:
     def _ports(self, state: TaskState) -> PortStatus:
         if state is not TaskState.RUNNING:
             return PortStatus()
-        running = self._controller.running()
+        running = self._controller.inspect()
         return PortStatus(list(running.ports)) if running is not None else PortStatus()

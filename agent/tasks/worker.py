@@ -15,19 +15,18 @@ from typing import Any
 import structlog
 from msgspec.structs import replace
 
-from agent.core.assignments import Assignments, Piece
-from agent.core.step import is_over
+from agent.core.assignments import Assignments, AssignmentsMessage
+from agent.core.step import is_terminal
 from agent.core.task_files import TaskFile, files_of
-from agent.core.task_to_container import NodeFacts, TaskContainer, container_of
-from agent.overlay.sync import NodeOverlays
-from agent.ports.dispatcher import Dispatcher
+from agent.core.task_to_container import NodeFacts, TaskContainer, container_of, http_port
+from agent.overlay.sync import OverlaySync
+from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.executor import Executor
-from agent.ports.random_source import Chance
+from agent.ports.random_source import RandomSource
 from agent.ports.task_files import TaskFiles
-from agent.ports.task_logs import TaskLogs
+from agent.ports.task_logs import TaskLogReader
 from agent.ports.task_records import TaskRecord, TaskRecords
-from agent.swarm.session import NoNews
-from agent.tasks.controller import Controller, ControllerEnv, http_port
+from agent.tasks.controller import Controller, ControllerEnv
 from agent.tasks.disk_watch import DiskWatch
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
@@ -64,14 +63,14 @@ class WorkerEnv:
     executor: Executor
     files: TaskFiles
     records: TaskRecords
-    logs: TaskLogs
+    logs: TaskLogReader
     clock: Clock
-    chance: Chance
+    random: RandomSource
     node: Callable[[], NodeFacts]
-    networks: NodeOverlays
+    networks: OverlaySync
 
 
-class Worker:
+class TaskWorker:
     """Runs the tasks while `run` runs."""
 
     def __init__(self, env: WorkerEnv) -> None:
@@ -98,9 +97,9 @@ class Worker:
         )
 
     @property
-    def trouble(self) -> str:
+    def problem(self) -> str:
         """Why the node accepts no new tasks; "" if it does."""
-        return self._disk.trouble
+        return self._disk.problem
 
     async def run(self) -> None:
         """Continue stored tasks and run new ones, until cancelled."""
@@ -114,7 +113,9 @@ class Worker:
         finally:
             await self._env.records.close()
 
-    def part_of(self, dispatcher: Dispatcher, session_id: str) -> list[Coroutine[Any, Any, None]]:
+    def session_loops(
+        self, dispatcher: DispatcherClient, session_id: str
+    ) -> list[Coroutine[Any, Any, None]]:
         """Return the work of a session: apply assignments, report tasks, send logs.
 
         Each part raises the SkepError with which its calls fail. One part returns when the node can
@@ -128,7 +129,7 @@ class Worker:
             self._disk.pause_while_broken(dispatcher, session_id),
         ]
 
-    async def take_over(self, pieces: Sequence[Piece]) -> None:
+    async def take_over(self, pieces: Sequence[AssignmentsMessage]) -> None:
         """Apply a complete change of the assignments.
 
         A new task that cannot be stored is rejected, so that another node gets it; all others
@@ -164,8 +165,8 @@ class Worker:
             log.warning("tasks.not_kept", tasks=len(tasks), error=error.message)
             self._disk.request_check()
             for runner in [self._runners[each] for each in tasks if each not in self._driving]:
-                if not is_over(runner.status.State):
-                    await runner.give_up(f"this node cannot keep the task: {error.message}")
+                if not is_terminal(runner.status.State):
+                    await runner.abort(f"this node cannot keep the task: {error.message}")
         else:
             self._due_tasks.clear()
             self._due_networks.clear()
@@ -200,7 +201,7 @@ class Worker:
         except SkepError as error:  # With a full disk, they stay until the next start.
             log.warning("tasks.old_records_kept", error=error.message)
         self._assigned = Assignments(tasks=tasks, networks=networks)
-        live = {task_id for task_id in tasks if not is_over(kept.tasks[task_id].status.State)}
+        live = {task_id for task_id in tasks if not is_terminal(kept.tasks[task_id].status.State)}
         for task_id in await self._env.files.tasks() - live:
             await self._env.files.remove(task_id)
         for task_id, task in tasks.items():
@@ -208,7 +209,7 @@ class Worker:
             self._drive(task_id)
 
     async def _report(
-        self, dispatcher: Dispatcher, session_id: str, is_assigned: asyncio.Event
+        self, dispatcher: DispatcherClient, session_id: str, is_assigned: asyncio.Event
     ) -> None:
         """Report tasks, once the managers have sent the assignments.
 
@@ -218,9 +219,9 @@ class Worker:
         await self._reporter.run(dispatcher, session_id)
 
     async def _listen(
-        self, dispatcher: Dispatcher, session_id: str, is_assigned: asyncio.Event
+        self, dispatcher: DispatcherClient, session_id: str, is_assigned: asyncio.Event
     ) -> None:
-        change: list[Piece] = []
+        change: list[AssignmentsMessage] = []
         await self._is_restored.wait()
         try:
             async for piece in dispatcher.assignments(session_id):
@@ -232,7 +233,7 @@ class Worker:
         except Unsupported as error:
             log.warning("tasks.not_assigned", reason=error.message)
             await asyncio.get_running_loop().create_future()
-        raise NoNews
+        raise SessionClosed
 
     def _note(self, task: AssignedTask) -> None:
         runner = self._runners.get(task.ID)
@@ -258,7 +259,7 @@ class Worker:
     def _drive(self, task_id: str) -> None:
         assert self._group is not None
         runner = self._runners[task_id]
-        if task_id not in self._driving and not is_over(runner.status.State):
+        if task_id not in self._driving and not is_terminal(runner.status.State):
             self._driving[task_id] = self._group.create_task(
                 _supervised(runner), name=f"task:{task_id}"
             )
@@ -283,7 +284,7 @@ class Worker:
             except SkepError as error:
                 failures += 1
                 log.warning("task.not_removed", task_id=runner.task.ID, error=error.message)
-                await self._env.clock.sleep(_REMOVE_BACKOFF.wait_s(failures, self._env.chance()))
+                await self._env.clock.sleep(_REMOVE_BACKOFF.wait_s(failures, self._env.random()))
             else:
                 return
 
@@ -328,4 +329,4 @@ async def _supervised(runner: TaskRunner) -> None:
         await runner.run()
     except Exception as error:  # the supervisor: an error ends one task only
         log.exception("task.broke", task_id=runner.task.ID)
-        await runner.give_up(f"internal error: {type(error).__name__}: {error}")
+        await runner.abort(f"internal error: {type(error).__name__}: {error}")

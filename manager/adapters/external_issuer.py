@@ -22,18 +22,18 @@ from api.trust import trust_as_named
 from api.types.swarm import ExternalCA
 from manager.core.objects.cluster import RootCA
 from pki.certificates import (
+    CertificateRole,
     Identity,
-    Role,
     identity_of,
-    is_authority,
+    is_ca,
     is_issued_by,
-    key_of_request,
     load_certificate,
+    public_key_of_csr,
     to_pem,
 )
 from pki.channels import Credentials
 from pki.errors import BadCertificate
-from pki.ssl_context import load_into
+from pki.ssl_context import load_credentials
 
 _CROSS_SIGN_PROFILE = "CA"
 _REASON_LIMIT = 500
@@ -124,7 +124,7 @@ class CfsslIssuer:
         trust_as_named(context)
         if mine is not None:
             context.load_verify_locations(cadata=mine.roots.decode())
-            load_into(context, mine)
+            load_credentials(context, mine)
         return context
 
 
@@ -167,18 +167,18 @@ def _check_node(
     """Refuse a certificate that differs from the order; the guard checks only its root."""
     if not is_issued_by(certificate, load_certificate(root.encode())):
         raise _Refused("its certificate is not signed by the cluster's root itself")
-    if certificate.public_key() != key_of_request(request):
+    if certificate.public_key() != public_key_of_csr(request):
         raise _Refused("its certificate is for another key")
-    if identity_of(certificate) != identity or is_authority(certificate):
+    if identity_of(certificate) != identity or is_ca(certificate):
         raise _Refused("its certificate is for another subject")
-    if identity.role is Role.MANAGER and identity.role not in _names(certificate):
+    if identity.role is CertificateRole.MANAGER and identity.role not in _names(certificate):
         raise _Refused("its certificate lacks the name of managers")
 
 
 def _check_cross_signed(
     signed: x509.Certificate, new: x509.Certificate, old: x509.Certificate
 ) -> None:
-    if not is_issued_by(signed, old) or not is_authority(signed):
+    if not is_issued_by(signed, old) or not is_ca(signed):
         raise _Refused("its certificate is no CA certificate signed by the present root")
     if signed.public_key() != new.public_key() or signed.subject != new.subject:
         raise _Refused("its certificate is not for the new root")

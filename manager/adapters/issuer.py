@@ -15,13 +15,13 @@ from api.cluster_errors import InvalidSpec
 from manager.core.ca.signer import Signer
 from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
+    CertificateRole,
     Identity,
-    Role,
-    is_authority,
+    is_ca,
     is_issued_by,
-    key_of_request,
     load_certificate,
     load_chain,
+    public_key_of_csr,
     to_der,
     to_pem,
 )
@@ -65,7 +65,7 @@ class LocalIssuer:
         if len(found) > 1:
             raise InvalidSpec("the desired CA certificate cannot contain multiple certificates")
         root = found[0]
-        if not is_authority(root) or not is_issued_by(root, root):
+        if not is_ca(root) or not is_issued_by(root, root):
             raise InvalidSpec("the CA certificate is not a self-signed authority's")
         if root.not_valid_after_utc < self._now() + _SHORTEST_ROOT_LIFE:
             raise InvalidSpec("CA certificate expires too soon: it must last for a year at least")
@@ -90,11 +90,11 @@ class LocalIssuer:
     def issue(self, signer: Signer, request: bytes, identity: Identity, life_ns: int) -> bytes:
         """Return the PEM chain of a new certificate for the request's key and this identity."""
         root = load_certificate(signer.certificate.encode())
-        key = key_of_request(request)
+        key = public_key_of_csr(request)
         now = self._now()
         life = max(timedelta(microseconds=life_ns // _NS_PER_US), _SHORTEST_LIFE)
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
-        if identity.role is Role.MANAGER:
+        if identity.role is CertificateRole.MANAGER:
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
         names = [x509.DNSName(identity.role), x509.DNSName(identity.node_id)]
         builder = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pki.channels import Credentials, open_channel
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from protos.skep.v1.ca_pb2_grpc import CAStub
 
@@ -23,7 +23,7 @@ class GrpcLeaderCA:
     ) -> IssueNodeCertificateResponse:
         """Return the leader's answer."""
         async with open_channel(address, self._credentials()) as channel:
-            with raised_here():
+            with translate_rpc_errors():
                 answer: IssueNodeCertificateResponse = await CAStub(channel).IssueNodeCertificate(
                     request, timeout=_TIMEOUT_S
                 )

@@ -15,7 +15,7 @@ from api.types.logs import LogOptions, LogPosition
 from manager.core.logs.selection import LogSelector
 from manager.loops.log_broker import LogBroker, LogChunk
 from process.backoff import Backoff
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.log_options import positions_from_wire, positions_to_wire, to_wire
 from protos.skep.v1.logs_pb2 import LogsRequest
 from protos.skep.v1.logs_pb2_grpc import LogsStub
@@ -94,6 +94,6 @@ class LeaderLogs:
             positions=positions_to_wire(positions),
         )
         async with self._open_channel(address) as channel:
-            with raised_here():
+            with translate_rpc_errors():
                 async for piece in LogsStub(channel).Read(request):
                     yield LogChunk(piece.data, positions_from_wire(piece.positions))

@@ -10,7 +10,7 @@ import grpc.aio
 from manager.core.store.migrate import SCHEMA
 from manager.ports.members import RaftMember
 from manager.rpc.membership import from_wire
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.skep.v1.membership_pb2 import JoinRequest, LeaveRequest, ListRequest
 from protos.skep.v1.membership_pb2_grpc import MembershipStub
 
@@ -49,5 +49,5 @@ class MembershipClient:
     @asynccontextmanager
     async def _called(self, address: str) -> AsyncIterator[MembershipStub]:
         async with self._open(address) as channel:
-            with raised_here():
+            with translate_rpc_errors():
                 yield MembershipStub(channel)

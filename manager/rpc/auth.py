@@ -2,7 +2,7 @@
 
 Every call passes here. The certificate of the connection identifies the caller; the method's row in
 `roles.METHODS` lists the permitted roles. A SkepError becomes a status, which
-`protos.errors.raised_here` converts back at the caller.
+`protos.errors.translate_rpc_errors` converts back at the caller.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ import structlog
 from api.errors import Forbidden, SkepError
 from manager.ports.transport import NodeRemoved
 from manager.rpc.roles import METHODS
-from pki.certificates import Identity, Role
+from pki.certificates import CertificateRole, Identity
 from pki.errors import BadCertificate
-from pki.trust import Peer, Trust, peer_of
+from pki.trust import AuthenticatedPeer, Trust, authenticate_peer
 from protos.errors import code_of, details_of, metadata_of
 
 log = structlog.get_logger(__name__)
@@ -62,7 +62,7 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         cluster_id: str,
         members: NodeLookup,
         trust: Trust,
-        methods: Mapping[str, frozenset[Role]] = METHODS,
+        methods: Mapping[str, frozenset[CertificateRole]] = METHODS,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
         self._cluster_id = cluster_id
@@ -70,7 +70,7 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         self._trust = trust
         self._methods = methods
         self._now = now
-        self._known: dict[tuple[bytes, bytes], Peer] = {}
+        self._known: dict[tuple[bytes, bytes], AuthenticatedPeer] = {}
         self._behind: dict[str, _Handler] = {}
 
     def set_trust(self, trust: Trust) -> None:
@@ -110,20 +110,20 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         if peer.is_expired(self._now()):
             raise BadCertificate("the certificate has expired")
         identity = peer.identity
-        if identity.role is Role.JOIN:
+        if identity.role is CertificateRole.JOIN:
             return identity
         if identity.cluster_id != self._cluster_id:
             raise BadCertificate("the certificate is of another cluster")
         if self._members.is_removed(identity.node_id):
             raise NodeRemoved(identity.node_id)
-        if identity.role is Role.MANAGER and self._members.is_worker(identity.node_id):
-            return Identity(identity.node_id, Role.WORKER, identity.cluster_id)
+        if identity.role is CertificateRole.MANAGER and self._members.is_worker(identity.node_id):
+            return Identity(identity.node_id, CertificateRole.WORKER, identity.cluster_id)
         return identity
 
-    def _peer(self, pem: bytes, chain: bytes) -> Peer:
+    def _peer(self, pem: bytes, chain: bytes) -> AuthenticatedPeer:
         peer = self._known.get((pem, chain))
         if peer is None:
-            peer = peer_of(pem, chain, self._trust)
+            peer = authenticate_peer(pem, chain, self._trust)
             if len(self._known) >= _KNOWN_LIMIT:
                 self._known.clear()
             self._known[pem, chain] = peer

@@ -16,7 +16,7 @@ from manager.cluster.swarm.cluster_object import get_cluster
 from manager.ports.leader_authority import LeaderCA
 from manager.ports.leadership import Leadership
 from manager.rpc.auth import caller
-from pki.certificates import Identity, Role
+from pki.certificates import CertificateRole, Identity
 from pki.tokens import unlock_key_text
 from pki.trust import JOINING
 from protos.skep.v1.ca_pb2 import (
@@ -60,7 +60,7 @@ class CAService(CAServicer):
         asker = _asker(request)
         if not self._leadership.is_leader:
             return await self._hand_on(request, asker)
-        if asker.role is not Role.JOIN:
+        if asker.role is not CertificateRole.JOIN:
             return _to_wire(
                 await renew_certificate(self._env, request.signing_request, asker.node_id)
             )
@@ -113,14 +113,16 @@ def _asker(request: IssueNodeCertificateRequest) -> Identity:
     mine = caller()
     if not request.HasField("on_behalf_of"):
         return mine
-    if mine.role is not Role.MANAGER:
+    if mine.role is not CertificateRole.MANAGER:
         raise Forbidden("managers alone may ask on behalf of others")
     named = request.on_behalf_of
     try:
-        role = Role(named.role)
+        role = CertificateRole(named.role)
     except ValueError:
         raise InvalidArgument("a request on behalf of nobody") from None
-    return JOINING if role is Role.JOIN else Identity(named.node_id, role, named.cluster_id)
+    return (
+        JOINING if role is CertificateRole.JOIN else Identity(named.node_id, role, named.cluster_id)
+    )
 
 
 def _to_wire(issued: IssuedCertificate) -> IssueNodeCertificateResponse:

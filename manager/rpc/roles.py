@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pki.certificates import Role
+from pki.certificates import CertificateRole
 
-_MANAGERS = frozenset({Role.MANAGER})
-_NODES = frozenset({Role.MANAGER, Role.WORKER})
-_ALL = frozenset(Role)
+_MANAGERS = frozenset({CertificateRole.MANAGER})
+_NODES = frozenset({CertificateRole.MANAGER, CertificateRole.WORKER})
+_ALL = frozenset(CertificateRole)
 
-METHODS: Mapping[str, frozenset[Role]] = {
+METHODS: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Raft/Step": _MANAGERS,
     "/skep.v1.Raft/SendSnapshot": _MANAGERS,
     "/skep.v1.Membership/Join": _MANAGERS,

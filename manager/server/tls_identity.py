@@ -22,7 +22,7 @@ from manager.startup.state_directory import StateDirectory
 from manager.store.replicated_store import ReplicatedStore
 from pki.certificates import Identity, load_chain
 from pki.channels import Credentials, open_channel
-from pki.join import join_authority
+from pki.join import derive_join_ca
 from pki.tokens import parse_join_token
 from pki.trust import Trust
 
@@ -112,7 +112,7 @@ class TlsState:
         if (pems, tokens) != self._sources:
             self._sources = (pems, tokens)
             roots = dict.fromkeys(root for pem in pems for root in load_chain(pem))
-            joins = [join_authority(parse_join_token(each)) for each in tokens if each]
+            joins = [derive_join_ca(parse_join_token(each)) for each in tokens if each]
             self._made = Trust(tuple(roots), tuple(joins))
         return self._made
 

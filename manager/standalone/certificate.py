@@ -14,22 +14,22 @@ from api.errors import Conflict, SkepError, Unavailable
 from api.types.nodes import NodeAvailability
 from manager.startup.state_directory import StateDirectory
 from pki.certificates import (
-    Role,
-    issuer_among,
+    CertificateRole,
+    find_issuer,
     load_certificate,
     load_chain,
-    new_request,
+    new_csr,
 )
 from pki.channels import Credentials
 from pki.errors import BadCertificate
-from pki.join_channel import joining_channel
-from pki.join_csr import forget_joining_request, joining_request
+from pki.join_channel import open_join_channel
+from pki.join_csr import delete_join_csr, load_or_create_join_csr
 from pki.keys import key_from_pem, key_to_pem, new_key
 from pki.renewal import renewal_time
 from pki.tokens import parse_join_token
 from process.clock import Clock
 from process.tasks import finish_in_thread, wait_first
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertificateResponse
 from protos.skep.v1.ca_pb2_grpc import CAStub
 
@@ -56,16 +56,16 @@ async def request_certificate(state: StateDirectory, address: str, text: str) ->
     Errors:  MalformedJoinToken, InvalidJoinToken, FingerprintMismatch, Unavailable; WorkersToken.
     """
     token = parse_join_token(text)
-    key, request = await asyncio.to_thread(joining_request, state.directory)
+    key, request = await asyncio.to_thread(load_or_create_join_csr, state.directory)
     message = IssueNodeCertificateRequest(
         signing_request=request, token=text, availability=NodeAvailability.DRAIN.value
     )
-    async with joining_channel(address, token) as channel:
+    async with open_join_channel(address, token) as channel:
         issued = await _issue(channel, message)
-    if issued.role != Role.MANAGER:
+    if issued.role != CertificateRole.MANAGER:
         raise WorkerTokenGiven
     await finish_in_thread(state.certificates.replace, _checked(issued, key))
-    await finish_in_thread(forget_joining_request, state.directory)
+    await finish_in_thread(delete_join_csr, state.directory)
     log.info("certificate.issued", node_id=issued.node_id, through=address)
 
 
@@ -118,7 +118,7 @@ class CertificateRenewer:
     async def _renew(self) -> None:
         """Replace the certificate. Errors: what the last manager asked had to say."""
         private = new_key()
-        request = IssueNodeCertificateRequest(signing_request=new_request(private))
+        request = IssueNodeCertificateRequest(signing_request=new_csr(private))
         failure: SkepError = Unavailable("no manager is known that could be asked")
         for address in self._managers:
             try:
@@ -138,7 +138,7 @@ class CertificateRenewer:
 async def _issue(
     channel: grpc.aio.Channel, request: IssueNodeCertificateRequest
 ) -> IssueNodeCertificateResponse:
-    with raised_here():
+    with translate_rpc_errors():
         issued: IssueNodeCertificateResponse = await CAStub(channel).IssueNodeCertificate(
             request, timeout=_ANSWER_LIMIT_S
         )
@@ -150,6 +150,6 @@ def _checked(issued: IssueNodeCertificateResponse, key: bytes) -> Credentials:
     leaf = load_certificate(issued.chain)
     if leaf.public_key() != key_from_pem(key).public_key():
         raise BadCertificate("the certificate that came is for another key")
-    if issuer_among(leaf, load_chain(issued.roots)) is None:
+    if find_issuer(leaf, load_chain(issued.roots)) is None:
         raise BadCertificate("the certificate that came is by none of the cluster's roots")
     return Credentials(roots=issued.roots, chain=issued.chain, key=key)

@@ -18,7 +18,7 @@ from process.backoff import Backoff
 from process.clock import Clock
 from process.tasks import wait_first
 from process.version import own_version
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
     HeartbeatRequest,
@@ -74,7 +74,7 @@ class NodeSession:
             stub = DispatcherStub(channel)
             call = stub.Session(SessionRequest(description=_description()))
             try:
-                with raised_here():
+                with translate_rpc_errors():
                     messages = aiter(call)
                     first = await anext(messages, None)
                     if first is None:

@@ -35,7 +35,7 @@ from manager.ports.issuer import Issuer
 from manager.startup.join import fetch_unlock_key
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.startup.state_directory import OpenLog, StateDirectory, StoreSnapshot
-from pki.certificates import Identity, Role, new_request
+from pki.certificates import CertificateRole, Identity, new_csr
 from pki.channels import Credentials
 from pki.keys import key_to_pem, new_key
 from process.clock import Clock
@@ -86,7 +86,7 @@ async def _begin_cluster(
         cluster, dump, lost = await asyncio.to_thread(_read_backup, orders)
     else:
         cluster, dump = new_cluster(new_object_id(), orders.Request, issuer), None
-    identity = Identity(node_id, Role.MANAGER, cluster.id)
+    identity = Identity(node_id, CertificateRole.MANAGER, cluster.id)
     credentials = await _first_credentials(cluster, identity, issuer)
     node = new_node(node_id, orders.Request.Availability, orders.Description, credentials.chain)
     node = _with_labels(node, lost, options.advertise)
@@ -142,5 +142,5 @@ async def _first_credentials(cluster: Cluster, identity: Identity, issuer: Issue
     key = new_key()
     elsewhere = CfsslIssuer(lambda: None)
     config = cluster.spec.CAConfig
-    chain = await sign(issuer, elsewhere, cluster.root, config, new_request(key), identity)
+    chain = await sign(issuer, elsewhere, cluster.root, config, new_csr(key), identity)
     return Credentials(roots=roots_pem(cluster.root), chain=chain, key=key_to_pem(key))

@@ -15,7 +15,7 @@ from pki.channels import Credentials, open_channel
 from pki.tokens import parse_unlock_key
 from process.backoff import Backoff
 from process.clock import Clock
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.skep.v1.ca_pb2 import GetUnlockKeyRequest
 from protos.skep.v1.ca_pb2_grpc import CAStub
 
@@ -38,7 +38,7 @@ async def fetch_unlock_key(
 
     async def ask(through: str) -> bytes | None:
         async with open_channel(through, credentials) as channel:
-            with raised_here():
+            with translate_rpc_errors():
                 answer = await CAStub(channel).GetUnlockKey(
                     GetUnlockKeyRequest(), timeout=_ASK_LIMIT_S
                 )

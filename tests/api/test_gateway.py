@@ -14,8 +14,8 @@ from fastapi import Request
 from starlette.responses import JSONResponse, Response
 
 from agent.adapters.manager_http import ManagerHttp
-from agent.core.swarm_status import ManagerPhase, Standing
-from agent.routes.manager_proxy import GatewayEnv, router
+from agent.core.swarm_status import ManagerPhase, SwarmStatus
+from agent.routes.manager_proxy import ManagerProxyEnv, router
 from api.errors import Conflict
 from api.http.app import Api
 from api.http.bodies import StreamAnswer
@@ -23,7 +23,7 @@ from api.types.nodes import NodeRole
 from api.versions import version_of
 from tests.api.served import Client, serve
 
-SERVING = Standing(in_swarm=True, role=NodeRole.MANAGER, manager=ManagerPhase.SERVING)
+SERVING = SwarmStatus(in_swarm=True, role=NodeRole.MANAGER, manager=ManagerPhase.SERVING)
 DIGEST = "sha256:" + "1" * 64
 
 
@@ -33,7 +33,7 @@ class Manager:
 
     app: Api = field(default_factory=Api)
     closed: asyncio.Event = field(default_factory=asyncio.Event)
-    standing: Standing = SERVING
+    standing: SwarmStatus = SERVING
 
     def __post_init__(self) -> None:
         self.app.add_api_route("/nodes", self.echo, methods=["GET"])
@@ -106,7 +106,9 @@ async def gateway(manager: Manager, tmp_path: Path) -> AsyncIterator[Client]:
     """Lend a client of a daemon whose manager is served."""
     http = ManagerHttp(tmp_path / "manager.sock")
     app = Api()
-    app.state.gateway_env = GatewayEnv(lambda: manager.standing, at_once, http, find_digest)
+    app.state.manager_proxy_env = ManagerProxyEnv(
+        lambda: manager.standing, at_once, http, find_digest
+    )
     app.include_router(router)
     async with (
         serve(manager.app, tmp_path / "manager.sock"),
@@ -228,15 +230,15 @@ async def test_many_at_once_do_not_mix(gateway: Client) -> None:
 @pytest.mark.parametrize(
     ("standing", "words"),
     [
-        (Standing(), "This node is not a swarm manager. Use"),
-        (Standing(in_swarm=True, role=NodeRole.WORKER), "Worker nodes can't be used"),
-        (Standing(in_swarm=True, role=NodeRole.MANAGER), "Manager is being prepared"),
-        (Standing(in_swarm=True, manager=ManagerPhase.LOCKED), "Swarm is encrypted"),
-        (Standing(in_swarm=True, is_expired=True), "Swarm certificates have expired"),
+        (SwarmStatus(), "This node is not a swarm manager. Use"),
+        (SwarmStatus(in_swarm=True, role=NodeRole.WORKER), "Worker nodes can't be used"),
+        (SwarmStatus(in_swarm=True, role=NodeRole.MANAGER), "Manager is being prepared"),
+        (SwarmStatus(in_swarm=True, manager=ManagerPhase.LOCKED), "Swarm is encrypted"),
+        (SwarmStatus(in_swarm=True, is_expired=True), "Swarm certificates have expired"),
     ],
 )
 async def test_who_cannot_answer_says_why(
-    gateway: Client, manager: Manager, standing: Standing, words: str
+    gateway: Client, manager: Manager, standing: SwarmStatus, words: str
 ) -> None:
     """The docker CLI shows these messages as they are."""
     manager.standing = standing
@@ -249,7 +251,7 @@ async def test_who_cannot_answer_says_why(
 
 async def test_a_manager_that_does_not_listen_is_being_prepared(tmp_path: Path) -> None:
     app = Api()
-    app.state.gateway_env = GatewayEnv(
+    app.state.manager_proxy_env = ManagerProxyEnv(
         lambda: SERVING, at_once, ManagerHttp(tmp_path / "no.sock"), find_digest
     )
     app.include_router(router)
@@ -270,7 +272,7 @@ async def test_a_manager_that_ends_in_the_middle_is_told_from_one_that_answered(
         writer.close()
 
     app = Api()
-    app.state.gateway_env = GatewayEnv(
+    app.state.manager_proxy_env = ManagerProxyEnv(
         lambda: SERVING, at_once, ManagerHttp(tmp_path / "manager.sock"), find_digest
     )
     app.include_router(router)

@@ -14,7 +14,7 @@ import pytest
 
 from agent.adapters.manager_http import ManagerHttp
 from agent.adapters.manager_shortcut import ManagerShortcut
-from agent.routes.manager_proxy import PLAIN
+from agent.routes.manager_proxy import SHORTCUT_PREFIXES
 from api.http.app import Api, fixed_headers
 from api.http.author import with_author
 from api.http.listeners import Access, UnixAddress, listen
@@ -96,11 +96,11 @@ async def bed(tmp_path: Path) -> AsyncIterator[Bed]:
     manager.go.set()
     http = ManagerHttp(tmp_path / "manager.sock")
     listeners = listen([UnixAddress(tmp_path / "api.sock")], Access())
-    shortcut = ManagerShortcut(http, lambda: True, PLAIN)
+    shortcut = ManagerShortcut(http, lambda: True, SHORTCUT_PREFIXES)
     server = ApiServer(Api(), listeners, fixed_headers("0"), shortcut)
     async with await asyncio.start_unix_server(manager.serve, tmp_path / "manager.sock"):
         for exchange in [await http.connect() for _ in range(4)]:
-            http.give_back(exchange)
+            http.release(exchange)
         await server.start()
         yield Bed(manager, server, tmp_path / "api.sock")
         await server.stop(0.1)
@@ -254,6 +254,6 @@ _LINE = b"POST /v1.41/secrets/create HTTP/1.1\r\n"
     ],
 )
 def test_only_plain_requests_take_the_short_way(head: bytes, length: int | None) -> None:
-    shortcut = ManagerShortcut(ManagerHttp(Path("/nowhere")), lambda: True, PLAIN)
+    shortcut = ManagerShortcut(ManagerHttp(Path("/nowhere")), lambda: True, SHORTCUT_PREFIXES)
 
     assert length == shortcut.body_length(head)

@@ -16,7 +16,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from pki.certificates import Identity, Role
+from pki.certificates import CertificateRole, Identity
 from pki.channels import Credentials
 from tests.authority import Authority
 from tests.consensus.member import CLUSTER
@@ -142,7 +142,7 @@ class Cluster:
         number = len(self.nodes)
         folder = folder or self._folder / f"node{number}"
         folder.mkdir(exist_ok=True)
-        shown = self.credentials(Identity(folder.name, Role.MANAGER, CLUSTER))
+        shown = self.credentials(Identity(folder.name, CertificateRole.MANAGER, CLUSTER))
         for file, content in zip(
             ("root.crt", "node.crt", "node.key"), (shown.roots, shown.chain, shown.key), strict=True
         ):

@@ -20,16 +20,16 @@ from api.errors import (
     Unavailable,
 )
 from manager.ports.transport import MemberRemoved, WrongMember
-from pki.certificates import Identity, Role
+from pki.certificates import CertificateRole, Identity
 from pki.channels import Credentials, open_channel
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.skep.v1.raft_pb2 import Greeting, RaftMessage, SnapshotChunk, StepRequest
 from protos.skep.v1.raft_pb2_grpc import RaftStub
 from tests.authority import Authority
 from tests.consensus.cluster import Cluster, Node, Refused, running, until, write
 from tests.consensus.member import CLUSTER
 
-STRANGER = Identity("stranger", Role.MANAGER, CLUSTER)
+STRANGER = Identity("stranger", CertificateRole.MANAGER, CLUSTER)
 EXPIRED = timedelta(minutes=-1)
 
 
@@ -58,7 +58,7 @@ async def greeting(node: Node, **changed: Any) -> Greeting:
 async def step(node: Node, shown: Credentials, requests: Iterable[StepRequest]) -> None:
     """Send a stream of requests. Errors: what the node says to them."""
     async with open_channel(node.address, shown) as channel:
-        with raised_here():
+        with translate_rpc_errors():
             await RaftStub(channel).Step(iter(requests), timeout=10)
 
 
@@ -66,8 +66,13 @@ async def step(node: Node, shown: Credentials, requests: Iterable[StepRequest]) 
     ("identity", "authority", "valid_for", "error"),
     [
         (STRANGER, Authority("other"), timedelta(days=1), Unavailable),
-        (Identity("n", Role.MANAGER, "another"), None, timedelta(days=1), Unauthenticated),
-        (Identity("n", Role.WORKER, CLUSTER), None, timedelta(days=1), Forbidden),
+        (
+            Identity("n", CertificateRole.MANAGER, "another"),
+            None,
+            timedelta(days=1),
+            Unauthenticated,
+        ),
+        (Identity("n", CertificateRole.WORKER, CLUSTER), None, timedelta(days=1), Forbidden),
         (STRANGER, None, EXPIRED, SkepError),
     ],
     ids=["another root", "another cluster", "a worker", "expired"],
@@ -168,7 +173,7 @@ async def test_half_a_snapshot_leaves_nothing(cluster: Cluster, told: int) -> No
     chunks += [SnapshotChunk(pieces=told)] if told else []
 
     async with open_channel(node.address, shown) as channel:
-        with pytest.raises(InvalidArgument), raised_here():
+        with pytest.raises(InvalidArgument), translate_rpc_errors():
             await RaftStub(channel).SendSnapshot(iter(chunks), timeout=10)
 
 

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from pki.certificate_files import FOLDER, CertificateFiles
-from pki.certificates import Identity, Role
+from pki.certificate_files import DIRECTORY, CertificateFiles
+from pki.certificates import CertificateRole, Identity
 from pki.channels import Credentials
 from pki.errors import BadCertificate, UnusableKey
 from tests.authority import Authority
 from tests.kill import killed_at_every_stage
 
-NODE = Identity("node1", Role.WORKER, "cluster1")
+NODE = Identity("node1", CertificateRole.WORKER, "cluster1")
 SECRET = b"s" * 32
 
 
@@ -48,7 +48,7 @@ def test_nothing_is_there_at_first(files: CertificateFiles) -> None:
 def test_key_is_for_its_owner_alone(files: CertificateFiles, tmp_path: Path) -> None:
     files.replace(credentials())
 
-    folder = tmp_path / FOLDER
+    folder = tmp_path / DIRECTORY
 
     assert 0o600 == stat.S_IMODE((folder / "node.key").stat().st_mode)
     assert 0o700 == stat.S_IMODE(folder.stat().st_mode)
@@ -63,7 +63,7 @@ def test_sealed_key_needs_its_passphrase(files: CertificateFiles, tmp_path: Path
     for wrong in (None, b"w" * 32):
         with pytest.raises(UnusableKey):
             files.load(wrong)
-    assert mine.key not in (tmp_path / FOLDER / "node.key").read_bytes()
+    assert mine.key not in (tmp_path / DIRECTORY / "node.key").read_bytes()
 
 
 @pytest.mark.parametrize("passphrases", [(None, SECRET), (SECRET, None), (SECRET, b"o" * 32)])
@@ -74,7 +74,7 @@ def test_seal_changes_the_passphrase_alone(
     mine = credentials()
     files.replace(mine, old)
 
-    files.seal(old, new)
+    files.change_passphrase(old, new)
 
     assert mine == files.load(new)
 
@@ -93,7 +93,7 @@ def test_version_tells_of_every_change(files: CertificateFiles) -> None:
 
 def test_key_of_another_certificate_is_refused(files: CertificateFiles, tmp_path: Path) -> None:
     files.replace(credentials())
-    (tmp_path / FOLDER / "node.key").write_bytes(credentials().key)
+    (tmp_path / DIRECTORY / "node.key").write_bytes(credentials().key)
 
     with pytest.raises(UnusableKey, match="is not the key of"):
         files.load()
@@ -107,7 +107,7 @@ def test_damaged_file_is_refused(
     files: CertificateFiles, tmp_path: Path, name: str, error: type[Exception]
 ) -> None:
     files.replace(credentials())
-    (tmp_path / FOLDER / name).write_bytes(b"\0" * 100)
+    (tmp_path / DIRECTORY / name).write_bytes(b"\0" * 100)
 
     with pytest.raises(error):
         files.load()

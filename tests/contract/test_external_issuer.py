@@ -21,19 +21,19 @@ from manager.core.ca.signer import Signer
 from manager.core.objects.cluster import RootCA
 from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
+    CertificateRole,
     Identity,
-    Role,
     identity_of,
     is_issued_by,
     load_certificate,
-    new_request,
+    new_csr,
 )
 from pki.channels import Credentials
 from pki.keys import key_to_pem, new_key
-from pki.ssl_context import load_into
+from pki.ssl_context import load_credentials
 
-MANAGER = Identity("node1", Role.MANAGER, "cluster1")
-LOCALHOST = Identity("localhost", Role.MANAGER, "cluster1")
+MANAGER = Identity("node1", CertificateRole.MANAGER, "cluster1")
+LOCALHOST = Identity("localhost", CertificateRole.MANAGER, "cluster1")
 LIFE_NS = 24 * 3600 * 10**9
 Answer = Callable[[dict[str, Any]], Awaitable[web.Response]]
 
@@ -62,7 +62,7 @@ class Cfssl:
         """Return the certificate that an order is for, by any root."""
         subject = order["subject"]
         names = subject["names"][0]
-        identity = Identity(subject["CN"], Role(names["OU"]), names["O"])
+        identity = Identity(subject["CN"], CertificateRole(names["OU"]), names["O"])
         request = order["certificate_request"].encode()
         return self.issuer.issue(
             Signer(by.certificate, by.key), request, identity, LIFE_NS
@@ -101,7 +101,7 @@ def asking(credentials: Credentials | None = None, timeout_s: float = 5) -> Cfss
 
 async def ask(cfssl: Cfssl) -> bytes:
     """Have a certificate for a manager signed."""
-    request = new_request(new_key())
+    request = new_csr(new_key())
     return await asking().issue(cfssl.authorities(), cfssl.root.certificate, request, MANAGER)
 
 
@@ -156,7 +156,7 @@ def altered(cfssl: Cfssl, by: RootKeyPair, **changes: Any) -> Answer:
 
 
 async def test_certificate_for_another_key_is_refused(cfssl: Cfssl) -> None:
-    request = new_request(new_key()).decode()
+    request = new_csr(new_key()).decode()
     cfssl.answer = altered(cfssl, cfssl.root, certificate_request=request)
 
     with pytest.raises(ExternalIssuerFailed, match="for another key"):
@@ -175,7 +175,7 @@ async def test_next_authority_is_asked_when_one_fails(cfssl: Cfssl, unused_tcp_p
     dead = ExternalCA(URL=f"http://127.0.0.1:{unused_tcp_port}/sign")
 
     chain = await asking().issue(
-        [dead, *cfssl.authorities()], cfssl.root.certificate, new_request(new_key()), MANAGER
+        [dead, *cfssl.authorities()], cfssl.root.certificate, new_csr(new_key()), MANAGER
     )
 
     assert MANAGER == identity_of(load_certificate(chain))
@@ -192,7 +192,7 @@ async def test_silence_ends_at_the_time_limit(cfssl: Cfssl) -> None:
 
     with pytest.raises(ExternalIssuerFailed, match="no answer in time"):
         await asking(timeout_s=0.2).issue(
-            cfssl.authorities(), cfssl.root.certificate, new_request(new_key()), MANAGER
+            cfssl.authorities(), cfssl.root.certificate, new_csr(new_key()), MANAGER
         )
     released.set()
 
@@ -212,7 +212,7 @@ async def test_redirects_are_not_followed(cfssl: Cfssl) -> None:
 
 async def test_no_authority_at_all_is_said() -> None:
     with pytest.raises(ExternalIssuerFailed, match="there is none"):
-        await asking().issue([], "", new_request(new_key()), MANAGER)
+        await asking().issue([], "", new_csr(new_key()), MANAGER)
 
 
 @pytest.mark.parametrize("url", ["nonsense", "ftp://127.0.0.1/x", "http://"])
@@ -220,7 +220,7 @@ async def test_url_that_is_none_is_said(cfssl: Cfssl, url: str) -> None:
     broken = [replace(each, URL=url) for each in cfssl.authorities()]
 
     with pytest.raises(ExternalIssuerFailed):
-        await asking().issue(broken, cfssl.root.certificate, new_request(new_key()), MANAGER)
+        await asking().issue(broken, cfssl.root.certificate, new_csr(new_key()), MANAGER)
 
 
 async def test_new_root_is_cross_signed_elsewhere(cfssl: Cfssl) -> None:
@@ -256,9 +256,9 @@ async def test_manager_shows_its_certificate_where_tls_asks_for_one(cfssl: Cfssl
     mine = credentials(issuer, root, MANAGER)
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cadata=root.certificate)
     context.verify_mode = ssl.CERT_REQUIRED
-    load_into(context, credentials(issuer, root, LOCALHOST))
+    load_credentials(context, credentials(issuer, root, LOCALHOST))
     async with over_tls(cfssl, context) as authorities:
-        request = new_request(new_key())
+        request = new_csr(new_key())
 
         chain = await asking(mine).issue(authorities, root.certificate, request, MANAGER)
         with pytest.raises(ExternalIssuerFailed, match=r"(?i)certificate"):
@@ -273,9 +273,9 @@ async def test_authority_is_trusted_by_an_issuing_certificate_alone(cfssl: Cfssl
     issuing = issuer.cross_sign(root.certificate, issuer.new_root())
     mine = replace_roots(credentials(issuer, root, MANAGER), roots=issuing.encode())
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    load_into(context, credentials(issuer, root, LOCALHOST))
+    load_credentials(context, credentials(issuer, root, LOCALHOST))
     async with over_tls(cfssl, context) as authorities:
-        request = new_request(new_key())
+        request = new_csr(new_key())
 
         chain = await asking(mine).issue(authorities, root.certificate, request, MANAGER)
 
@@ -300,5 +300,5 @@ def credentials(issuer: LocalIssuer, root: RootKeyPair, identity: Identity) -> C
     """Return what a node with this identity shows."""
     key = new_key()
     signer = Signer(root.certificate, root.key)
-    chain = issuer.issue(signer, new_request(key), identity, LIFE_NS)
+    chain = issuer.issue(signer, new_csr(key), identity, LIFE_NS)
     return Credentials(root.certificate.encode(), chain, key_to_pem(key))

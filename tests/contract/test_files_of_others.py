@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.node_file import DiskNodeFile
-from agent.core.node_state import NodeState
+from agent.core.node_state import SavedNodeState
 from api.errors import Conflict
 from api.ids import new_id
 from engine.adapters.images.blobs import FileBlobStore
@@ -77,7 +77,7 @@ async def test_a_swarm_begins_where_an_earlier_one_left_its_files(tmp_path: Path
     _make(tmp_path / "swarm", *OURS)
 
     await file.claim()
-    await file.save(NodeState(listen="127.0.0.1:1", advertise="127.0.0.1:1", local=""))
+    await file.save(SavedNodeState(listen="127.0.0.1:1", advertise="127.0.0.1:1", local=""))
 
     assert ["node.json"] == _files(tmp_path / "swarm")
 

@@ -15,13 +15,13 @@ from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import Signer
 from manager.ports.issuer import RootKeyPair
 from pki.certificates import (
+    CertificateRole,
     Identity,
-    Role,
     identity_of,
     is_issued_by,
     load_certificate,
     load_chain,
-    new_request,
+    new_csr,
     to_der,
 )
 from pki.keys import key_to_pem, new_key, public_bytes
@@ -29,8 +29,8 @@ from pki.tokens import parse_join_token, root_digest
 from tests.authority import DAY, Authority, name
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
-WORKER = Identity("node1", Role.WORKER, "cluster1")
-MANAGER = Identity("node2", Role.MANAGER, "cluster1")
+WORKER = Identity("node1", CertificateRole.WORKER, "cluster1")
+MANAGER = Identity("node2", CertificateRole.MANAGER, "cluster1")
 NINETY_DAYS_NS = 90 * 24 * 3600 * 10**9
 HOUR = timedelta(hours=1)
 
@@ -48,7 +48,7 @@ def signer(root: RootKeyPair) -> Signer:
 
 def issued(issuer: LocalIssuer, identity: Identity, life_ns: int) -> x509.Certificate:
     """Return a certificate by a fresh root."""
-    chain = issuer.issue(signer(issuer.new_root()), new_request(new_key()), identity, life_ns)
+    chain = issuer.issue(signer(issuer.new_root()), new_csr(new_key()), identity, life_ns)
     return load_certificate(chain)
 
 
@@ -69,7 +69,7 @@ def test_certificate_names_the_node_and_carries_its_key(
 ) -> None:
     root, key = issuer.new_root(), new_key()
 
-    chain = issuer.issue(signer(root), new_request(key), identity, NINETY_DAYS_NS)
+    chain = issuer.issue(signer(root), new_csr(key), identity, NINETY_DAYS_NS)
 
     certificate = load_certificate(chain)
     assert identity == identity_of(certificate)
@@ -138,7 +138,7 @@ def test_life_is_at_least_an_hour_and_ends_with_the_root(
     issuer: LocalIssuer, life_ns: int, lasts: timedelta | None
 ) -> None:
     root = issuer.new_root()
-    chain = issuer.issue(signer(root), new_request(new_key()), WORKER, life_ns)
+    chain = issuer.issue(signer(root), new_csr(new_key()), WORKER, life_ns)
 
     end = load_certificate(root.certificate.encode()).not_valid_after_utc
     expected = end if lasts is None else NOW + lasts
@@ -150,7 +150,7 @@ def test_cross_signed_root_bridges_old_and_new(issuer: LocalIssuer) -> None:
     bridge = issuer.cross_sign(new.certificate, old)
 
     chain = issuer.issue(
-        Signer(new.certificate, new.key, bridge), new_request(new_key()), WORKER, NINETY_DAYS_NS
+        Signer(new.certificate, new.key, bridge), new_csr(new_key()), WORKER, NINETY_DAYS_NS
     )
 
     leaf, middle = load_chain(chain)
@@ -180,7 +180,7 @@ def test_rsa_roots_sign_too(issuer: LocalIssuer) -> None:
     key = rsa.generate_private_key(65537, 2048)
     root = issuer.validate_root(self_signed(key), pem_of(key))
 
-    chain = issuer.issue(signer(root), new_request(new_key()), WORKER, NINETY_DAYS_NS)
+    chain = issuer.issue(signer(root), new_csr(new_key()), WORKER, NINETY_DAYS_NS)
 
     assert issuer.has_issued(root.certificate, chain)
 

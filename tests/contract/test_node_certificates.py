@@ -23,11 +23,11 @@ from api.swarm_errors import (
 from api.types.nodes import NodeRole
 from manager.adapters.keys import Keys
 from pki.certificate_files import CertificateFiles
-from pki.certificates import Role, load_certificate
+from pki.certificates import CertificateRole, load_certificate
 from pki.errors import BadCertificate
 from pki.tls_info import tls_info
 from pki.tokens import new_unlock_key, unlock_key_text
-from tests.fakes.ca import HOUR_NS, FakeAuthority
+from tests.fakes.ca import HOUR_NS, FakeCaClient
 from tests.fakes.clock import FakeClock
 
 MANAGERS = ("m1:2377", "m2:2377")
@@ -40,7 +40,7 @@ class Bed:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.clock = FakeClock()
-        self.authority = FakeAuthority(self.clock.now_ns())
+        self.authority = FakeCaClient(self.clock.now_ns())
         self.unlock_key = new_unlock_key()
         self.is_serving = True
 
@@ -87,7 +87,7 @@ def bed(tmp_path: Path) -> Bed:
 @asynccontextmanager
 async def kept(node: NodeCertificates) -> AsyncIterator[None]:
     """Keep the certificate meanwhile."""
-    task = asyncio.create_task(node.keep(lambda: MANAGERS))
+    task = asyncio.create_task(node.run_renewal(lambda: MANAGERS))
     try:
         yield
     finally:
@@ -258,9 +258,9 @@ async def advanced_until(bed: Bed, condition: Callable[[], bool]) -> None:
 
 async def test_wanted_renewal_brings_the_role_of_now(bed: Bed) -> None:
     node = await bed.joined()
-    bed.authority.role = Role.MANAGER
+    bed.authority.role = CertificateRole.MANAGER
     async with kept(node):
-        node.want()
+        node.request_renewal()
         await until(node, lambda: node.role is NodeRole.MANAGER)
 
     assert NodeRole.MANAGER is (await bed.restarted()).role
@@ -318,7 +318,7 @@ async def test_answer_that_does_not_fit_is_not_taken_over(bed: Bed, what: str) -
 
             bed.authority.issue = swapped  # type: ignore[assignment,method-assign]
     async with kept(node):
-        node.want()
+        node.request_renewal()
         await advanced_until(bed, lambda: len(bed.authority.asked) > 2)
 
     assert first == node.credentials == (await bed.restarted()).credentials
@@ -331,14 +331,14 @@ async def test_roots_are_trusted_as_told_and_a_going_one_is_left(bed: Bed) -> No
     both = bed.authority.roots + following.certificate.encode()
     bed.authority.root, bed.authority.roots = following, both
     async with kept(node):
-        await node.trust(both)
+        await node.update_roots(both)
         assert node.credentials is not None
         assert both == node.credentials.roots
         await until(
             node,
             lambda: following.certificate.encode() in tls_issuer(node),
         )
-        await node.trust(following.certificate.encode())
+        await node.update_roots(following.certificate.encode())
 
     again = await bed.restarted()
     assert following.certificate == again.tls_info().TrustRoot
@@ -368,7 +368,7 @@ async def test_issuer_is_told_also_when_its_root_is_trusted_no_more(bed: Bed) ->
     bed.authority.token = bed.authority.issuer.new_token(old.certificate)
     node = await bed.joined()
 
-    await node.trust((old.certificate + next_one.certificate).encode())
+    await node.update_roots((old.certificate + next_one.certificate).encode())
 
     assert key_of(dropped.certificate.encode()) == node.tls_info().CertIssuerPublicKey
 
@@ -378,13 +378,13 @@ async def test_roots_that_are_none_are_refused(bed: Bed) -> None:
     first = node.credentials
 
     with pytest.raises(BadCertificate):
-        await node.trust(b"garbage")
+        await node.update_roots(b"garbage")
 
     assert first == node.credentials == (await bed.restarted()).credentials
 
 
 async def test_managers_key_is_sealed_and_opens_again_by_itself(bed: Bed) -> None:
-    bed.authority.role = Role.MANAGER
+    bed.authority.role = CertificateRole.MANAGER
     node = await bed.joined()
     async with kept(node):
         bed.manager_keys()
@@ -399,7 +399,7 @@ def is_sealed(bed: Bed) -> bool:
 
 
 async def test_locked_managers_key_opens_by_the_unlock_key_alone(bed: Bed) -> None:
-    bed.authority.role = Role.MANAGER
+    bed.authority.role = CertificateRole.MANAGER
     node = await bed.joined()
     async with kept(node):
         bed.manager_keys(bed.unlock_key)
@@ -416,7 +416,7 @@ async def test_locked_managers_key_opens_by_the_unlock_key_alone(bed: Bed) -> No
 
 async def test_locked_key_opens_as_soon_as_the_local_manager_serves(bed: Bed) -> None:
     """A cluster that locks from its beginning: the manager has sealed the key by itself."""
-    bed.authority.role = Role.MANAGER
+    bed.authority.role = CertificateRole.MANAGER
     node = await bed.joined()
     keys = bed.manager_keys(bed.unlock_key)
     CertificateFiles(bed.directory).seal(None, keys.ring.node_key)
@@ -433,20 +433,20 @@ async def test_locked_key_opens_as_soon_as_the_local_manager_serves(bed: Bed) ->
 
 
 async def test_renewed_key_of_a_manager_is_sealed_too(bed: Bed) -> None:
-    bed.authority.role = Role.MANAGER
+    bed.authority.role = CertificateRole.MANAGER
     node = await bed.joined()
     bed.manager_keys(bed.unlock_key)
     async with kept(node):
         await advanced_until(bed, lambda: is_sealed(bed))
         first = node.credentials
-        node.want()
+        node.request_renewal()
         await until(node, lambda: node.credentials != first)
 
         assert is_sealed(bed)
 
 
 async def test_node_that_is_no_manager_any_more_keeps_its_key_open(bed: Bed) -> None:
-    bed.authority.role = Role.MANAGER
+    bed.authority.role = CertificateRole.MANAGER
     node = await bed.joined()
     bed.manager_keys(bed.unlock_key)
     async with kept(node):
@@ -458,7 +458,7 @@ async def test_node_that_is_no_manager_any_more_keeps_its_key_open(bed: Bed) -> 
 
 async def test_key_is_sealed_for_the_next_manager_too(bed: Bed) -> None:
     """A node was demoted and promoted again: its first manager's keys are gone."""
-    bed.authority.role = Role.MANAGER
+    bed.authority.role = CertificateRole.MANAGER
     node = await bed.joined()
     bed.manager_keys(bed.unlock_key)
     async with kept(node):
@@ -476,13 +476,13 @@ async def test_key_is_sealed_for_the_next_manager_too(bed: Bed) -> None:
 
 async def test_demoted_node_opens_its_key_after_a_crash_by_itself(bed: Bed) -> None:
     """Its manager's keys are still there, and locked: nobody unlocks a worker."""
-    bed.authority.role = Role.MANAGER
+    bed.authority.role = CertificateRole.MANAGER
     node = await bed.joined()
     bed.manager_keys(bed.unlock_key)
     async with kept(node):
         await advanced_until(bed, lambda: is_sealed(bed))
-        bed.authority.role = Role.WORKER
-        node.want()
+        bed.authority.role = CertificateRole.WORKER
+        node.request_renewal()
         await until(node, lambda: node.role is NodeRole.WORKER)
 
     assert node.credentials == (await bed.restarted()).credentials
@@ -502,7 +502,7 @@ async def test_removed_node_is_told_by_the_managers(bed: Bed) -> None:
     first = node.credentials
     bed.authority.refusing = {address: Forbidden("node1 was removed") for address in MANAGERS}
     async with kept(node):
-        node.want()
+        node.request_renewal()
         await advanced_until(bed, lambda: len(bed.authority.asked) > 1)
 
     assert first == node.credentials

@@ -30,8 +30,8 @@ def _say(command: list[str], directory: Path) -> str:
 @pytest.mark.parametrize(
     "command",
     [
-        own_program.command("manager", ["--help"]),
-        [*own_program.command("agent"), "manager", "--help"],
+        own_program.build_command("manager", ["--help"]),
+        [*own_program.build_command("agent"), "manager", "--help"],
     ],
     ids=["child", "skep manager"],
 )
@@ -46,6 +46,6 @@ def test_packages_beside_the_caller_go_before_installed_ones(tmp_path: Path) -> 
     other = _plant(tmp_path / "other")
     (other / "agent").mkdir()
     start = shutil.copy(own_program.__file__, other / "agent")
-    command = own_program.command("manager", ["--x"])
+    command = own_program.build_command("manager", ["--x"])
 
     assert "planted --x\n" == _say([*command[:2], str(start), *command[3:]], tmp_path)

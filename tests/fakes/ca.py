@@ -6,19 +6,19 @@ import asyncio
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from agent.ports.ca import Answer
+from agent.ports.ca import IssuedCertificate
 from api.errors import SkepError, Unavailable
 from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import Signer
-from pki.certificates import Identity, Role, load_certificate, to_der
+from pki.certificates import CertificateRole, Identity, load_certificate, to_der
 from pki.channels import Credentials
 from pki.tokens import JoinToken, root_digest
 
 HOUR_NS = 3600 * 10**9
 
 
-class FakeAuthority:
+class FakeCaClient:
     """Fulfils `Authority`; every address is a manager, unless it is in `dead` or in `refusing`."""
 
     def __init__(self, now_ns: int) -> None:
@@ -28,37 +28,39 @@ class FakeAuthority:
         self.bridge = ""
         self.roots = self.root.certificate.encode()
         self.token = self.issuer.new_token(self.root.certificate)
-        self.role = Role.WORKER
+        self.role = CertificateRole.WORKER
         self.node_id = "node1"
         self.life_ns = 100 * 24 * HOUR_NS
         self.dead: set[str] = set()
         self.refusing: dict[str, SkepError] = {}
-        self.asked: list[Asked] = []
+        self.asked: list[IssueRequest] = []
         self.came = asyncio.Event()
 
     async def admit(
         self, address: str, token: JoinToken, request: bytes, availability: str
-    ) -> Answer:
+    ) -> IssuedCertificate:
         """Check the token as the real one does, and sign."""
         self._reach(address)
         if token.root_digest != root_digest(to_der(load_certificate(self.roots))):
             raise FingerprintMismatch(token.root_digest.hex())
         if token.text() != self.token:
             raise InvalidJoinToken
-        return self._sign(Asked(address, request, token.text(), availability))
+        return self._sign(IssueRequest(address, request, token.text(), availability))
 
-    async def issue(self, address: str, credentials: Credentials, request: bytes) -> Answer:
+    async def issue(
+        self, address: str, credentials: Credentials, request: bytes
+    ) -> IssuedCertificate:
         """Sign for the node and the role that the test set."""
-        return self._sign(Asked(address, request))
+        return self._sign(IssueRequest(address, request))
 
-    def _sign(self, asked: Asked) -> Answer:
+    def _sign(self, asked: IssueRequest) -> IssuedCertificate:
         self.asked.append(asked)
         self.came.set()
         self._reach(asked.address)
         identity = Identity(self.node_id, self.role, "cluster1")
         signer = Signer(self.root.certificate, self.root.key, self.bridge)
         chain = self.issuer.issue(signer, asked.request, identity, self.life_ns)
-        return Answer(chain, self.roots)
+        return IssuedCertificate(chain, self.roots)
 
     def _reach(self, address: str) -> None:
         if address in self.refusing:
@@ -68,7 +70,7 @@ class FakeAuthority:
 
 
 @dataclass
-class Asked:
+class IssueRequest:
     """A request for a certificate."""
 
     address: str

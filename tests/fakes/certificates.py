@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from agent.ports.certificates import Managers
+from agent.ports.certificates import ManagerAddresses
 from api.errors import SkepError
 from api.swarm_errors import InvalidUnlockKey
 from api.types.nodes import NodeRole, TLSInfo
@@ -26,7 +26,7 @@ class FakeCertificates:
         self.role: NodeRole | None = None
         self.credentials: Credentials | None = None
         self.is_expired = False
-        self.end_s = 0.0
+        self.expiry_s = 0.0
         self.is_locked = False
         self.asked: list[tuple[tuple[str, ...], str, str]] = []
         self.roots = b""
@@ -62,18 +62,18 @@ class FakeCertificates:
         self.asked.append((tuple(remotes), token, availability))
         self._grant()
 
-    async def keep(self, managers: Managers) -> None:
+    async def run_renewal(self, managers: ManagerAddresses) -> None:
         """Renew each time it is wanted."""
         while True:
             await self._wanted.wait()
             self.asked.append((tuple(managers()), "", ""))
             self._grant()
 
-    def want(self) -> None:
+    def request_renewal(self) -> None:
         """Renew now."""
         self._wanted.notify()
 
-    async def trust(self, roots: bytes) -> None:
+    async def update_roots(self, roots: bytes) -> None:
         """Note the roots."""
         self.roots = roots
 

@@ -6,15 +6,15 @@ import asyncio
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from agent.core.assignments import Piece
+from agent.core.assignments import AssignmentsMessage
 from agent.ports.dispatcher import (
-    Beat,
-    Dispatcher,
-    Elsewhere,
-    LogOrder,
-    LogPiece,
-    News,
+    DispatcherClient,
+    HeartbeatReply,
+    LeaderRedirect,
+    PublishLogsMessage,
     Registration,
+    SessionMessage,
+    SubscriptionMessage,
 )
 from api.errors import SkepError, Unavailable
 from api.types.connections import ConnectionCounts
@@ -33,9 +33,9 @@ def news(
     managers: tuple[tuple[str, str], ...] = (("m1", "10.0.0.1:2377"),),
     *,
     renew: bool = False,
-) -> News:
+) -> SessionMessage:
     """Return what a manager tells."""
-    return News(
+    return SessionMessage(
         session_id=session_id,
         heartbeat_s=5.0,
         managers=managers,
@@ -56,7 +56,7 @@ def _set_event() -> asyncio.Event:
 class FakeManager:
     """A manager; what is put into `messages` goes to the session that it has."""
 
-    messages: asyncio.Queue[News | Elsewhere | SkepError | None] = field(
+    messages: asyncio.Queue[SessionMessage | LeaderRedirect | SkepError | None] = field(
         default_factory=asyncio.Queue
     )
     registrations: list[Registration] = field(default_factory=list)
@@ -65,7 +65,7 @@ class FakeManager:
     counted_services: tuple[str, ...] = ()
     pauses: list[str] = field(default_factory=list)
     beat_error: SkepError | None = None
-    pieces: asyncio.Queue[Piece] = field(default_factory=asyncio.Queue)
+    pieces: asyncio.Queue[AssignmentsMessage] = field(default_factory=asyncio.Queue)
     overlay_streams: int = 0
     settled_tasks: list[str] = field(default_factory=list)
     settled_answers: list[Settled | SkepError] = field(default_factory=list)
@@ -79,11 +79,13 @@ class FakeManager:
     overlay_news: asyncio.Queue[OverlayUpdate] = field(default_factory=asyncio.Queue)
     reports: list[dict[str, TaskStatus]] = field(default_factory=list)
     report_error: SkepError | None = None
-    orders: asyncio.Queue[LogOrder] = field(default_factory=asyncio.Queue)
-    published: dict[str, list[LogPiece | None]] = field(default_factory=dict)
+    orders: asyncio.Queue[SubscriptionMessage] = field(default_factory=asyncio.Queue)
+    published: dict[str, list[PublishLogsMessage | None]] = field(default_factory=dict)
     may_report: asyncio.Event = field(default_factory=_set_event)
 
-    async def session(self, registration: Registration) -> AsyncIterator[News | Elsewhere]:
+    async def session(
+        self, registration: Registration
+    ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
         """Yield what the test says."""
         self.registrations.append(registration)
         while (message := await self.messages.get()) is not End:
@@ -93,14 +95,14 @@ class FakeManager:
 
     async def heartbeat(
         self, session_id: str, timeout_s: float, connections: ConnectionCounts | None = None
-    ) -> Beat:
+    ) -> HeartbeatReply:
         """Note the beat."""
         del timeout_s
         if self.beat_error is not None:
             raise self.beat_error
         self.beats.append(session_id)
         self.counts.append(connections)
-        return Beat(5.0, self.counted_services)
+        return HeartbeatReply(5.0, self.counted_services)
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
         """Note the pause."""
@@ -109,7 +111,7 @@ class FakeManager:
             raise self.beat_error
         self.pauses.append(session_id)
 
-    async def assignments(self, session_id: str) -> AsyncIterator[Piece]:
+    async def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
         """Yield what the test assigns."""
         del session_id
         while True:
@@ -176,14 +178,14 @@ class FakeManager:
             raise self.report_error
         self.reports.append(dict(updates))
 
-    async def log_orders(self, session_id: str) -> AsyncIterator[LogOrder]:
+    async def listen_subscriptions(self, session_id: str) -> AsyncIterator[SubscriptionMessage]:
         """Yield what the test orders."""
         del session_id
         while True:
             yield await self.orders.get()
 
     async def publish_logs(
-        self, session_id: str, reading_id: str, pieces: AsyncIterator[LogPiece]
+        self, session_id: str, reading_id: str, pieces: AsyncIterator[PublishLogsMessage]
     ) -> None:
         """Note what was sent for a reading, and that it was all."""
         del session_id
@@ -204,7 +206,7 @@ class FakeDispatchers:
         self.tried: list[str] = []
         self.shown: list[bytes] = []
 
-    def connect(self, address: str, credentials: Credentials) -> Dispatcher:
+    def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
         """Return the manager there."""
         self.tried.append(address)
         self.shown.append(credentials.chain)
@@ -212,7 +214,9 @@ class FakeDispatchers:
 
 
 class _Nobody(FakeManager):
-    async def session(self, registration: Registration) -> AsyncIterator[News | Elsewhere]:
+    async def session(
+        self, registration: Registration
+    ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
         del registration
         raise Unavailable("connection refused")
         yield  # makes this a generator

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from agent.core.task_files import PlacedFile
 from agent.core.task_to_container import TaskContainer
-from agent.ports.executor import Exit, Running
+from agent.ports.executor import ExitStatus, RunningContainer
 from api.errors import NoSuchContainer, SkepError
 
 
@@ -28,14 +28,14 @@ class FakeContainer:
     awaited_ports: tuple[set[int], float] | None = None
     listens: asyncio.Event = field(default_factory=asyncio.Event)
     ailing: asyncio.Event = field(default_factory=asyncio.Event)
-    exit: asyncio.Future[Exit] = field(
+    exit: asyncio.Future[ExitStatus] = field(
         default_factory=lambda: asyncio.get_running_loop().create_future()
     )
 
     def end(self, code: int, error: str = "") -> None:
         """Let it end."""
         if not self.exit.done():
-            self.exit.set_result(Exit(code, error))
+            self.exit.set_result(ExitStatus(code, error))
 
 
 @dataclass
@@ -51,7 +51,7 @@ class FakeExecutor:
     probed: bool = False
     removed: list[str] = field(default_factory=list)
 
-    async def provide_image(self, reference: str, auth: str) -> None:
+    async def ensure_image(self, reference: str, auth: str) -> None:
         """Note it; wait where the test wants that."""
         self.pulls.append((reference, auth))
         if self.pulling is not None:
@@ -76,12 +76,12 @@ class FakeExecutor:
             raise self.start_error
         self._of(container_id).started += 1
 
-    def running(self, container_id: str) -> Running:
+    def inspect(self, container_id: str) -> RunningContainer:
         """Return a process."""
         container = self._of(container_id)
-        return Running(4711 if container.started and not container.exit.done() else 0)
+        return RunningContainer(4711 if container.started and not container.exit.done() else 0)
 
-    async def healthy(self, container_id: str) -> bool:
+    async def wait_healthy(self, container_id: str) -> bool:
         """Return what the test says of a container that is probed, unless it ends before."""
         container = self._of(container_id)
         if not container.is_probed:
@@ -89,21 +89,23 @@ class FakeExecutor:
         await asyncio.wait({container.health, container.exit}, return_when=asyncio.FIRST_COMPLETED)
         return container.exit.done() or container.health.result()
 
-    async def listening(self, container_id: str, ports: Collection[int], timeout_s: float) -> None:
+    async def wait_listening(
+        self, container_id: str, ports: Collection[int], timeout_s: float
+    ) -> None:
         """Record the request, and return when the test says so."""
         container = self._of(container_id)
         container.awaited_ports = (set(ports), timeout_s)
         await container.listens.wait()
 
-    async def unhealthy(self, container_id: str) -> None:
+    async def wait_unhealthy(self, container_id: str) -> None:
         """Return when the test says so."""
         await self._of(container_id).ailing.wait()
 
-    async def exited(self, container_id: str) -> Exit:
+    async def wait_exit(self, container_id: str) -> ExitStatus:
         """Return when the test, or a stop, ended it."""
         return await asyncio.shield(self._of(container_id).exit)
 
-    async def drained(self, container_id: str) -> None:
+    async def wait_drained(self, container_id: str) -> None:
         """Note that it was asked."""
         container = self._of(container_id)
         container.drained_before_stop = container.stops == 0

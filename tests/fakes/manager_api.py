@@ -6,22 +6,22 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from agent.ports.manager_api import Header, Incoming, Outgoing
+from agent.ports.manager_api import Header, ManagerRequest, ResponseStream
 
 
 @dataclass
 class FakeAnswer:
-    """Fulfils `Incoming`."""
+    """Fulfils `ResponseStream`."""
 
     status: int = 200
     content: bytes = b""
     headers: Sequence[Header] = ()
 
-    def whole(self) -> bytes | None:
+    def buffered_body(self) -> bytes | None:
         """Return the body."""
         return self.content
 
-    async def pieces(self) -> AsyncIterator[bytes]:
+    async def iter_chunks(self) -> AsyncIterator[bytes]:
         """Yield the body."""
         yield self.content
 
@@ -31,10 +31,10 @@ class FakeManagerApi:
     """Fulfils `ManagerApi`; answers are by method and target."""
 
     answers: dict[tuple[bytes, bytes], FakeAnswer] = field(default_factory=dict)
-    asked: list[Outgoing] = field(default_factory=list)
+    asked: list[ManagerRequest] = field(default_factory=list)
 
     @asynccontextmanager
-    async def send(self, request: Outgoing) -> AsyncIterator[Incoming]:
+    async def send(self, request: ManagerRequest) -> AsyncIterator[ResponseStream]:
         """Note the request, and answer."""
         self.asked.append(request)
         yield self.answers.get((request.method, request.target), FakeAnswer())

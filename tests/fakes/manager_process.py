@@ -5,31 +5,37 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 
-from agent.ports.manager_process import Child, Ended, ManagerArguments, ManagerFailed, Ready
+from agent.ports.manager_process import (
+    ManagerArguments,
+    ManagerExit,
+    ManagerFailed,
+    ManagerProcess,
+    ManagerReady,
+)
 
 
 class FakeChild:
-    """Fulfils `Child`: serves at once, or fails at once, and ends when told.
+    """Fulfils `ManagerProcess`: serves at once, or fails at once, and ends when told.
 
     It ends at once, unless a test clears `may_end`.
     """
 
-    def __init__(self, word: Ready | ManagerFailed, may_speak: asyncio.Event) -> None:
+    def __init__(self, word: ManagerReady | ManagerFailed, may_speak: asyncio.Event) -> None:
         self._may_speak = may_speak
         self.may_end = asyncio.Event()
         self.may_end.set()
         self._word = word
-        self._code: asyncio.Future[Ended] = asyncio.get_running_loop().create_future()
+        self._code: asyncio.Future[ManagerExit] = asyncio.get_running_loop().create_future()
         self.stops = 0
 
-    async def ready(self) -> Ready:
+    async def wait_ready(self) -> ManagerReady:
         """Return or raise what the test said."""
         await self._may_speak.wait()
         if isinstance(self._word, ManagerFailed):
             raise self._word
         return self._word
 
-    async def ended(self) -> Ended:
+    async def wait_exit(self) -> ManagerExit:
         """Return when `end` or `stop` was called."""
         return await asyncio.shield(self._code)
 
@@ -42,7 +48,7 @@ class FakeChild:
     def end(self, code: int, reason: str = "") -> None:
         """Let it end by itself."""
         if not self._code.done():
-            self._code.set_result(Ended(code, reason))
+            self._code.set_result(ManagerExit(code, reason))
 
 
 def _set_event() -> asyncio.Event:
@@ -58,11 +64,11 @@ class FakeLauncher:
     They say them at once, unless a test clears `may_speak`.
     """
 
-    words: list[Ready | ManagerFailed]
+    words: list[ManagerReady | ManagerFailed]
     launched: list[tuple[ManagerArguments, FakeChild]] = field(default_factory=list)
     may_speak: asyncio.Event = field(default_factory=_set_event)
 
-    async def launch(self, arguments: ManagerArguments) -> Child:
+    async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
         """Start one."""
         word = self.words.pop(0) if len(self.words) > 1 else self.words[0]
         child = FakeChild(word, self.may_speak)

@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.core.node_state import NodeState
+from agent.core.node_state import SavedNodeState
 
 
 class FakeNodeFile:
     """Fulfils `NodeFile`; `history` tells what was done to it."""
 
-    def __init__(self, state: NodeState | None = None, *, has_log: bool = False) -> None:
+    def __init__(self, state: SavedNodeState | None = None, *, has_log: bool = False) -> None:
         self.directory = Path("/swarm")
         self.state = state
         self.has_log = has_log
         self.history: list[str] = []
 
-    async def load(self) -> NodeState | None:
+    async def load(self) -> SavedNodeState | None:
         """Return what is kept."""
         return self.state
 
-    async def save(self, state: NodeState) -> None:
+    async def save(self, state: SavedNodeState) -> None:
         """Replace what is kept."""
         self.history.append("save")
         self.state = state

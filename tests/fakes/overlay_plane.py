@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Sequence
 
-from agent.overlay.sync import NodeOverlays
+from agent.overlay.sync import OverlaySync
 from api.errors import Internal
 from api.types.cluster_networks import ClusterNetwork
 from api.types.connections import ConnectionCounts
@@ -36,11 +36,11 @@ class FakeOverlayPlane:
         self.report: GatewayReport | None = None
         self.repairs = 0
 
-    def known(self) -> set[str]:
+    def network_ids(self) -> set[str]:
         """Return what was put."""
         return set(self.networks)
 
-    def attached(self) -> set[tuple[str, str]]:
+    def attachments(self) -> set[tuple[str, str]]:
         """Return nothing."""
         return set()
 
@@ -108,6 +108,6 @@ class FakeOverlayPlane:
         self.repairs += 1
 
 
-def idle_overlays(clock: Clock) -> NodeOverlays:
+def idle_overlays(clock: Clock) -> OverlaySync:
     """Return the overlay networks of a node that has none."""
-    return NodeOverlays(FakeOverlayPlane(), clock, lambda: "self", lambda: "10.0.0.2")
+    return OverlaySync(FakeOverlayPlane(), clock, lambda: "self", lambda: "10.0.0.2")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from agent.ports.task_records import Kept, TaskRecord
+from agent.ports.task_records import StoredRecords, TaskRecord
 from api.errors import SkepError
 from api.types.cluster_networks import ClusterNetwork
 
@@ -20,9 +20,9 @@ class FakeTaskRecords:
         self.may_write = asyncio.Event()
         self.may_write.set()
 
-    async def load(self) -> Kept:
+    async def load(self) -> StoredRecords:
         """Return all."""
-        return Kept(dict(self.tasks), dict(self.networks))
+        return StoredRecords(dict(self.tasks), dict(self.networks))
 
     async def put(
         self, tasks: Sequence[TaskRecord], networks: Sequence[ClusterNetwork] = ()
@@ -41,7 +41,7 @@ class FakeTaskRecords:
         for each in network_ids:
             self.networks.pop(each, None)
 
-    async def try_disk(self) -> None:
+    async def probe_disk(self) -> None:
         """Fail as a write would."""
         if self.error is not None:
             raise self.error

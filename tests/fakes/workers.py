@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agent.core.task_to_container import NodeFacts
-from agent.tasks.worker import Worker, WorkerEnv
+from agent.tasks.worker import TaskWorker, WorkerEnv
 from process.clock import Clock
 from tests.fakes.executor import FakeExecutor
 from tests.fakes.overlay_plane import idle_overlays
@@ -14,16 +14,16 @@ from tests.fakes.task_logs import FakeTaskLogs
 from tests.fakes.task_records import FakeTaskRecords
 
 
-def idle_worker(clock: Clock) -> Worker:
+def idle_worker(clock: Clock) -> TaskWorker:
     """Return a worker among fakes."""
-    return Worker(
+    return TaskWorker(
         WorkerEnv(
             executor=FakeExecutor(),
             files=FakeTaskFiles(),
             records=FakeTaskRecords(),
             logs=FakeTaskLogs(),
             clock=clock,
-            chance=lambda: 0.0,
+            random=lambda: 0.0,
             node=lambda: NodeFacts("self", "here", "linux", "x86_64"),
             networks=idle_overlays(clock),
         )

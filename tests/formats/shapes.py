@@ -15,8 +15,8 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from agent.core.migration.journal import Journal
-from agent.core.node_state import NodeState
+from agent.core.migration.journal import MigrationJournal
+from agent.core.node_state import SavedNodeState
 from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import NodeDescription
@@ -39,9 +39,9 @@ FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
         StepRecord, CacheFolderRecord,
     ),
     "build history": (PastBuild, Vertex, VertexStatus, VertexLog, VertexWarning),
-    "migration journal": (Journal,),
+    "migration journal": (MigrationJournal,),
     "tasks.db": (AssignedTask, TaskStatus, ClusterNetwork),
-    "node.json": (NodeState,),
+    "node.json": (SavedNodeState,),
     "keys.json": (KeyFile,),
     "raft.db": (StateRecord, SnapshotRecord, Roster),
     "cluster state": tuple(table.type for table in TABLES.values()),
@@ -60,6 +60,10 @@ RENAMED: Mapping[str, str] = {
     "VertexLog": "LogNews",
     "VertexStatus": "StatusNews",
     "VertexWarning": "WarningNews",
+    "MigrationJournal": "Journal",
+    "MovedContainer": "Member",
+    "SavedNodeState": "NodeState",
+    "Switchover": "Switch",
 }
 
 Shape = dict[str, str]

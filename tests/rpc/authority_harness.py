@@ -15,7 +15,7 @@ import grpc.aio
 from cryptography import x509
 from msgspec.structs import replace
 
-from agent.adapters.ca_client import GrpcAuthority
+from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
 from agent.swarm.certificates import NodeCertificates
 from api.types.nodes import NodeRole
@@ -33,9 +33,9 @@ from manager.core.store.watch import WatchFilter
 from manager.loops.rotate_ca import RootRotationLoop
 from manager.rpc.auth import AuthInterceptor
 from manager.rpc.ca import CAService
-from pki.certificates import Identity, Role, load_certificate, new_request
+from pki.certificates import CertificateRole, Identity, load_certificate, new_csr
 from pki.channels import SERVER_OPTIONS, Credentials
-from pki.join import join_authority
+from pki.join import derive_join_ca
 from pki.keys import key_to_pem, new_key
 from pki.tokens import parse_join_token
 from pki.trust import Trust
@@ -79,7 +79,7 @@ class Managers:
         tokens = (root.worker_token, root.manager_token)
         return Trust(
             tuple(load_certificate(each.encode()) for each in trusted_roots(root)),
-            tuple(join_authority(parse_join_token(each)) for each in tokens),
+            tuple(derive_join_ca(parse_join_token(each)) for each in tokens),
         )
 
     async def credentials(self, identity: Identity) -> Credentials:
@@ -90,7 +90,7 @@ class Managers:
             self.env.external_issuer,
             self.object.root,
             self.object.spec.CAConfig,
-            new_request(key),
+            new_csr(key),
             identity,
         )
         return Credentials(self.trust().roots_pem(), chain, key_to_pem(key))
@@ -114,7 +114,7 @@ class Server:
 
     def __init__(self, managers: Managers, number: int, *, is_leader: bool) -> None:
         self._managers = managers
-        self.identity = Identity(f"m{number}", Role.MANAGER, managers.object.id)
+        self.identity = Identity(f"m{number}", CertificateRole.MANAGER, managers.object.id)
         self.leadership = FakeLeadership(is_leader=is_leader)
         self.address = ""
         self.trusted: tuple[x509.Certificate, ...] = ()
@@ -188,7 +188,7 @@ class Joiner:
             raise AssertionError
 
         store = DiskCertificates(self.directory)
-        return NodeCertificates(store, GrpcAuthority(), no_unlock_key, _Now(), lambda: 0.5)
+        return NodeCertificates(store, GrpcCaClient(), no_unlock_key, _Now(), lambda: 0.5)
 
     async def join(self, token: str, address: str = "") -> None:
         """Join by a token."""
@@ -219,9 +219,9 @@ class Joiner:
         node = self._managers.env.store.view().nodes.get(self.certificates.node_id)
         if node is None:
             return
-        await self.certificates.trust(self._managers.trust().roots_pem())
+        await self.certificates.update_roots(self._managers.trust().roots_pem())
         if node.certificate.state is IssuanceState.RENEW:
-            self.certificates.want()
+            self.certificates.request_renewal()
         if node.description.TLSInfo != self.certificates.tls_info():
             await self.show()
 
@@ -229,7 +229,7 @@ class Joiner:
         """Be up: keep the certificate valid, and a session."""
         addresses = [address or self._managers.leader]
         self._running = [
-            asyncio.create_task(self.certificates.keep(lambda: addresses)),
+            asyncio.create_task(self.certificates.run_renewal(lambda: addresses)),
             asyncio.create_task(self.attend()),
         ]
 

@@ -14,24 +14,24 @@ import grpc.aio
 from api.cluster_errors import NoSuchNode
 from manager.adapters.tls import ServerTLS
 from manager.rpc.auth import AuthInterceptor, caller
-from pki.certificates import Identity, Role, to_der
+from pki.certificates import CertificateRole, Identity, to_der
 from pki.channels import SERVER_OPTIONS, Credentials, open_channel
-from pki.join import join_authority
+from pki.join import derive_join_ca
 from pki.tokens import JoinToken, new_join_token
 from pki.trust import Trust
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from tests.authority import Authority
 from tests.fakes.members import FakeMembers
 
 CLUSTER = "cluster1"
-MANAGER = Identity("manager1", Role.MANAGER, CLUSTER)
-WORKER = Identity("worker1", Role.WORKER, CLUSTER)
+MANAGER = Identity("manager1", CertificateRole.MANAGER, CLUSTER)
+WORKER = Identity("worker1", CertificateRole.WORKER, CLUSTER)
 METHODS = {
-    "/t/All": frozenset(Role),
-    "/t/Nodes": frozenset({Role.MANAGER, Role.WORKER}),
-    "/t/Managers": frozenset({Role.MANAGER}),
-    "/t/Stream": frozenset({Role.MANAGER}),
-    "/t/Raise": frozenset({Role.MANAGER}),
+    "/t/All": frozenset(CertificateRole),
+    "/t/Nodes": frozenset({CertificateRole.MANAGER, CertificateRole.WORKER}),
+    "/t/Managers": frozenset({CertificateRole.MANAGER}),
+    "/t/Stream": frozenset({CertificateRole.MANAGER}),
+    "/t/Raise": frozenset({CertificateRole.MANAGER}),
 }
 
 
@@ -92,14 +92,14 @@ def _same(message: bytes) -> bytes:
 
 async def ask(channel: grpc.aio.Channel, method: str = "/t/All") -> str:
     """Call over an open channel."""
-    with raised_here():
+    with translate_rpc_errors():
         answer: bytes = await channel.unary_unary(method, _same, _same)(b"", timeout=5)
     return answer.decode()
 
 
 async def ask_stream(channel: grpc.aio.Channel) -> list[str]:
     """Call the method that answers three times who calls."""
-    with raised_here():
+    with translate_rpc_errors():
         call = channel.unary_stream("/t/Stream", _same, _same)(b"", timeout=5)
         return [each.decode() async for each in call]
 
@@ -110,7 +110,7 @@ async def opened(root: Authority | None = None) -> AsyncIterator[Door]:
     root = root or Authority()
     token = new_join_token(to_der(root.certificate))
     credentials = root.issue(MANAGER).credentials(root.certificate)
-    trust = Trust((root.certificate,), (join_authority(token),))
+    trust = Trust((root.certificate,), (derive_join_ca(token),))
     members = FakeMembers()
     guard = AuthInterceptor(CLUSTER, members, trust, METHODS, lambda: door.now or datetime.now(UTC))
     tls = ServerTLS(credentials, trust)

@@ -20,13 +20,13 @@ from manager.cluster.ca.status import NotYours
 from manager.cluster.nodes.remove import remove_node
 from manager.core.objects.node import Node
 from manager.core.store.transaction import Transaction
-from pki.certificates import Identity, Role, identity_of, load_certificate, new_request
+from pki.certificates import CertificateRole, Identity, identity_of, load_certificate, new_csr
 from pki.channels import Credentials, open_channel
 from pki.errors import BadSigningRequest
 from pki.join import join_credentials
 from pki.keys import new_key
 from pki.tokens import new_join_token, parse_join_token, unlock_key_text
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.skep.v1 import ca_pb2 as wire
 from protos.skep.v1.ca_pb2_grpc import CAStub
 from tests.authority import Authority
@@ -54,7 +54,7 @@ async def issued(
 ) -> wire.IssueNodeCertificateResponse:
     """Ask for a certificate as no agent would."""
     async with open_channel(address, credentials) as channel:
-        with raised_here():
+        with translate_rpc_errors():
             answer: wire.IssueNodeCertificateResponse = await CAStub(channel).IssueNodeCertificate(
                 request, timeout=10
             )
@@ -69,7 +69,7 @@ def joining(cluster: Managers, token: str) -> Credentials:
 def asking(token: str = "", request: bytes | None = None) -> wire.IssueNodeCertificateRequest:
     """Return a request for a fresh key."""
     return wire.IssueNodeCertificateRequest(
-        signing_request=request or new_request(new_key()), token=token
+        signing_request=request or new_csr(new_key()), token=token
     )
 
 
@@ -105,12 +105,12 @@ async def test_rotated_token_is_refused_and_makes_no_member(
     """A replay: in the handshake, and on a connection that was open before the rotation."""
     token = cluster.object.root.worker_token
     async with open_channel(cluster.leader, joining(cluster, token)) as channel:
-        with raised_here():
+        with translate_rpc_errors():
             await CAStub(channel).GetRootCertificate(wire.GetRootCertificateRequest(), timeout=10)
 
         await cluster.rotate_tokens()
 
-        with pytest.raises((Unauthenticated, InvalidJoinToken)), raised_here():
+        with pytest.raises((Unauthenticated, InvalidJoinToken)), translate_rpc_errors():
             await CAStub(channel).IssueNodeCertificate(asking(token), timeout=10)
     with pytest.raises(InvalidJoinToken):
         await node.join(token)
@@ -138,7 +138,7 @@ async def test_request_that_names_a_manager_and_another_node_gets_neither(
     cluster: Managers,
 ) -> None:
     token = cluster.object.root.worker_token
-    wanted = Identity("m1", Role.MANAGER, CLUSTER)
+    wanted = Identity("m1", CertificateRole.MANAGER, CLUSTER)
     request = (
         x509.CertificateSigningRequestBuilder()
         .subject_name(wanted.subject())
@@ -151,7 +151,7 @@ async def test_request_that_names_a_manager_and_another_node_gets_neither(
     answer = await issued(cluster.leader, joining(cluster, token), asking(token, request))
 
     certificate = load_certificate(answer.chain)
-    assert Identity(answer.node_id, Role.WORKER, CLUSTER) == identity_of(certificate)
+    assert Identity(answer.node_id, CertificateRole.WORKER, CLUSTER) == identity_of(certificate)
     assert "m1" != answer.node_id
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert ["swarm-worker", answer.node_id] == names.get_values_for_type(x509.DNSName)
@@ -204,7 +204,7 @@ async def test_renewal_is_for_the_certificates_own_node_in_the_role_of_now(
 
     answer = await issued(cluster.leader, mine, asking(root.manager_token))
 
-    expected = Identity(node.certificates.node_id, Role.WORKER, CLUSTER)
+    expected = Identity(node.certificates.node_id, CertificateRole.WORKER, CLUSTER)
     assert expected == identity_of(load_certificate(answer.chain))
     assert 1 == len(cluster.members)
 
@@ -214,7 +214,7 @@ async def test_promoted_node_gets_a_managers_certificate(cluster: Managers, node
     await change(cluster, node, lambda member: replace(member, role=NodeRole.MANAGER))
     node.start()
 
-    node.certificates.want()
+    node.certificates.request_renewal()
     await node.until(lambda: node.certificates.role is NodeRole.MANAGER)
 
     assert 1 == len(cluster.members)
@@ -244,7 +244,7 @@ async def test_removed_node_gets_no_certificate(cluster: Managers, node: Joiner)
 
 async def test_node_that_the_cluster_never_had_gets_no_certificate(cluster: Managers) -> None:
     """Its certificate is genuine: it was in a backup's cluster, or its entry was lost."""
-    stranger = await cluster.credentials(Identity("ghost", Role.WORKER, CLUSTER))
+    stranger = await cluster.credentials(Identity("ghost", CertificateRole.WORKER, CLUSTER))
 
     with pytest.raises(NotAMember, match="leave"):
         await issued(cluster.leader, stranger, asking())
@@ -252,7 +252,9 @@ async def test_node_that_the_cluster_never_had_gets_no_certificate(cluster: Mana
 
 async def test_certificate_of_another_cluster_is_refused(cluster: Managers) -> None:
     root = Authority("swarm-ca")
-    foreign = root.issue(Identity("m1", Role.MANAGER, CLUSTER)).credentials(root.certificate)
+    foreign = root.issue(Identity("m1", CertificateRole.MANAGER, CLUSTER)).credentials(
+        root.certificate
+    )
     foreign = Credentials(cluster.trust().roots_pem(), foreign.chain, foreign.key)
 
     with pytest.raises(Unavailable):
@@ -267,7 +269,7 @@ async def test_unlock_key_is_for_managers_alone(cluster: Managers, node: Joiner,
     mine = node.certificates.credentials or joining(cluster, root.manager_token)
 
     async with open_channel(cluster.leader, mine) as channel:
-        with pytest.raises(Forbidden), raised_here():
+        with pytest.raises(Forbidden), translate_rpc_errors():
             await CAStub(channel).GetUnlockKey(wire.GetUnlockKeyRequest(), timeout=10)
 
 
@@ -276,7 +278,7 @@ async def test_managers_are_told_the_unlock_key(cluster: Managers) -> None:
         tx.clusters.update(replace(tx.clusters.need(CLUSTER), unlock_key=b"k" * 32))
 
     await cluster.env.store.update(lock)
-    mine = await cluster.credentials(Identity("m2", Role.MANAGER, CLUSTER))
+    mine = await cluster.credentials(Identity("m2", CertificateRole.MANAGER, CLUSTER))
 
     async with open_channel(cluster.leader, mine) as channel:
         answer = await CAStub(channel).GetUnlockKey(wire.GetUnlockKeyRequest(), timeout=10)
@@ -290,7 +292,7 @@ async def status(
     """Ask what was issued."""
     message = wire.NodeCertificateStatusRequest(node_id=node_id, signing_request=request)
     async with open_channel(cluster.leader, mine) as channel:
-        with raised_here():
+        with translate_rpc_errors():
             answer: wire.NodeCertificateStatusResponse = await CAStub(
                 channel
             ).NodeCertificateStatus(message, timeout=10)
@@ -304,8 +306,8 @@ async def test_status_is_told_to_the_node_itself_and_to_managers(
     mine = node.certificates.credentials
     assert mine is not None
     node_id = node.certificates.node_id
-    manager = await cluster.credentials(Identity("m2", Role.MANAGER, CLUSTER))
-    other = await cluster.credentials(Identity("w9", Role.WORKER, CLUSTER))
+    manager = await cluster.credentials(Identity("m2", CertificateRole.MANAGER, CLUSTER))
+    other = await cluster.credentials(Identity("w9", CertificateRole.WORKER, CLUSTER))
 
     assert mine.chain == (await status(cluster, mine)).chain
     assert mine.chain == (await status(cluster, manager, node_id)).chain
@@ -323,7 +325,7 @@ async def test_status_is_told_to_a_joining_node_that_shows_its_request(cluster: 
     told = await status(cluster, joining(cluster, token), first.node_id, request.signing_request)
 
     assert first.chain == told.chain
-    for wrong in (b"", new_request(new_key())):
+    for wrong in (b"", new_csr(new_key())):
         with pytest.raises(NotYours):
             await status(cluster, joining(cluster, token), first.node_id, wrong)
 
@@ -348,7 +350,7 @@ async def test_follower_hands_requests_on_to_the_leader(tmp_path: Path) -> None:
 
         first = node.certificates.credentials
         node.start(follower)
-        node.certificates.want()
+        node.certificates.request_renewal()
         await node.until(lambda: node.certificates.credentials != first)
         assert [node.certificates.node_id] == [each.id for each in cluster.members]
 

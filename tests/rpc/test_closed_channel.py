@@ -10,7 +10,7 @@ import pytest_asyncio
 from agent.adapters.dispatcher_client import GrpcDispatchers
 from api.errors import Unavailable
 from manager.adapters.tls import ServerTLS
-from pki.certificates import Identity, Role
+from pki.certificates import CertificateRole, Identity
 from pki.trust import Trust
 from protos.skep.v1.overlay_pb2_grpc import OverlayServicer, add_OverlayServicer_to_server
 from tests.authority import Authority
@@ -41,10 +41,10 @@ async def pending(request):
     authority, manager, server = Authority(), SilentManager(), grpc.aio.server()
     root = authority.certificate
     add_OverlayServicer_to_server(manager, server)
-    served = authority.issue(Identity("m1", Role.MANAGER, "c1")).credentials(root)
+    served = authority.issue(Identity("m1", CertificateRole.MANAGER, "c1")).credentials(root)
     port = server.add_secure_port("127.0.0.1:0", ServerTLS(served, Trust((root,))).credentials())
     await server.start()
-    credentials = authority.issue(Identity("w1", Role.WORKER, "c1")).credentials(root)
+    credentials = authority.issue(Identity("w1", CertificateRole.WORKER, "c1")).credentials(root)
     dispatcher = GrpcDispatchers().connect(f"127.0.0.1:{port}", credentials)
     call = asyncio.create_task(CALLS[request.param](dispatcher))
     await manager.is_called.wait()

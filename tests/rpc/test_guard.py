@@ -14,9 +14,9 @@ import pytest_asyncio
 
 from api.cluster_errors import NoSuchNode
 from api.errors import Forbidden, Unauthenticated, Unavailable, Unsupported
-from pki.certificates import Identity, Role, to_der, to_pem
+from pki.certificates import CertificateRole, Identity, to_der, to_pem
 from pki.channels import Credentials, open_channel
-from pki.join import join_authority, join_credentials
+from pki.join import derive_join_ca, join_credentials
 from pki.tokens import new_join_token
 from pki.trust import Trust
 from tests.authority import DAY, Authority, name
@@ -43,7 +43,7 @@ async def test_node_is_known_by_its_certificate(door: Door, identity: Identity) 
 async def test_holder_of_a_token_may_join_and_no_more(door: Door) -> None:
     joining = join_credentials(door.token, to_pem(door.root.certificate))
 
-    assert Role.JOIN == await door.call(joining)
+    assert CertificateRole.JOIN == await door.call(joining)
     for method in ("/t/Nodes", "/t/Managers"):
         with pytest.raises(Forbidden):
             await door.call(joining, method)
@@ -55,7 +55,7 @@ async def test_holder_of_a_token_cannot_write_himself_a_role(door: Door) -> None
     door.change(Trust((door.root.certificate,), (holder.certificate,)))
     forged = holder.issue(MANAGER).credentials(door.root.certificate)
 
-    assert Role.JOIN == await door.call(forged)
+    assert CertificateRole.JOIN == await door.call(forged)
     with pytest.raises(Forbidden):
         await door.call(forged, "/t/Managers")
 
@@ -84,7 +84,7 @@ async def test_certificate_of_another_root_ends_in_the_handshake(door: Door) -> 
 
 
 async def test_certificate_of_another_cluster_by_the_same_root_is_refused(door: Door) -> None:
-    other = Identity("manager1", Role.MANAGER, "cluster2")
+    other = Identity("manager1", CertificateRole.MANAGER, "cluster2")
 
     with pytest.raises(Unauthenticated, match="another cluster"):
         await door.call(shown(door, other))
@@ -104,7 +104,7 @@ async def test_expired_certificate_ends_in_the_handshake(door: Door) -> None:
 
 async def test_connection_does_not_outlive_its_certificate(door: Door) -> None:
     async with open_channel(door.address, shown(door, WORKER)) as channel:
-        assert Role.WORKER == await ask(channel)
+        assert CertificateRole.WORKER == await ask(channel)
 
         door.now = datetime.now(UTC) + 2 * DAY
 
@@ -120,17 +120,17 @@ async def test_clock_that_jumps_and_comes_back_lets_nodes_in_again(door: Door) -
 
         door.now = None
 
-        assert Role.WORKER == await ask(channel)
+        assert CertificateRole.WORKER == await ask(channel)
 
 
 async def test_rotated_token_is_refused_and_the_new_one_works(door: Door) -> None:
     root = door.root.certificate
     old, new = door.token, new_join_token(to_der(root))
-    assert Role.JOIN == await door.call(join_credentials(old, to_pem(root)))
+    assert CertificateRole.JOIN == await door.call(join_credentials(old, to_pem(root)))
 
-    door.change(Trust((root,), (join_authority(new),)))
+    door.change(Trust((root,), (derive_join_ca(new),)))
 
-    assert Role.JOIN == await door.call(join_credentials(new, to_pem(root)))
+    assert CertificateRole.JOIN == await door.call(join_credentials(new, to_pem(root)))
     with pytest.raises(Unavailable):
         await door.call(join_credentials(old, to_pem(root)))
 
@@ -138,7 +138,7 @@ async def test_rotated_token_is_refused_and_the_new_one_works(door: Door) -> Non
 async def test_rotated_token_is_refused_on_an_open_connection(door: Door) -> None:
     root = door.root.certificate
     async with open_channel(door.address, join_credentials(door.token, to_pem(root))) as channel:
-        assert Role.JOIN == await ask(channel)
+        assert CertificateRole.JOIN == await ask(channel)
 
         door.change(Trust((root,), ()))
 
@@ -148,7 +148,7 @@ async def test_rotated_token_is_refused_on_an_open_connection(door: Door) -> Non
 
 async def test_removed_node_is_refused_at_once(door: Door) -> None:
     async with open_channel(door.address, shown(door, WORKER)) as channel:
-        assert Role.WORKER == await ask(channel)
+        assert CertificateRole.WORKER == await ask(channel)
 
         door.members.removed.add(WORKER.node_id)
 
@@ -160,7 +160,7 @@ async def test_demoted_manager_has_a_workers_rights(door: Door) -> None:
     """Its certificate says manager until it has fetched the next one."""
     door.members.workers.add(MANAGER.node_id)
 
-    assert Role.WORKER == await door.call(shown(door, MANAGER))
+    assert CertificateRole.WORKER == await door.call(shown(door, MANAGER))
     with pytest.raises(Forbidden):
         await door.call(shown(door, MANAGER), "/t/Managers")
 
@@ -169,13 +169,13 @@ async def test_server_changes_its_root_and_certificate_while_it_serves(door: Doo
     old, new = door.root, Authority("next")
     both = Trust((old.certificate, new.certificate))
     async with open_channel(door.address, shown(door, WORKER)) as channel:
-        assert Role.WORKER == await ask(channel)
+        assert CertificateRole.WORKER == await ask(channel)
 
         door.change(both, new.issue(MANAGER).credentials(*both.roots))
 
         renewed = new.issue(WORKER).credentials(new.certificate)
-        assert Role.WORKER == await door.call(renewed)
-        assert Role.WORKER == await ask(channel)  # the open connection goes on
+        assert CertificateRole.WORKER == await door.call(renewed)
+        assert CertificateRole.WORKER == await ask(channel)  # the open connection goes on
 
         door.change(Trust((new.certificate,)))
 

@@ -13,14 +13,14 @@ import pytest
 import uvloop
 
 from pki.channels import Credentials
-from pki.handshake_errors import refusal
-from pki.ssl_context import load_into
+from pki.handshake_errors import diagnose_handshake
+from pki.ssl_context import load_credentials
 from tests.authority import Authority
 from tests.rpc.door import MANAGER, WORKER
 
 ROOT = Authority()
 CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-load_into(CONTEXT, ROOT.issue(MANAGER).credentials(ROOT.certificate))
+load_credentials(CONTEXT, ROOT.issue(MANAGER).credentials(ROOT.certificate))
 
 
 class Greeter(BaseRequestHandler):
@@ -56,7 +56,7 @@ async def _give_up_often(address: str, mine: Credentials) -> list[str]:
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, told: complaints.append(str(told["message"])))
     for tenths_ms in range(100):
-        asking = asyncio.ensure_future(refusal(address, mine))
+        asking = asyncio.ensure_future(diagnose_handshake(address, mine))
         await asyncio.wait({asking}, timeout=tenths_ms / 10_000)
         asking.cancel()
         await asyncio.wait({asking})

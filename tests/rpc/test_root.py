@@ -12,7 +12,7 @@ import pytest_asyncio
 from api.swarm_errors import FingerprintMismatch, InvalidJoinToken
 from pki.certificates import to_der, to_pem
 from pki.errors import BadCertificate, ManagerUnreachable
-from pki.join import join_authority
+from pki.join import derive_join_ca
 from pki.root import fetch_root
 from pki.tokens import new_join_token
 from pki.trust import Trust
@@ -50,7 +50,7 @@ async def test_rotated_token_is_an_invalid_token(door: Door) -> None:
     root = door.root.certificate
     assert await fetch_root(door.address, door.token)
 
-    door.change(Trust((root,), (join_authority(new_join_token(to_der(root))),)))
+    door.change(Trust((root,), (derive_join_ca(new_join_token(to_der(root))),)))
 
     with pytest.raises(InvalidJoinToken):
         await fetch_root(door.address, door.token)
@@ -59,7 +59,7 @@ async def test_rotated_token_is_an_invalid_token(door: Door) -> None:
 async def test_new_root_is_learnt_while_the_old_one_is_still_trusted(door: Door) -> None:
     new = Authority("next")
     token = new_join_token(to_der(new.certificate))
-    both = Trust((door.root.certificate, new.certificate), (join_authority(token),))
+    both = Trust((door.root.certificate, new.certificate), (derive_join_ca(token),))
 
     door.change(both, new.issue(MANAGER).credentials(*both.roots))
 

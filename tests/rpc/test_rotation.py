@@ -15,7 +15,7 @@ from api.swarm_errors import FingerprintMismatch
 from api.types.swarm import CAConfig
 from manager.adapters.issuer import LocalIssuer
 from manager.cluster.nodes.remove import remove_node
-from pki.handshake_errors import NotAccepted, NotTrusted, refusal
+from pki.handshake_errors import CertificateRejected, UntrustedManager, diagnose_handshake
 from tests.fakes.small_cluster import until
 from tests.rpc.authority_harness import Joiner, Managers, joiners, managers
 
@@ -135,8 +135,8 @@ async def test_node_removed_meanwhile_holds_nothing_up_and_is_told_the_way_out(
     await away.certificates.load()
     mine = away.certificates.credentials
     assert mine is not None
-    found = await refusal(cluster.leader, mine)
-    assert isinstance(found, NotTrusted)
+    found = await diagnose_handshake(cluster.leader, mine)
+    assert isinstance(found, UntrustedManager)
     assert "another root certificate while the node was away" in found.message
 
 
@@ -150,17 +150,17 @@ async def test_managers_refusal_is_told_from_no_answer(
     await finished(cluster)
     now = cluster.trust().roots_pem()
 
-    told = await refusal(cluster.leader, dataclasses.replace(mine, roots=now))
-    untold = await refusal(f"127.0.0.1:{unused_tcp_port}", mine)
-    other = await refusal(
+    told = await diagnose_handshake(cluster.leader, dataclasses.replace(mine, roots=now))
+    untold = await diagnose_handshake(f"127.0.0.1:{unused_tcp_port}", mine)
+    other = await diagnose_handshake(
         cluster.leader, dataclasses.replace(mine, roots=stranger.certificate.encode())
     )
     renewed = nodes[0].certificates.credentials
     assert renewed is not None
-    well = await refusal(cluster.leader, renewed)
+    well = await diagnose_handshake(cluster.leader, renewed)
 
-    assert isinstance(told, NotAccepted)
-    assert isinstance(other, NotTrusted)
+    assert isinstance(told, CertificateRejected)
+    assert isinstance(other, UntrustedManager)
     assert (None, None) == (untold, well)
 
 

@@ -13,7 +13,7 @@ import pytest
 import pytest_asyncio
 
 from manager.adapters.tls import ServerTLS
-from pki.certificates import Identity, Role
+from pki.certificates import CertificateRole, Identity
 from pki.channels import SERVER_OPTIONS, open_channel
 from pki.trust import Trust
 from tests.authority import Authority
@@ -86,7 +86,7 @@ async def bed() -> AsyncIterator[Bed]:
     """Lend a stream on which something came already."""
     authority, endless = Authority(), Endless()
     root = authority.certificate
-    shown = authority.issue(Identity("m", Role.MANAGER, "c")).credentials(root)
+    shown = authority.issue(Identity("m", CertificateRole.MANAGER, "c")).credentials(root)
     async with AsyncExitStack() as stack:
         server = grpc.aio.server(options=SERVER_OPTIONS)
         server.add_generic_rpc_handlers((endless,))

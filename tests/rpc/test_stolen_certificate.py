@@ -16,7 +16,12 @@ import pytest
 import pytest_asyncio
 
 from agent.adapters.dispatcher_client import GrpcDispatchers
-from agent.ports.dispatcher import Dispatcher, LogPiece, News, Registration
+from agent.ports.dispatcher import (
+    DispatcherClient,
+    PublishLogsMessage,
+    Registration,
+    SessionMessage,
+)
 from api.errors import Forbidden, Internal, InvalidArgument
 from api.types.assignments import AssignedTask
 from api.types.container_spec import ContainerSpec
@@ -39,7 +44,7 @@ from manager.rpc.auth import AuthInterceptor
 from manager.rpc.dispatcher import DispatcherService
 from manager.rpc.logs import LogsService
 from manager.rpc.overlay import OverlayRpcService
-from pki.certificates import Identity, Role
+from pki.certificates import CertificateRole, Identity
 from pki.channels import SERVER_OPTIONS
 from pki.trust import Trust
 from protos.skep.v1.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
@@ -62,7 +67,7 @@ class Bed:
     members: FakeMembers
     broker: LogBroker
     task: Task
-    thief: Dispatcher
+    thief: DispatcherClient
 
     @property
     def victims_session(self) -> str:
@@ -73,7 +78,7 @@ class Bed:
         """Begin a session of w2 and return its id."""
         said = Registration(description=NodeDescription(Hostname="host-w1"))
         first = await anext(self.thief.session(said))
-        assert isinstance(first, News)
+        assert isinstance(first, SessionMessage)
         assert NodeRole.WORKER is first.role
         return first.session_id
 
@@ -91,12 +96,12 @@ async def bed() -> AsyncIterator[Bed]:
         guard = AuthInterceptor(CLUSTER, members, Trust((root,)))
         server = grpc.aio.server(interceptors=[guard], options=SERVER_OPTIONS)
         _add_services(server, cluster, broker)
-        shown = authority.issue(Identity("m1", Role.MANAGER, CLUSTER)).credentials(root)
+        shown = authority.issue(Identity("m1", CertificateRole.MANAGER, CLUSTER)).credentials(root)
         tls = ServerTLS(shown, Trust((root,))).credentials()
         address = f"127.0.0.1:{server.add_secure_port('127.0.0.1:0', tls)}"
         await server.start()
         stack.push_async_callback(server.stop, None)
-        stolen = authority.issue(Identity("w2", Role.WORKER, CLUSTER)).credentials(root)
+        stolen = authority.issue(Identity("w2", CertificateRole.WORKER, CLUSTER)).credentials(root)
         thief = GrpcDispatchers().connect(address, stolen)
         stack.push_async_callback(thief.close)
         yield Bed(cluster, members, broker, cluster.running(service_id)[0], thief)
@@ -195,8 +200,8 @@ async def test_logs_that_others_are_asked_for_cannot_be_forged(bed: Bed) -> None
     reader = asyncio.ensure_future(anext(reading))
     order = await listener
 
-    async def forged() -> AsyncIterator[LogPiece]:
-        yield LogPiece(data=b"forged")
+    async def forged() -> AsyncIterator[PublishLogsMessage]:
+        yield PublishLogsMessage(data=b"forged")
 
     # Where the refusal meets a write, gRPC tells of the write.
     with pytest.raises((NobodyReads, Internal)):

@@ -1,4 +1,4 @@
-"""Choose the files that a container wrote itself, from the answer of `GET /changes`."""
+"""Select the files that a container added or changed, from the response of `GET /changes`."""
 
 from __future__ import annotations
 
@@ -10,25 +10,25 @@ from agent.core.migration.inventory import Json
 _ADDED, _DELETED = 1, 2
 
 
-def own_paths(changes: Sequence[Json], mount_points: Collection[str] = ()) -> list[str]:
+def changed_paths(changes: Sequence[Json], mount_points: Collection[str] = ()) -> list[str]:
     """Return the topmost paths that were added or changed and contain no mount.
 
     Mount points count as added, and a copy of one would rewrite the volume or the host's folder.
     """
-    kinds = {PurePosixPath(each["Path"]): each["Kind"] for each in changes}
+    kinds = {PurePosixPath(change["Path"]): change["Kind"] for change in changes}
     parents = {path.parent for path in kinds}
-    covered = {PurePosixPath(each) for each in mount_points}
-    above_mounts = {parent for each in covered for parent in each.parents}
-    found = []
+    covered = {PurePosixPath(mount_point) for mount_point in mount_points}
+    above_mounts = {parent for mount_point in covered for parent in mount_point.parents}
+    paths = []
     for path, kind in sorted(kinds.items()):
         if kind == _DELETED or path in above_mounts or covered & {path, *path.parents}:
             continue
         if kind == _ADDED or path not in parents:
             covered.add(path)
-            found.append(str(path))
-    return found
+            paths.append(str(path))
+    return paths
 
 
 def deleted_paths(changes: Sequence[Json]) -> list[str]:
     """Return the image's paths that the container deleted."""
-    return sorted(each["Path"] for each in changes if each["Kind"] == _DELETED)
+    return sorted(change["Path"] for change in changes if change["Kind"] == _DELETED)

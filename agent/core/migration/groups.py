@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from agent.core.migration.inventory import (
     NAMESPACE_KEYS,
     PREDEFINED,
+    Inventory,
     Json,
-    Side,
     endpoints_of,
     is_running,
     name_of,
@@ -16,54 +16,56 @@ from agent.core.migration.inventory import (
 )
 
 Group = tuple[Json, ...]
-_Tie = tuple[str, str]
+_SharedResource = tuple[str, str]
 
 
-def groups_of(containers: Sequence[Json], old: Side) -> list[Group]:
+def groups_of(containers: Sequence[Json], old: Inventory) -> list[Group]:
     """Group containers that share a volume, a namespace, a link or, while running, a network.
 
-    Each group is in the order of its last start, but with a container after all that it needs.
+    Each group is sorted by start time, but a container comes after its dependencies.
     """
-    found: list[tuple[set[_Tie], list[Json]]] = []
+    groups: list[tuple[set[_SharedResource], list[Json]]] = []
     for container in containers:
-        ties, members = _ties(container, old), [container]
-        for other in [each for each in found if each[0] & ties]:
-            found.remove(other)
-            ties |= other[0]
-            members += other[1]
-        found.append((ties, members))
-    return [_ordered(members, old) for _, members in found]
+        own_resources = _shared_resources(container, old)
+        resources, members = set(own_resources), [container]
+        for other_resources, other_members in list(groups):
+            if other_resources & own_resources:
+                groups.remove((other_resources, other_members))
+                resources |= other_resources
+                members += other_members
+        groups.append((resources, members))
+    return [_sort_by_start(members, old) for _, members in groups]
 
 
-def _ties(container: Json, old: Side) -> set[_Tie]:
+def _shared_resources(container: Json, old: Inventory) -> set[_SharedResource]:
     networks = endpoints_of(container).keys() - PREDEFINED if is_running(container) else ()
     return {
-        *(("container", name) for name in (name_of(container), *_needs(container, old))),
+        *(("container", name) for name in (name_of(container), *_dependencies(container, old))),
         *(("volume", name) for name in volumes_of(container)),
         *(("network", name) for name in networks),
     }
 
 
-def _needs(container: Json, old: Side) -> list[str]:
+def _dependencies(container: Json, old: Inventory) -> list[str]:
     host = container["HostConfig"]
     modes = [(host.get(key) or "").partition(":") for key in NAMESPACE_KEYS]
     refs = [ref for kind, _, ref in modes if kind == "container"]
     for key in ("Links", "VolumesFrom"):
-        refs += [each.partition(":")[0] for each in host.get(key) or []]
+        refs += [entry.partition(":")[0] for entry in host.get(key) or []]
     return [old.container_name(ref) for ref in refs]
 
 
-def _ordered(members: Sequence[Json], old: Side) -> Group:
-    by_start = sorted(members, key=lambda each: each["State"].get("StartedAt", ""))
-    waiting = {name_of(each): each for each in by_start}
+def _sort_by_start(members: Sequence[Json], old: Inventory) -> Group:
+    by_start = sorted(members, key=lambda member: member["State"].get("StartedAt", ""))
+    waiting = {name_of(member): member for member in by_start}
     order: list[Json] = []
 
-    def take(name: str) -> None:
+    def visit(name: str) -> None:
         if container := waiting.pop(name, None):
-            for needed in _needs(container, old):
-                take(needed)
+            for dependency in _dependencies(container, old):
+                visit(dependency)
             order.append(container)
 
     for name in list(waiting):
-        take(name)
+        visit(name)
     return tuple(order)

@@ -14,8 +14,8 @@ NAMESPACE_KEYS = ("NetworkMode", "PidMode", "IpcMode")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Side:
-    """A daemon's lists, with containers as `inspect` shows them.
+class Inventory:
+    """A daemon's objects, with containers as `inspect` shows them.
 
     `root_ids` is the owner on the host of the containers' root user, "" for root itself.
     """
@@ -28,32 +28,32 @@ class Side:
 
     def container_name(self, ref: str) -> str:
         """Return the name of the container with this name or id; an unknown one as it is."""
-        return _name_among(self.containers, ref)
+        return _resolve_name(self.containers, ref)
 
     def network_name(self, ref: str) -> str:
         """Return the name of the network with this name or id; an unknown one as it is."""
-        return _name_among(self.networks, ref)
+        return _resolve_name(self.networks, ref)
 
     def users_of(self, volume: str) -> list[Json]:
         """Return the containers that mount a volume."""
-        return [each for each in self.containers if volume in volumes_of(each)]
+        return [container for container in self.containers if volume in volumes_of(container)]
 
 
 def root_ids_of(info: Json) -> str:
-    """Return `Side.root_ids` from a daemon's information."""
+    """Return `Inventory.root_ids` from a daemon's information."""
     options = info.get("SecurityOptions") or []
     if "name=rootless" in options:
         return "rootless"
     return str(info["DockerRootDir"]).rpartition("/")[2] if "name=userns" in options else ""
 
 
-def name_of(thing: Json) -> str:
+def name_of(resource: Json) -> str:
     """Return the name of a container, network or volume."""
-    return str(thing["Name"]).lstrip("/")
+    return str(resource["Name"]).lstrip("/")
 
 
 def is_running(container: Json) -> bool:
-    """Tell whether a container runs; a paused one does."""
+    """Return whether a container is running or paused."""
     return bool(container["State"]["Running"])
 
 
@@ -73,13 +73,15 @@ def endpoints_of(container: Json) -> Mapping[str, Json]:
     return (container.get("NetworkSettings") or {}).get("Networks") or {}
 
 
-def has_own_files(volume: Json) -> bool:
-    """Tell whether the daemon holds a volume's files, and not a device, server or host folder."""
+def is_managed_volume(volume: Json) -> bool:
+    """Return whether the daemon stores a volume's files, unlike a device, NFS or bind mount."""
     return "device" not in (volume.get("Options") or {})
 
 
-def _name_among(things: Sequence[Json], ref: str) -> str:
+def _resolve_name(resources: Sequence[Json], ref: str) -> str:
     ref = ref.lstrip("/")
-    if not ref or any(name_of(each) == ref for each in things):
+    if not ref or any(name_of(resource) == ref for resource in resources):
         return ref
-    return next((name_of(each) for each in things if each.get("Id", "").startswith(ref)), ref)
+    return next(
+        (name_of(resource) for resource in resources if resource.get("Id", "").startswith(ref)), ref
+    )

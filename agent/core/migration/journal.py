@@ -1,4 +1,4 @@
-"""The record that lets a migration go on after an interruption."""
+"""The journal from which an interrupted migration resumes."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from typing import Any
 
 import msgspec
 
-from agent.core.migration.inventory import Side
+from agent.core.migration.inventory import Inventory
 
 
-class Member(msgspec.Struct, frozen=True, kw_only=True):
-    """A container as it was before its move, with the id of its successor once that is known."""
+class MovedContainer(msgspec.Struct, frozen=True, kw_only=True):
+    """A container's state before the move, with the id of its replacement once that is known."""
 
     name: str
     old_id: str
@@ -20,19 +20,19 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     new_id: str = ""
 
 
-class Switch(msgspec.Struct, frozen=True, kw_only=True):
-    """A group of containers between the two daemons, with the volumes that are copied for it.
+class Switchover(msgspec.Struct, frozen=True, kw_only=True):
+    """The move of one group of containers, with the volumes that are copied for it.
 
-    An interrupted switch is undone until it `is_committed`. From then on successors may have
-    written data, so it is completed instead.
+    An interrupted switchover is rolled back until it `is_committed`. From then on the replacements
+    may have written data, so it is completed instead.
     """
 
-    members: tuple[Member, ...]
+    members: tuple[MovedContainer, ...]
     volumes: tuple[str, ...]
     is_committed: bool = False
 
 
-class Journal(msgspec.Struct, frozen=True, kw_only=True):
+class MigrationJournal(msgspec.Struct, frozen=True, kw_only=True):
     """The progress of all runs from one daemon.
 
     `images` has new ids by old ones; they differ where Docker uses containerd's store. `volumes`
@@ -41,9 +41,11 @@ class Journal(msgspec.Struct, frozen=True, kw_only=True):
 
     images: dict[str, str] = {}
     volumes: dict[str, str | None] = {}
-    switch: Switch | None = None
+    switch: Switchover | None = None
 
 
-def last_start(old: Side, volume: str) -> str:
+def last_start(old: Inventory, volume: str) -> str:
     """Return when a container last started with the volume: a later start outdates its copy."""
-    return max((each["State"].get("StartedAt", "") for each in old.users_of(volume)), default="")
+    return max(
+        (container["State"].get("StartedAt", "") for container in old.users_of(volume)), default=""
+    )

@@ -8,15 +8,15 @@ from dataclasses import dataclass
 from agent.core.migration.groups import Group, groups_of
 from agent.core.migration.inventory import (
     PREDEFINED,
+    Inventory,
     Json,
-    Side,
     endpoints_of,
-    has_own_files,
+    is_managed_volume,
     is_running,
     name_of,
     volumes_of,
 )
-from agent.core.migration.journal import Journal, last_start
+from agent.core.migration.journal import MigrationJournal, last_start
 from agent.core.migration.requests import differences
 from api.errors import InvalidArgument
 
@@ -34,7 +34,7 @@ class ImageMove:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class MigrationPlan:
     """The transfers in order, with a line for everything that stays behind or changes."""
 
     images: tuple[ImageMove, ...] = ()
@@ -46,18 +46,21 @@ class Plan:
     @property
     def containers(self) -> list[Json]:
         """The containers of all groups."""
-        return [each for group in self.groups for each in group]
+        return [container for group in self.groups for container in group]
 
     @property
     def is_empty(self) -> bool:
-        """Tell whether nothing remains to be transferred."""
+        """Whether nothing remains to be transferred."""
         return not (self.images or self.networks or self.volumes or self.groups)
 
 
 def plan(
-    old: Side, new: Side, kinds: Collection[str] = KINDS, journal: Journal | None = None
-) -> Plan:
-    """Return everything that the new side lacks. Containers always bring their volumes.
+    old: Inventory,
+    new: Inventory,
+    kinds: Collection[str] = KINDS,
+    journal: MigrationJournal | None = None,
+) -> MigrationPlan:
+    """Plan the transfer of all objects that the new daemon lacks. Volumes follow their containers.
 
     Errors:  InvalidArgument if files would get wrong owners.
     """
@@ -66,116 +69,130 @@ def plan(
             "the daemons map users differently, so files of volumes would have wrong owners: "
             "give both the same userns-remap, or use --only images,networks"
         )
-    journal = journal or Journal()
+    journal = journal or MigrationJournal()
     remarks: list[str] = []
-    barred = {
-        name_of(each): why for each in old.volumes if (why := _why_barred(each, old, new, journal))
+    blocked = {
+        name_of(volume): reason
+        for volume in old.volumes
+        if (reason := _volume_blocker(volume, old, new, journal))
     }
-    groups = _groups(old, new, barred, remarks) if "containers" in kinds else ()
-    brought = {name for group in groups for each in group for name in volumes_of(each)}
+    groups = _plan_groups(old, new, blocked, remarks) if "containers" in kinds else ()
+    mounted = {name for group in groups for container in group for name in volumes_of(container)}
     volumes = []
     for volume in old.volumes:
         name = name_of(volume)
-        if name not in brought and "volumes" not in kinds:
+        if name not in mounted and "volumes" not in kinds:
             continue
-        if name in barred:
-            remarks.append(f"volume {name}: {barred[name]}")
-        elif not _is_due(name, new, journal):
+        if name in blocked:
+            remarks.append(f"volume {name}: {blocked[name]}")
+        elif not _needs_copy(name, new, journal):
             continue
-        elif name not in brought and any(map(is_running, old.users_of(name))):
+        elif name not in mounted and any(map(is_running, old.users_of(name))):
             remarks.append(f"volume {name} stays: a running container that stays is using it")
         else:
             volumes.append(volume)
             if _has_volume(new, name):
                 remarks.append(f"volume {name}: the copy of an unfinished run is replaced")
-    return Plan(
-        images=_images(old, new, journal, remarks) if "images" in kinds else (),
-        networks=_networks(old, new, remarks) if "networks" in kinds else (),
+    return MigrationPlan(
+        images=_plan_images(old, new, journal, remarks) if "images" in kinds else (),
+        networks=_plan_networks(old, new, remarks) if "networks" in kinds else (),
         volumes=tuple(volumes),
         groups=groups,
         remarks=tuple(remarks),
     )
 
 
-def _images(old: Side, new: Side, journal: Journal, remarks: list[str]) -> tuple[ImageMove, ...]:
-    there = {name: each["Id"] for each in new.images for name in each.get("RepoTags") or []}
-    ids = {each["Id"] for each in new.images}
-    used = {each["Image"] for each in old.containers}
+def _plan_images(
+    old: Inventory, new: Inventory, journal: MigrationJournal, remarks: list[str]
+) -> tuple[ImageMove, ...]:
+    existing = {name: image["Id"] for image in new.images for name in image.get("RepoTags") or []}
+    ids = {image["Id"] for image in new.images}
+    used = {container["Image"] for container in old.containers}
     moves = []
-    for each in old.images:
-        names = tuple(name for name in each.get("RepoTags") or [] if name != "<none>:<none>")
-        new_id = journal.images.get(each["Id"], each["Id"])
-        if each["Id"] in journal.images:
-            # A name that has got another image on Skep since then keeps it.
-            names = tuple(name for name in names if name not in there)
-        if new_id in ids and all(there.get(name) == new_id for name in names):
+    for image in old.images:
+        names = tuple(name for name in image.get("RepoTags") or [] if name != "<none>:<none>")
+        new_id = journal.images.get(image["Id"], image["Id"])
+        if image["Id"] in journal.images:
+            # Keep tags that were moved to another image on Skep since the transfer.
+            names = tuple(name for name in names if name not in existing)
+        if new_id in ids and all(existing.get(name) == new_id for name in names):
             continue
-        if not names and each["Id"] not in used:
+        if not names and image["Id"] not in used:
             continue
-        taken = [name for name in names if name in there and there[name] != new_id]
+        taken = [name for name in names if name in existing and existing[name] != new_id]
         remarks += [f"image {name}: the name will refer to Docker's image" for name in taken]
-        moves.append(ImageMove(each["Id"], names, int(each.get("Size", 0))))
+        moves.append(ImageMove(image["Id"], names, int(image.get("Size", 0))))
     return tuple(moves)
 
 
-def _networks(old: Side, new: Side, remarks: list[str]) -> tuple[Json, ...]:
-    there = {each["Name"] for each in new.networks}
-    found = []
-    for each in old.networks:
-        name = each["Name"]
-        if name in PREDEFINED or name in there:
+def _plan_networks(old: Inventory, new: Inventory, remarks: list[str]) -> tuple[Json, ...]:
+    existing = {network["Name"] for network in new.networks}
+    networks = []
+    for network in old.networks:
+        name = network["Name"]
+        if name in PREDEFINED or name in existing:
             continue
-        if each.get("Scope") == "swarm":
+        if network.get("Scope") == "swarm":
             remarks.append(f"network {name}: it is the swarm's; see --save-swarm")
             continue
-        found.append(each)
-    return tuple(found)
+        networks.append(network)
+    return tuple(networks)
 
 
-def _has_volume(side: Side, name: str) -> bool:
-    return any(name_of(each) == name for each in side.volumes)
+def _has_volume(inventory: Inventory, name: str) -> bool:
+    return any(name_of(volume) == name for volume in inventory.volumes)
 
 
-def _is_due(name: str, new: Side, journal: Journal) -> bool:
-    """Tell whether a volume is missing on the new side, or an unused and unfinished copy."""
+def _needs_copy(name: str, new: Inventory, journal: MigrationJournal) -> bool:
+    """Return whether the new daemon lacks a volume, or has an unused and unfinished copy."""
     is_unfinished = name in journal.volumes and journal.volumes[name] is None
     return not _has_volume(new, name) or (is_unfinished and not new.users_of(name))
 
 
-def _why_barred(volume: Json, old: Side, new: Side, journal: Journal) -> str:
-    """Return why a successor would not find the volume's data, "" if it would."""
+def _volume_blocker(volume: Json, old: Inventory, new: Inventory, journal: MigrationJournal) -> str:
+    """Return why a volume cannot be migrated; "" if it can."""
     name = name_of(volume)
     if volume.get("Driver", "local") != "local":
         return f"the driver {volume['Driver']} is not available"
     copied_at = journal.volumes.get(name)
     is_current = copied_at is not None and last_start(old, name) <= copied_at
-    if is_current or _is_due(name, new, journal) or not has_own_files(volume):
+    if is_current or _needs_copy(name, new, journal) or not is_managed_volume(volume):
         return ""
     return "Skep has other data under this name; remove that volume to get Docker's"
 
 
-def _groups(
-    old: Side, new: Side, barred: Mapping[str, str], remarks: list[str]
+def _plan_groups(
+    old: Inventory, new: Inventory, blocked: Mapping[str, str], remarks: list[str]
 ) -> tuple[Group, ...]:
-    taken = {name_of(each) for each in new.containers}
+    taken = {name_of(container) for container in new.containers}
     # A running container that stays holds its group back; a stopped one does not.
     candidates = [
-        each
-        for each in old.containers
-        if is_running(each) or not (name_of(each) in taken or _is_task(each))
+        container
+        for container in old.containers
+        if is_running(container) or not (name_of(container) in taken or _is_task(container))
     ]
     groups = []
     for group in groups_of(candidates, old):
-        reasons = {name_of(each): _why_staying(each, old, taken, barred) for each in group}
-        holders = [name_of(each) for each in group if reasons[name_of(each)] and is_running(each)]
-        held = f"it works together with {holders[0]}" if holders else ""
+        reasons = {
+            name_of(container): _container_blocker(container, old, taken, blocked)
+            for container in group
+        }
+        blockers = [
+            name_of(container)
+            for container in group
+            if reasons[name_of(container)] and is_running(container)
+        ]
+        group_reason = f"it works together with {blockers[0]}" if blockers else ""
         moving = []
-        for each in group:
-            if why := reasons[name_of(each)] or held:
-                remarks.append(f"container {name_of(each)} stays: {why}")
+        for container in group:
+            if reason := reasons[name_of(container)] or group_reason:
+                remarks.append(f"container {name_of(container)} stays: {reason}")
             else:
-                remarks += [f"container {name_of(each)}: {line}" for line in differences(each, old)]
-                moving.append(each)
+                remarks += [
+                    f"container {name_of(container)}: {line}"
+                    for line in differences(container, old)
+                ]
+                moving.append(container)
         if moving:
             groups.append(tuple(moving))
     return tuple(groups)
@@ -185,18 +202,19 @@ def _is_task(container: Json) -> bool:
     return _TASK_LABEL in (container["Config"].get("Labels") or {})
 
 
-def _why_staying(
-    container: Json, old: Side, taken: Collection[str], barred: Mapping[str, str]
+def _container_blocker(
+    container: Json, old: Inventory, taken: Collection[str], blocked: Mapping[str, str]
 ) -> str:
+    """Return why a container cannot be migrated; "" if it can."""
     if _is_task(container):
         return "it is a task of the swarm; see --save-swarm"
     if name_of(container) in taken:
         return "Skep has a container of this name"
     if container["HostConfig"].get("AutoRemove") and is_running(container):
         return "it runs with --rm, so stopping it would delete it"
-    if volumes := [name for name in volumes_of(container) if name in barred]:
+    if volumes := [name for name in volumes_of(container) if name in blocked]:
         return f"its volume {volumes[0]} stays"
-    local = {each["Name"] for each in old.networks if each.get("Scope") != "swarm"}
+    local = {network["Name"] for network in old.networks if network.get("Scope") != "swarm"}
     if networks := sorted(endpoints_of(container).keys() - local - PREDEFINED):
         return f"its network {networks[0]} is gone, or the swarm's"
     return ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.core.migration.inventory import NAMESPACE_KEYS, Json, Side, endpoints_of, is_running
+from agent.core.migration.inventory import NAMESPACE_KEYS, Inventory, Json, endpoints_of, is_running
 
 _LOG_DRIVERS = frozenset(
     {"", "fluentd", "gelf", "journald", "json-file", "local", "none", "syslog"}
@@ -12,12 +12,12 @@ _LOG_DRIVERS = frozenset(
 
 
 def keeps_subnets(network: Json) -> bool:
-    """Tell whether a network keeps its addresses; a bridge cannot, while Docker's has the route."""
+    """Return whether a network keeps its subnets. A bridge cannot: Docker's still has the route."""
     return bool(network["Driver"] != "bridge")
 
 
-def differences(container: Json, old: Side) -> list[str]:
-    """Return a line for each setting that the successor will not have."""
+def differences(container: Json, old: Inventory) -> list[str]:
+    """Return a line for each setting that the new container will not have."""
     host = container["HostConfig"]
     lines = []
     if (driver := _log_driver(host)) not in _LOG_DRIVERS:
@@ -64,13 +64,13 @@ def volume_request(volume: Json) -> dict[str, Any]:
     }
 
 
-def container_request(container: Json, old: Side) -> dict[str, Any]:
+def container_request(container: Json, old: Inventory) -> dict[str, Any]:
     """Return the request that creates the container; names replace the ids of other objects."""
     host = _host_config(container, old)
     config = dict(container["Config"])
-    is_guest = host["NetworkMode"].startswith("container:")
+    shares_network = host["NetworkMode"].startswith("container:")
     # Otherwise the host name stays, also a generated one: programs name their data by it.
-    if is_guest:
+    if shares_network:
         config["Hostname"] = ""
         config["ExposedPorts"] = None
     endpoints = {
@@ -81,12 +81,12 @@ def container_request(container: Json, old: Side) -> dict[str, Any]:
     return {**config, "HostConfig": host, "NetworkingConfig": {"EndpointsConfig": endpoints}}
 
 
-def _host_config(container: Json, old: Side) -> dict[str, Any]:
+def _host_config(container: Json, old: Inventory) -> dict[str, Any]:
     host = dict(container["HostConfig"])
     if _log_driver(host) not in _LOG_DRIVERS:
         host["LogConfig"] = {"Type": "json-file", "Config": {}}
-    for gone in ("StorageOpt", "ConsoleSize", "Isolation"):
-        host.pop(gone, None)
+    for dropped in ("StorageOpt", "ConsoleSize", "Isolation"):
+        host.pop(dropped, None)
     if host.get("Runtime") == "io.containerd.runc.v2":
         host["Runtime"] = "runc"
     host["NetworkMode"] = _network_mode(container, old)
@@ -95,12 +95,12 @@ def _host_config(container: Json, old: Side) -> dict[str, Any]:
         if kind == "container":
             host[key] = f"container:{old.container_name(ref)}"
     # Inspect shows the link `db:alias` of the container web as `/db:/web/alias`.
-    links = [each.partition(":") for each in host.get("Links") or []]
+    links = [link.partition(":") for link in host.get("Links") or []]
     host["Links"] = [f"{ref.lstrip('/')}:{alias.rpartition('/')[2]}" for ref, _, alias in links]
     return {**host, **_mounts(container)}
 
 
-def _network_mode(container: Json, old: Side) -> str:
+def _network_mode(container: Json, old: Inventory) -> str:
     """Return the first network; a container may have left the one that it was created on."""
     mode = old.network_name(container["HostConfig"].get("NetworkMode") or "default")
     joined = endpoints_of(container)
@@ -131,12 +131,14 @@ def _mounts(container: Json) -> dict[str, Any]:
 
 def _endpoint(endpoint: Json, container_id: str, *, keeps_addresses: bool) -> dict[str, Any]:
     keys = ["Links", "DriverOpts", *(["IPAMConfig"] if keeps_addresses else [])]
-    aliases = [each for each in endpoint.get("Aliases") or [] if each != container_id[:12]]
+    aliases = [alias for alias in endpoint.get("Aliases") or [] if alias != container_id[:12]]
     return {**{key: endpoint[key] for key in keys if endpoint.get(key)}, "Aliases": aliases}
 
 
-def _keeps_addresses(network: str, old: Side) -> bool:
-    return any(each["Name"] == network and keeps_subnets(each) for each in old.networks)
+def _keeps_addresses(network: str, old: Inventory) -> bool:
+    return any(
+        candidate["Name"] == network and keeps_subnets(candidate) for candidate in old.networks
+    )
 
 
 def _log_driver(host: Json) -> str:

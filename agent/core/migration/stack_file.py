@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from agent.core.migration.inventory import Json
-from agent.core.migration.stack_service import own_labels, service_entry, without_unset
+from agent.core.migration.stack_service import service_entry, user_labels, without_unset
 from agent.core.migration.swarm import SavedSwarm, attachments_of
 
 _NAMESPACE = "com.docker.stack.namespace"
@@ -21,52 +21,60 @@ _NAMESPACE = "com.docker.stack.namespace"
 _NOT_YAML = re.compile(r"[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 
 
-def stack_of(saved: SavedSwarm, folder: str) -> tuple[dict[str, Any], dict[str, bytes], list[str]]:
-    """Return the file's content, the files that it expects in `folder`, and remarks."""
-    specs, networks = [each["Spec"] for each in saved.services], saved.networks
+def stack_of(
+    saved: SavedSwarm, directory: str
+) -> tuple[dict[str, Any], dict[str, bytes], list[str]]:
+    """Return the file's content, the files that it expects in `directory`, and remarks."""
+    specs, networks = [service["Spec"] for service in saved.services], saved.networks
     stacks = {(spec.get("Labels") or {}).get(_NAMESPACE, "") for spec in specs}
     stack_name = stacks.pop() if len(stacks) == 1 else ""
     prefix = f"{stack_name}_" if stack_name else ""
-    by_id = {each["Id"]: each["Name"] for each in networks}
+    by_id = {network["Id"]: network["Name"] for network in networks}
     entries = {
         spec["Name"].removeprefix(prefix): service_entry(spec, _attachments(spec, by_id))
         for spec in specs
     }
-    used = {name for each in entries.values() for name in each.get("networks", {})}
+    used = {name for entry in entries.values() for name in entry.get("networks", {})}
     stack: dict[str, Any] = {
         "version": "3.9",
         "services": entries,
-        "networks": {each["Name"]: _network(each) for each in networks if each["Name"] in used},
-        "volumes": _volumes(specs),
+        "networks": {
+            network["Name"]: _network_entry(network)
+            for network in networks
+            if network["Name"] in used
+        },
+        "volumes": _volume_entries(specs),
         "configs": {},
         "secrets": {},
     }
     files, remarks = {}, []
-    for spec in (each["Spec"] for each in saved.configs):
+    for spec in (config["Spec"] for config in saved.configs):
         file = f"config-{spec['Name']}"
         files[file] = base64.b64decode(spec.get("Data") or "")
-        stack["configs"][spec["Name"]] = _config(spec, f"./{folder}/{file}")
-    mounted = {each["source"] for entry in entries.values() for each in entry.get("secrets", ())}
-    for spec in (each["Spec"] for each in saved.secrets):
+        stack["configs"][spec["Name"]] = _config_entry(spec, f"./{directory}/{file}")
+    mounted = {
+        secret["source"] for entry in entries.values() for secret in entry.get("secrets", ())
+    }
+    for spec in (secret["Spec"] for secret in saved.secrets):
         name = spec["Name"]
         if name in saved.secret_data:
             files[f"secret-{name}"] = base64.b64decode(saved.secret_data[name])
-            stack["secrets"][name] = _config(spec, f"./{folder}/secret-{name}")
+            stack["secrets"][name] = _config_entry(spec, f"./{directory}/secret-{name}")
             continue
         if name in mounted:
             stack["secrets"][name] = {"external": True}
         remarks.append(f"secret {name} cannot be read here: docker secret create {name} FILE")
     if saved.secret_data:
-        remarks.append(f"{folder} holds secrets in plain text: delete it after the deployment")
+        remarks.append(f"{directory} holds secrets in plain text: delete it after the deployment")
     if stack_name:
         remarks.append(f"the services keep their names when the stack is called {stack_name}")
     elif specs:
         remarks.append("the services' names get the stack's name as a prefix")
-    return _escaped(without_unset(stack)), files, remarks
+    return _escape_variables(without_unset(stack)), files, remarks
 
 
 def stack_text(stack: Json) -> str:
-    """Return the file's text: JSON that YAML reads alike."""
+    """Return the file's text: JSON that a YAML parser reads the same way."""
     text = json.dumps(stack, indent=2, ensure_ascii=False)
     return _NOT_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n"
 
@@ -74,12 +82,12 @@ def stack_text(stack: Json) -> str:
 def _attachments(spec: Json, names: Mapping[str, str]) -> dict[str, Any]:
     """Return a service's networks by name."""
     return {
-        names[each["Target"]]: without_unset({"aliases": each.get("Aliases")})
-        for each in attachments_of(spec)
+        names[attachment["Target"]]: without_unset({"aliases": attachment.get("Aliases")})
+        for attachment in attachments_of(spec)
     }
 
 
-def _network(network: Json) -> dict[str, Any]:
+def _network_entry(network: Json) -> dict[str, Any]:
     if network["Driver"] != "overlay":
         return {"external": True}
     options = network.get("Options") or {}
@@ -92,38 +100,38 @@ def _network(network: Json) -> dict[str, Any]:
             "ipam": without_unset({"config": subnets}),
             "attachable": network.get("Attachable"),
             "internal": network.get("Internal"),
-            "labels": own_labels(network.get("Labels")),
+            "labels": user_labels(network.get("Labels")),
             "driver_opts": {key: value for key, value in options.items() if "vxlanid" not in key},
         }
     )
 
 
-def _volumes(specs: Sequence[Json]) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+def _volume_entries(specs: Sequence[Json]) -> dict[str, Any]:
+    volumes: dict[str, Any] = {}
     for spec in specs:
         for mount in (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or []:
             if mount.get("Type", "volume") == "volume" and (name := mount.get("Source")):
                 driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
                 entry = {"driver": driver.get("Name"), "driver_opts": driver.get("Options")}
-                found.setdefault(name, {"name": name}).update(without_unset(entry))
-    return found
+                volumes.setdefault(name, {"name": name}).update(without_unset(entry))
+    return volumes
 
 
-def _config(spec: Json, file: str) -> dict[str, Any]:
+def _config_entry(spec: Json, file: str) -> dict[str, Any]:
     return without_unset(
         {
             "name": spec["Name"],
             "file": file,
-            "labels": own_labels(spec.get("Labels")),
+            "labels": user_labels(spec.get("Labels")),
             "template_driver": (spec.get("Templating") or {}).get("Name"),
         }
     )
 
 
-def _escaped(value: Any) -> Any:
+def _escape_variables(value: Any) -> Any:
     """Escape `$` in all values, where the docker command would fill in variables."""
     if isinstance(value, dict):
-        return {key: _escaped(each) for key, each in value.items()}
+        return {key: _escape_variables(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [_escaped(each) for each in value]
+        return [_escape_variables(item) for item in value]
     return value.replace("$", "$$") if isinstance(value, str) else value

@@ -1,4 +1,4 @@
-"""Name everything of a swarm that its stack file does not carry."""
+"""List the settings of a swarm that its stack file cannot express."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from agent.core.migration.swarm import (
 )
 
 _CONTAINER = "TaskTemplate.ContainerSpec."
-# The paths that `service_entry` writes, each with all below it. Any other setting is lost, also
+# The paths that `service_entry` writes, including their children. Any other setting is lost, even
 # one that a later Docker adds.
-_CARRIED = (
+_EXPORTED = (
     "Name", "Labels", "UpdateConfig", "RollbackConfig", "Networks.Target", "Networks.Aliases",
     "Mode.Replicated", "Mode.ReplicatedJob.TotalCompletions", "EndpointSpec.Mode",
     *(f"EndpointSpec.Ports.{key}" for key in (
@@ -51,12 +51,12 @@ _DEFAULTS = frozenset(
 
 def stack_losses(saved: SavedSwarm) -> Iterator[str]:
     """Yield a line for each difference between the swarm and a deployment of its stack file."""
-    specs = [each["Spec"] for each in saved.services]
+    specs = [service["Spec"] for service in saved.services]
     for spec in specs:
         yield from (f"service {spec['Name']} {line}" for line in _service_losses(spec))
         if spec["Name"] in saved.completed_jobs:
             yield f"service {spec['Name']} has completed, and will run again"
-    used = {each["Target"] for spec in specs for each in attachments_of(spec)}
+    used = {attachment["Target"] for spec in specs for attachment in attachments_of(spec)}
     for network in saved.networks:
         yield from (f"network {network['Name']} {line}" for line in _network_losses(network, used))
     for node in filter(has_node_settings, saved.nodes):
@@ -68,7 +68,7 @@ def stack_losses(saved: SavedSwarm) -> Iterator[str]:
 def _service_losses(spec: Json) -> Iterator[str]:
     job = (spec.get("Mode") or {}).get("ReplicatedJob") or {}
     defaults = {*_DEFAULTS, ("Mode.ReplicatedJob.MaxConcurrent", job.get("TotalCompletions"))}
-    prefixes = tuple(f"{path}." for path in (*_CARRIED, *_DERIVED))
+    prefixes = tuple(f"{path}." for path in (*_EXPORTED, *_DERIVED))
     for path, value in settings_of(spec):
         if not f"{path}.".startswith(prefixes) and (path, value) not in defaults:
             effect = ": its tasks will see the whole volume" if path.endswith("Subpath") else ""

@@ -14,7 +14,7 @@ _NANO = 1_000_000_000
 
 
 def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
-    """Return the entry of a service, with `networks` as its key of that name."""
+    """Return a service's entry; `networks` becomes its `networks` key."""
     task = spec["TaskTemplate"]
     container = task.get("ContainerSpec") or {}
     dns = container.get("DNSConfig") or {}
@@ -28,19 +28,21 @@ def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
             "hostname": container.get("Hostname"),
             "user": container.get("User"),
             "working_dir": container.get("Dir"),
-            "labels": own_labels(container.get("Labels")),
+            "labels": user_labels(container.get("Labels")),
             "tty": container.get("TTY"),
             "init": container.get("Init"),
             "read_only": container.get("ReadOnly"),
             "stop_signal": container.get("StopSignal"),
-            "stop_grace_period": _span(container.get("StopGracePeriod")),
-            "extra_hosts": [each for line in container.get("Hosts") or [] for each in _hosts(line)],
+            "stop_grace_period": _format_duration(container.get("StopGracePeriod")),
+            "extra_hosts": [
+                host for line in container.get("Hosts") or [] for host in _extra_hosts(line)
+            ],
             "dns": dns.get("Nameservers"),
             "dns_search": dns.get("Search"),
             "stdin_open": container.get("OpenStdin"),
             "ulimits": {
-                each["Name"]: {"soft": each["Soft"], "hard": each["Hard"]}
-                for each in container.get("Ulimits") or []
+                ulimit["Name"]: {"soft": ulimit["Soft"], "hard": ulimit["Hard"]}
+                for ulimit in container.get("Ulimits") or []
             },
             "cap_add": container.get("CapabilityAdd"),
             "cap_drop": container.get("CapabilityDrop"),
@@ -48,9 +50,9 @@ def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
             "healthcheck": without_unset(
                 {
                     "test": health.get("Test"),
-                    "interval": _span(health.get("Interval")),
-                    "timeout": _span(health.get("Timeout")),
-                    "start_period": _span(health.get("StartPeriod")),
+                    "interval": _format_duration(health.get("Interval")),
+                    "timeout": _format_duration(health.get("Timeout")),
+                    "start_period": _format_duration(health.get("StartPeriod")),
                     "retries": health.get("Retries"),
                 }
             ),
@@ -60,10 +62,12 @@ def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
                     "options": (task.get("LogDriver") or {}).get("Options"),
                 }
             ),
-            "volumes": [_mount(each) for each in container.get("Mounts") or []],
-            "secrets": [_file(each, "Secret") for each in container.get("Secrets") or []],
+            "volumes": [_mount_entry(mount) for mount in container.get("Mounts") or []],
+            "secrets": [_file_entry(secret, "Secret") for secret in container.get("Secrets") or []],
             "configs": [
-                _file(each, "Config") for each in container.get("Configs") or [] if each.get("File")
+                _file_entry(config, "Config")
+                for config in container.get("Configs") or []
+                if config.get("File")
             ],
             "networks": networks,
             "ports": [
@@ -77,12 +81,12 @@ def service_entry(spec: Json, networks: Json) -> dict[str, Any]:
                 )
                 for port in (spec.get("EndpointSpec") or {}).get("Ports") or []
             ],
-            "deploy": _deploy(spec),
+            "deploy": _deploy_entry(spec),
         }
     )
 
 
-def _deploy(spec: Json) -> dict[str, Any]:
+def _deploy_entry(spec: Json) -> dict[str, Any]:
     task, mode = spec["TaskTemplate"], spec.get("Mode") or {}
     replicated = mode.get("Replicated") or {}
     job = mode.get("ReplicatedJob") or {}
@@ -96,64 +100,66 @@ def _deploy(spec: Json) -> dict[str, Any]:
             ),
             "replicas": replicated.get("Replicas", job.get("TotalCompletions")),
             "endpoint_mode": (spec.get("EndpointSpec") or {}).get("Mode"),
-            "labels": own_labels(spec.get("Labels")),
+            "labels": user_labels(spec.get("Labels")),
             "placement": without_unset(
                 {
                     "constraints": placement.get("Constraints"),
                     "preferences": [
-                        {"spread": each["Spread"]["SpreadDescriptor"]}
-                        for each in placement.get("Preferences") or []
+                        {"spread": preference["Spread"]["SpreadDescriptor"]}
+                        for preference in placement.get("Preferences") or []
                     ],
                     "max_replicas_per_node": placement.get("MaxReplicas"),
                 }
             ),
             "resources": without_unset(
                 {
-                    "limits": _resources((task.get("Resources") or {}).get("Limits")),
-                    "reservations": _resources((task.get("Resources") or {}).get("Reservations")),
+                    "limits": _resources_entry((task.get("Resources") or {}).get("Limits")),
+                    "reservations": _resources_entry(
+                        (task.get("Resources") or {}).get("Reservations")
+                    ),
                 }
             ),
             "restart_policy": without_unset(
                 {
                     "condition": restart.get("Condition"),
-                    "delay": _span(restart.get("Delay")),
+                    "delay": _format_duration(restart.get("Delay")),
                     "max_attempts": restart.get("MaxAttempts"),
-                    "window": _span(restart.get("Window")),
+                    "window": _format_duration(restart.get("Window")),
                 }
             ),
-            "update_config": _update(spec.get("UpdateConfig")),
-            "rollback_config": _update(spec.get("RollbackConfig")),
+            "update_config": _update_entry(spec.get("UpdateConfig")),
+            "rollback_config": _update_entry(spec.get("RollbackConfig")),
         }
     )
 
 
-def _update(config: Json | None) -> dict[str, Any]:
-    given = config or {}
+def _update_entry(config: Json | None) -> dict[str, Any]:
+    update = config or {}
     return without_unset(
         {
-            "parallelism": given.get("Parallelism"),
-            "delay": _span(given.get("Delay")),
-            "failure_action": given.get("FailureAction"),
-            "monitor": _span(given.get("Monitor")),
-            "max_failure_ratio": given.get("MaxFailureRatio"),
-            "order": given.get("Order"),
+            "parallelism": update.get("Parallelism"),
+            "delay": _format_duration(update.get("Delay")),
+            "failure_action": update.get("FailureAction"),
+            "monitor": _format_duration(update.get("Monitor")),
+            "max_failure_ratio": update.get("MaxFailureRatio"),
+            "order": update.get("Order"),
         }
     )
 
 
-def _resources(given: Json | None) -> dict[str, Any]:
-    found = given or {}
-    cpus = found.get("NanoCPUs")
+def _resources_entry(resources: Json | None) -> dict[str, Any]:
+    values = resources or {}
+    cpus = values.get("NanoCPUs")
     return without_unset(
         {
             "cpus": f"{cpus / _NANO:g}" if cpus else None,
-            "memory": str(found["MemoryBytes"]) if found.get("MemoryBytes") else None,
-            "pids": found.get("Pids"),
+            "memory": str(values["MemoryBytes"]) if values.get("MemoryBytes") else None,
+            "pids": values.get("Pids"),
         }
     )
 
 
-def _mount(mount: Json) -> dict[str, Any]:
+def _mount_entry(mount: Json) -> dict[str, Any]:
     bind, volume, tmpfs = (
         mount.get(f"{kind}Options") or {} for kind in ("Bind", "Volume", "Tmpfs")
     )
@@ -170,11 +176,11 @@ def _mount(mount: Json) -> dict[str, Any]:
     )
 
 
-def _file(given: Json, kind: str) -> dict[str, Any]:
-    file = given.get("File") or {}
+def _file_entry(reference: Json, kind: str) -> dict[str, Any]:
+    file = reference.get("File") or {}
     return without_unset(
         {
-            "source": given[f"{kind}Name"],
+            "source": reference[f"{kind}Name"],
             "target": file.get("Name"),
             "uid": file.get("UID"),
             "gid": file.get("GID"),
@@ -183,13 +189,13 @@ def _file(given: Json, kind: str) -> dict[str, Any]:
     )
 
 
-def _hosts(line: str) -> list[str]:
+def _extra_hosts(line: str) -> list[str]:
     """Convert a line of /etc/hosts to `name:address` for each name."""
     address, *names = line.split()
     return [f"{name}:{address}" for name in names]
 
 
-def own_labels(labels: Mapping[str, str] | None) -> dict[str, str]:
+def user_labels(labels: Mapping[str, str] | None) -> dict[str, str]:
     """Return labels without those that `docker stack deploy` adds."""
     return {
         key: value
@@ -198,10 +204,10 @@ def own_labels(labels: Mapping[str, str] | None) -> dict[str, str]:
     }
 
 
-def _span(nanoseconds: int | None) -> str | None:
+def _format_duration(nanoseconds: int | None) -> str | None:
     return f"{nanoseconds}ns" if nanoseconds is not None else None
 
 
-def without_unset(given: dict[str, Any]) -> dict[str, Any]:
+def without_unset(entries: dict[str, Any]) -> dict[str, Any]:
     """Return the entries that are set; 0 counts as set."""
-    return {key: value for key, value in given.items() if value or type(value) is int}
+    return {key: value for key, value in entries.items() if value or type(value) is int}

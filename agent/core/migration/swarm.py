@@ -33,7 +33,7 @@ class SavedSwarm(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     @property
     def unread_secrets(self) -> list[str]:
         """The names of the secrets whose data is missing, except those of a driver."""
-        specs = (each["Spec"] for each in self.secrets)
+        specs = (secret["Spec"] for secret in self.secrets)
         return sorted(
             spec["Name"]
             for spec in specs
@@ -41,12 +41,12 @@ class SavedSwarm(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
         )
 
 
-class Missing(LookupError):
+class MissingObject(LookupError):
     """The new swarm lacks an object that a service needs; the message names it."""
 
 
 def attachments_of(spec: Json) -> Sequence[dict[str, Any]]:
-    """Return a service's attachments to networks, from their present or their former place."""
+    """Return a service's network attachments, from the current or the deprecated field."""
     return spec["TaskTemplate"].get("Networks") or spec.get("Networks") or []
 
 
@@ -92,24 +92,24 @@ def service_spec(
     """Return a spec that refers to the new swarm's objects, and is otherwise unchanged.
 
     ids: by kind (`network`, `secret`, `config`, `node`) and name, the new swarm's ids.
-    Errors:  Missing.
+    Errors:  MissingObject.
     """
 
     def new_id(kind: str, name: str) -> str:
         if name not in ids[kind]:
-            raise Missing(f"the swarm has no {kind} {name}")
+            raise MissingObject(f"the swarm has no {kind} {name}")
         return ids[kind][name]
 
     new = copy.deepcopy(dict(spec))
     task = new["TaskTemplate"]
     container = task.get("ContainerSpec") or {}
-    networks = {each["Id"]: each["Name"] for each in saved.networks}
+    networks = {network["Id"]: network["Name"] for network in saved.networks}
     for attachment in (*(task.get("Networks") or ()), *(new.get("Networks") or ())):
         attachment["Target"] = new_id("network", networks.get(attachment["Target"], ""))
     for kind in ("Secret", "Config"):
         for reference in container.get(f"{kind}s") or ():
             reference[f"{kind}ID"] = new_id(kind.lower(), reference[f"{kind}Name"])
-    hostnames = {each["ID"]: hostname_of(each) for each in saved.nodes}
+    hostnames = {node["ID"]: hostname_of(node) for node in saved.nodes}
     constraints = (task.get("Placement") or {}).get("Constraints") or []
     for index, constraint in enumerate(constraints):
         if (match := _NODE_ID.fullmatch(constraint)) and match[2] in hostnames:
@@ -120,18 +120,22 @@ def service_spec(
 def settings_of(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
     """Yield the values of a spec that are set, with paths such as `Mounts.Source`."""
     if isinstance(value, dict):
-        for key, each in value.items():
-            yield from settings_of(each, f"{path}.{key}" if path else key)
+        for key, child in value.items():
+            yield from settings_of(child, f"{path}.{key}" if path else key)
     elif isinstance(value, list):
-        for each in value:
-            yield from settings_of(each, path)
+        for child in value:
+            yield from settings_of(child, path)
     elif value:
         yield path, value
 
 
 def lost_settings(sent: Json, stored: Json) -> list[str]:
     """Return the settings of a request that the stored spec lacks, each as `path=value`."""
-    kept = set(settings_of(stored))
-    # The former place of networks is moved into the task's template.
+    stored_settings = set(settings_of(stored))
+    # The manager moves the deprecated `Networks` field into the task template.
     sent = {key: value for key, value in sent.items() if key != "Networks"}
-    return [f"{path}={value}" for path, value in settings_of(sent) if (path, value) not in kept]
+    return [
+        f"{path}={value}"
+        for path, value in settings_of(sent)
+        if (path, value) not in stored_settings
+    ]

@@ -18,9 +18,9 @@ from manager.core.objects.node import IssuanceState, Node, NodeCertificate
 from manager.core.store.query import View
 from manager.core.store.transaction import Transaction
 from manager.core.validate.nodes import check_availability
-from pki.certificates import Identity, Role, key_of_request
+from pki.certificates import CertificateRole, Identity, public_key_of_csr
 
-ROLES = {NodeRole.MANAGER: Role.MANAGER, NodeRole.WORKER: Role.WORKER}
+ROLES = {NodeRole.MANAGER: CertificateRole.MANAGER, NodeRole.WORKER: CertificateRole.WORKER}
 
 
 class NotAMember(Forbidden):
@@ -38,7 +38,7 @@ class IssuedCertificate:
     """A node's certificate chain in PEM, and the trusted roots."""
 
     node_id: str
-    role: Role
+    role: CertificateRole
     chain: bytes
     roots: bytes
 
@@ -54,7 +54,7 @@ async def admit_node(
     view = env.store.view()
     cluster = get_cluster(view.clusters)
     role = role_of_token(token, cluster.root)
-    key_of_request(request)
+    public_key_of_csr(request)
     if (known := _node_of(view, request)) is not None:
         return await renew_certificate(env, request, known.id)
     availability = availability.lower() or NodeAvailability.ACTIVE.value

@@ -10,7 +10,7 @@ from manager.cluster.ca.sign import roots_pem
 from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.core.objects.node import IssuanceState
-from pki.certificates import Identity, Role
+from pki.certificates import CertificateRole, Identity
 
 
 class NotYours(Forbidden):
@@ -39,9 +39,9 @@ def certificate_status(
     view = env.store.view()
     node_id = node_id or asker.node_id
     node = view.nodes.get(node_id)
-    is_own = asker.role is not Role.JOIN and asker.node_id == node_id
+    is_own = asker.role is not CertificateRole.JOIN and asker.node_id == node_id
     is_proven = node is not None and bool(request) and request == node.certificate.request
-    if asker.role is not Role.MANAGER and not is_own and not is_proven:
+    if asker.role is not CertificateRole.MANAGER and not is_own and not is_proven:
         raise NotYours
     if node is None:
         raise NotAMember(node_id)

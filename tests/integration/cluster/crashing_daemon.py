@@ -87,7 +87,7 @@ def _arm(path: str) -> None:
 def _count_calls(take: Callable[..., None]) -> None:
     from sqlalchemy import Engine, event  # noqa: PLC0415  (after the tests' own imports)
 
-    from agent.overlay.sync import NodeOverlays  # noqa: PLC0415
+    from agent.overlay.sync import OverlaySync  # noqa: PLC0415
     from engine.adapters.network import netns  # noqa: PLC0415
     from engine.adapters.network.netlink import NetlinkSocket  # noqa: PLC0415
     from engine.adapters.network.nftables import NftContext  # noqa: PLC0415
@@ -98,7 +98,7 @@ def _count_calls(take: Callable[..., None]) -> None:
         (netns, "mount"), (netns, "detach"),
     ):  # fmt: skip
         setattr(owner, name, _counted(getattr(owner, name), take))
-    attach = NodeOverlays.attach
+    attach = OverlaySync.attach
 
     async def counted_attach(*arguments: Any) -> Any:
         take()
@@ -106,7 +106,7 @@ def _count_calls(take: Callable[..., None]) -> None:
         take()
         return place
 
-    setattr(NodeOverlays, "attach", counted_attach)  # noqa: B010  (mypy knows it as a method)
+    setattr(OverlaySync, "attach", counted_attach)  # noqa: B010  (mypy knows it as a method)
 
 
 def _counted(call: Callable[..., Any], take: Callable[..., None]) -> Callable[..., Any]:

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from tests.integration.cluster.lan import Lan, descendants, kill_all, run
 from tests.integration.node.node import Node
 
@@ -77,7 +77,7 @@ class Host(Node):
 
     def get(self, target: str) -> Any:
         """Return what a GET of the API answers, decoded."""
-        with ask(self.socket, "GET", target) as answer:
+        with send_request(self.socket, "GET", target) as answer:
             return json.loads(answer.read())
 
     def manager_pid(self) -> int | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.adapters.unix_http import ask
+from agent.adapters.unix_http import send_request
 from tests.integration.cluster.doctor import until_sound
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
@@ -33,7 +33,9 @@ def rotate_every(manager: Host, time: str) -> None:
     """Set the time between rotations of the keys."""
     swarm = manager.get("/swarm")
     spec = {**swarm["Spec"], "Labels": {"skep.overlay.key-rotation": time}}
-    with ask(manager.socket, "POST", f"/swarm/update?version={swarm['Version']['Index']}", spec):
+    with send_request(
+        manager.socket, "POST", f"/swarm/update?version={swarm['Version']['Index']}", spec
+    ):
         pass
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 from pki.certificate_files import CertificateFiles
-from pki.certificates import new_request
+from pki.certificates import new_csr
 from pki.channels import Credentials
-from pki.join_channel import joining_channel
+from pki.join_channel import open_join_channel
 from pki.keys import key_to_pem, new_key
 from pki.tokens import parse_join_token
 from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest
@@ -25,8 +25,8 @@ def get_certificate(manager: ManagerProcess, token: str, through: ManagerProcess
 async def _get_certificate(manager: ManagerProcess, text: str, through: ManagerProcess) -> str:
     token = parse_join_token(text)
     key = new_key()
-    async with joining_channel(through.address, token) as channel:
-        request = IssueNodeCertificateRequest(signing_request=new_request(key), token=text)
+    async with open_join_channel(through.address, token) as channel:
+        request = IssueNodeCertificateRequest(signing_request=new_csr(key), token=text)
         issued = await CAStub(channel).IssueNodeCertificate(request, timeout=_LIMIT_S)
     credentials = Credentials(roots=issued.roots, chain=issued.chain, key=key_to_pem(key))
     CertificateFiles(manager.state).replace(credentials)

@@ -20,12 +20,12 @@ from api.errors import Forbidden, InvalidArgument, SkepError, Unavailable
 from manager.adapters.keys import Keys
 from manager.rpc.roles import METHODS
 from pki.certificate_files import CertificateFiles
-from pki.certificates import Identity, Role
+from pki.certificates import CertificateRole, Identity
 from pki.channels import MESSAGE_LIMIT_BYTES, Credentials, open_channel
 from pki.join import join_credentials
-from pki.ssl_context import load_into
+from pki.ssl_context import load_credentials
 from pki.tokens import parse_join_token
-from protos.errors import raised_here
+from protos.errors import translate_rpc_errors
 from protos.skep.v1 import (
     ca_pb2,
     control_pb2,
@@ -51,7 +51,7 @@ def services() -> Iterator[str]:
                 yield f"/{service.full_name}/{method.name}"
 
 
-MANAGERS_ONLY = [name for name, roles in METHODS.items() if roles == {Role.MANAGER}]
+MANAGERS_ONLY = [name for name, roles in METHODS.items() if roles == {CertificateRole.MANAGER}]
 
 
 def test_every_method_has_its_row_and_every_row_its_method() -> None:
@@ -79,7 +79,7 @@ async def send(address: str, credentials: Credentials, method: str, message: byt
         return content
 
     async with open_channel(address, credentials) as channel:
-        with raised_here():
+        with translate_rpc_errors():
             answer: bytes = await channel.unary_unary(method, same, same)(message, timeout=10)
     return answer
 
@@ -99,7 +99,7 @@ def test_stranger_gets_nothing_at_all(cluster: ManagerProcess, method: str) -> N
     """A manager's certificate of another cluster, and an expired one of another."""
     roots, _ = CertificateFiles(cluster.state).read_public()
     foreign = Authority("swarm-ca")
-    identity = Identity("m1", Role.MANAGER, cluster.get("/swarm")["ID"])
+    identity = Identity("m1", CertificateRole.MANAGER, cluster.get("/swarm")["ID"])
     for issued in (foreign.issue(identity), foreign.issue(identity, -DAY)):
         shown = issued.credentials(foreign.certificate)
         with pytest.raises(Unavailable):
@@ -158,7 +158,7 @@ def test_stream_of_garbage_after_a_good_handshake_does_no_harm(cluster: ManagerP
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols(["h2"])
-    load_into(context, own)
+    load_credentials(context, own)
     for garbage in (os.urandom(1 << 20), b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\xff" * 100_000):
         with (
             socket.create_connection(("127.0.0.1", cluster.port), 5) as line,

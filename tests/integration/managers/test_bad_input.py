@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from agent.adapters.dispatcher_client import GrpcDispatchers
-from agent.ports.dispatcher import Dispatcher, News, Registration
+from agent.ports.dispatcher import DispatcherClient, Registration, SessionMessage
 from api.errors import Forbidden, InvalidArgument, NotFound, SkepError
 from api.types.nodes import NodeDescription
 from api.types.tasks import TaskState, TaskStatus
@@ -101,7 +101,7 @@ class Agent:
     """A node with a certificate and no scruples."""
 
     node_id: str
-    dispatcher: Dispatcher
+    dispatcher: DispatcherClient
     session_id: str
 
     async def report(self, task_id: str, state: TaskState, session_id: str = "") -> None:
@@ -121,7 +121,7 @@ async def registered(
     )
     try:
         first = await anext(aiter(session))
-        assert isinstance(first, News)
+        assert isinstance(first, SessionMessage)
         yield Agent(node_id, dispatcher, first.session_id)
     finally:
         await dispatcher.close()

@@ -13,7 +13,7 @@ import pytest
 from manager.adapters.issuer import LocalIssuer
 from manager.core.ca.signer import Signer
 from pki.certificate_files import CertificateFiles
-from pki.certificates import Identity, Role, is_issued_by, load_certificate
+from pki.certificates import CertificateRole, Identity, is_issued_by, load_certificate
 from tests.integration.managers.conftest import MakeManager
 from tests.integration.managers.joining import get_certificate
 from tests.integration.managers.process import ManagerProcess
@@ -35,7 +35,7 @@ class Elsewhere:
         if self.is_refusing:
             return {"success": False, "errors": [{"code": 1, "message": "closed today"}]}
         names = order["subject"]["names"][0]
-        identity = Identity(order["subject"]["CN"], Role(names["OU"]), names["O"])
+        identity = Identity(order["subject"]["CN"], CertificateRole(names["OU"]), names["O"])
         signer = Signer(self.root.certificate, self.root.key)
         request = order["certificate_request"].encode()
         chain = self.issuer.issue(signer, request, identity, LIFE_NS)

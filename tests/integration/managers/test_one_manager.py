@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from agent.own_program import command
+from agent.own_program import build_command
 from pki.keyring import KEY_FILE, kek_digest, read_key_file
 from pki.tokens import parse_unlock_key
 from tests.integration.managers.conftest import MakeManager
@@ -271,7 +271,7 @@ def test_backup_is_checked_without_a_restore(manager: ManagerProcess) -> None:
     path = Path(manager.folder / "backup")
     path.write_bytes(answer.body)
     key = answer.headers["Skep-Backup-Key"].encode()
-    program = command("manager.check_backup", [str(path)])
+    program = build_command("manager.check_backup", [str(path)])
 
     whole = subprocess.run(program, input=key, capture_output=True, check=False)
     path.write_bytes(answer.body[:-100])

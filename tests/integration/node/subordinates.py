@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from agent.startup.remapping import free_range
+from agent.startup.remapping import find_free_range
 
 _FILES = (Path("/etc/subuid"), Path("/etc/subgid"))
 _COUNT = 65_536
@@ -40,7 +40,7 @@ def _add() -> tuple[Subordinates, str]:
     with _locked():
         texts = [file.read_text() if file.exists() else "" for file in _FILES]
         user = next(each for each in _candidates() if not any(f"{each}:" in it for it in texts))
-        first = max(1_000_000, *map(free_range, texts))
+        first = max(1_000_000, *map(find_free_range, texts))
         line = f"{user}:{first}:{_COUNT}\n"
         for file in _FILES:
             with file.open("a") as opened:

@@ -15,11 +15,11 @@ from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
 from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsTaskFiles
-from agent.core.assignments import Piece
+from agent.core.assignments import AssignmentsMessage
 from agent.core.task_files import TaskFile
 from agent.core.task_to_container import NodeFacts
 from agent.ports.task_records import TaskRecord
-from agent.tasks.worker import Worker, WorkerEnv
+from agent.tasks.worker import TaskWorker, WorkerEnv
 from api.types.assignments import AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork, NetworkSpec, PortConfig
 from api.types.container_spec import ContainerSpec
@@ -60,14 +60,14 @@ class Bed:
         self.engine = engine
         self.files = TmpfsTaskFiles(root / "exec" / "tasks")
         self.manager = FakeManager()
-        self.worker = Worker(
+        self.worker = TaskWorker(
             WorkerEnv(
                 executor=EngineExecutor(engine, OverlayState()),
                 files=self.files,
                 records=TaskDatabase(root / "data" / "tasks.db"),
                 logs=EngineLogs(engine),
                 clock=SystemClock(),
-                chance=lambda: 0.0,
+                random=lambda: 0.0,
                 node=lambda: NodeFacts("n", "host", "linux", "x86_64"),
                 networks=idle_overlays(SystemClock()),
             )
@@ -76,7 +76,7 @@ class Bed:
     def assign(self, spec: ContainerSpec, **fields: object) -> None:
         """Assign the one task."""
         task = replace(TASK, Spec=TaskSpec(ContainerSpec=spec), **fields)
-        self.manager.pieces.put_nowait(Piece(items=(task,)))
+        self.manager.pieces.put_nowait(AssignmentsMessage(items=(task,)))
 
     async def told(self, state: TaskState) -> TaskStatus:
         """Return the task's status once the manager has heard that it is in this state."""
@@ -104,10 +104,10 @@ async def bed() -> AsyncIterator[Bed]:
         async for _ in load(engine.containers.images, pieces(busybox_archive())):
             pass
         made = Bed(engine.containers, root)
-        parts = [made.worker.run(), *made.worker.part_of(made.manager, "s")]
+        parts = [made.worker.run(), *made.worker.session_loops(made.manager, "s")]
         running = [asyncio.ensure_future(each) for each in parts]
         yield made
-        made.manager.pieces.put_nowait(Piece(is_complete=True))
+        made.manager.pieces.put_nowait(AssignmentsMessage(is_complete=True))
         await until(lambda: not made.engine.store.all())
         for part in running:
             part.cancel()
@@ -177,7 +177,7 @@ async def test_a_secret_is_read_in_the_task_and_shown_nowhere(bed: Bed) -> None:
         "stat -c %u:%g:%a /run/secrets/pw | grep -x 33:34:440"
     )
     secret = AssignedSecret(ID="s", Name="pw", Data=b"hunter2")
-    bed.manager.pieces.put_nowait(Piece(items=(secret,)))
+    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(secret,)))
 
     bed.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
 
@@ -191,7 +191,9 @@ async def test_completed_task_loses_its_secrets_but_its_files_can_be_copied(
     bed: Bed,
 ) -> None:
     reference = SecretReference(File=FileTarget(Name="pw", Mode=0), SecretID="s", SecretName="pw")
-    bed.manager.pieces.put_nowait(Piece(items=(AssignedSecret(ID="s", Name="pw", Data=b"x"),)))
+    bed.manager.pieces.put_nowait(
+        AssignmentsMessage(items=(AssignedSecret(ID="s", Name="pw", Data=b"x"),))
+    )
     script = "stat -c mode=%a. /run/secrets/pw > /result"
 
     bed.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
@@ -210,10 +212,10 @@ async def test_moved_tag_is_pulled_and_the_local_image_outlasts_its_registry(bed
         for content in (b"first", b"second"):
             pushed = registry.push("app", "latest", [make_layer([ImageFile("version", content)])])
 
-            await executor.provide_image(name, "")
+            await executor.ensure_image(name, "")
 
             assert images.resolve_id(name) == pushed.config
-    await executor.provide_image(name, "")
+    await executor.ensure_image(name, "")
     assert images.resolve_id(name) == pushed.config
 
 

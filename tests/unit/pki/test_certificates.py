@@ -9,20 +9,20 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import NameOID
 
 from pki.certificates import (
+    CertificateRole,
     Identity,
-    Role,
     identity_of,
     is_issued_by,
-    key_of_request,
     load_chain,
-    new_request,
+    new_csr,
+    public_key_of_csr,
     to_pem,
 )
 from pki.errors import BadCertificate, BadSigningRequest, UnusableKey
-from pki.keys import is_sealed, key_from_pem, key_to_pem, new_key, public_bytes
+from pki.keys import is_encrypted, key_from_pem, key_to_pem, new_key, public_bytes
 from tests.authority import Authority, name
 
-WORKER = Identity("node1", Role.WORKER, "cluster1")
+WORKER = Identity("node1", CertificateRole.WORKER, "cluster1")
 
 
 def test_identity_is_read_from_the_subject() -> None:
@@ -49,7 +49,10 @@ def test_subject_that_names_no_node_is_refused(subject: x509.Name) -> None:
 
 def test_two_roles_in_one_subject_are_refused() -> None:
     doubled = x509.Name(
-        [*WORKER.subject(), x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, Role.MANAGER)]
+        [
+            *WORKER.subject(),
+            x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, CertificateRole.MANAGER),
+        ]
     )
 
     with pytest.raises(BadCertificate):
@@ -76,14 +79,14 @@ def test_what_is_no_certificate_is_refused(pem: bytes) -> None:
 def test_request_gives_its_key() -> None:
     key = new_key()
 
-    asked = key_of_request(new_request(key))
+    asked = public_key_of_csr(new_csr(key))
 
     assert public_bytes(key.public_key()) == public_bytes(asked)
 
 
 def test_request_signed_by_another_key_is_refused() -> None:
     """Whoever copies a node's public key cannot have it certified in a name of his own."""
-    mine, other = new_request(new_key()), new_request(new_key())
+    mine, other = new_csr(new_key()), new_csr(new_key())
     forged = x509.load_pem_x509_csr(mine).public_bytes(serialization.Encoding.DER)
     signature = x509.load_pem_x509_csr(mine).signature
     swapped = x509.load_pem_x509_csr(other).signature
@@ -92,7 +95,7 @@ def test_request_signed_by_another_key_is_refused() -> None:
     broken = x509.load_der_x509_csr(forged.replace(signature, swapped))
 
     with pytest.raises(BadSigningRequest):
-        key_of_request(broken.public_bytes(serialization.Encoding.PEM))
+        public_key_of_csr(broken.public_bytes(serialization.Encoding.PEM))
 
 
 @pytest.mark.parametrize(
@@ -105,7 +108,7 @@ def test_request_for_another_kind_of_key_is_refused(
     request = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
     with pytest.raises(BadSigningRequest):
-        key_of_request(request)
+        public_key_of_csr(request)
 
 
 @pytest.mark.parametrize(
@@ -113,7 +116,7 @@ def test_request_for_another_kind_of_key_is_refused(
 )
 def test_what_is_no_request_is_refused(pem: bytes) -> None:
     with pytest.raises(BadSigningRequest):
-        key_of_request(pem)
+        public_key_of_csr(pem)
 
 
 def test_key_is_read_back_with_its_passphrase_alone() -> None:
@@ -122,7 +125,7 @@ def test_key_is_read_back_with_its_passphrase_alone() -> None:
 
     read = key_from_pem(sealed, b"k" * 32)
 
-    assert is_sealed(sealed)
+    assert is_encrypted(sealed)
     assert key.private_numbers() == read.private_numbers()
     for passphrase in (None, b"wrong"):
         with pytest.raises(UnusableKey):

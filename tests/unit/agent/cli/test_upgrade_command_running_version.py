@@ -21,10 +21,10 @@ def test_running_version_is_skeps_own(
     monkeypatch: pytest.MonkeyPatch, components: dict[str, str], running: str
 ) -> None:
     @contextmanager
-    def ask(_socket: Path, _method: str, _target: str) -> Iterator[io.StringIO]:
+    def send_request(_socket: Path, _method: str, _target: str) -> Iterator[io.StringIO]:
         listed = [{"Name": name, "Version": version} for name, version in components.items()]
         yield io.StringIO(json.dumps({"Version": components["Engine"], "Components": listed}))
 
-    monkeypatch.setattr(upgrade_command, "ask", ask)
+    monkeypatch.setattr(upgrade_command, "send_request", send_request)
 
     assert upgrade_command._running_version(Path("skep.sock")) == running

@@ -9,16 +9,24 @@ from ipaddress import ip_address
 
 import pytest
 
-from agent.core.addresses import Addresses, BadAddress, Interface, Machine, choose, remote, split
+from agent.core.addresses import (
+    BadAddress,
+    HostNetwork,
+    Interface,
+    NodeAddresses,
+    choose_addresses,
+    parse_remote,
+    split_host_port,
+)
 
 
-def machine(*interfaces: str, default: str = "") -> Machine:
+def machine(*interfaces: str, default: str = "") -> HostNetwork:
     """Return a machine of interfaces written as `name address address`."""
     made = []
     for text in interfaces:
         name, *addresses = text.split()
         made.append(Interface(name, tuple(map(ip_address, addresses))))
-    return Machine(made, ("172.17.0.0/16", "fd00:1::/64"), default)
+    return HostNetwork(made, ("172.17.0.0/16", "fd00:1::/64"), default)
 
 
 LOOPBACK = Interface("lo", (ip_address("127.0.0.1"), ip_address("::1")), is_loopback=True)
@@ -28,10 +36,10 @@ TWO = machine("eth0 192.0.2.10", "eth1 198.51.100.1")
 
 
 def test_the_only_address_is_advertised_on_the_default_port() -> None:
-    expected = Addresses("0.0.0.0:2377", "192.0.2.10:2377", "", "192.0.2.10")
+    expected = NodeAddresses("0.0.0.0:2377", "192.0.2.10:2377", "", "192.0.2.10")
 
-    assert expected == choose(ONE, "", "", "")
-    assert expected == choose(ONE, "0.0.0.0:2377", "", "")
+    assert expected == choose_addresses(ONE, "", "", "")
+    assert expected == choose_addresses(ONE, "0.0.0.0:2377", "", "")
 
 
 @pytest.mark.parametrize(
@@ -52,31 +60,31 @@ def test_addresses_and_names_of_interfaces(
 ) -> None:
     host = machine("eth0 192.0.2.10", "eth1 198.51.100.1", "eth2 2001:db8::1")
 
-    found = choose(host, listen, advertise, "")
+    found = choose_addresses(host, listen, advertise, "")
 
     assert expected == (found.listen, found.advertise, found.local)
 
 
 def test_loopback_is_meant_only_where_it_is_named() -> None:
     """A swarm for trying things out is nobody else's business."""
-    host = Machine([LOOPBACK, *ONE.interfaces], ONE.container_subnets)
+    host = HostNetwork([LOOPBACK, *ONE.interfaces], ONE.container_subnets)
 
-    assert "127.0.0.1:2377" == choose(host, "", "lo", "").advertise
-    assert "192.0.2.10:2377" == choose(host, "", "", "").advertise
-    by_default = Machine(host.interfaces, host.container_subnets, "lo")
-    assert "127.0.0.1:2377" == choose(by_default, "", "", "").advertise
+    assert "127.0.0.1:2377" == choose_addresses(host, "", "lo", "").advertise
+    assert "192.0.2.10:2377" == choose_addresses(host, "", "", "").advertise
+    by_default = HostNetwork(host.interfaces, host.container_subnets, "lo")
+    assert "127.0.0.1:2377" == choose_addresses(by_default, "", "", "").advertise
 
 
 def test_data_path_is_an_interface_or_an_address() -> None:
-    assert "198.51.100.1" == choose(TWO, "", "eth0", "eth1").data_path
-    assert "203.0.113.1" == choose(TWO, "", "eth0", "203.0.113.1").data_path
+    assert "198.51.100.1" == choose_addresses(TWO, "", "eth0", "eth1").data_path
+    assert "203.0.113.1" == choose_addresses(TWO, "", "eth0", "203.0.113.1").data_path
 
 
 def test_the_configured_default_is_advertised() -> None:
     host = machine("eth0 192.0.2.10", "eth1 198.51.100.1", default="eth1")
 
-    assert "198.51.100.1:2377" == choose(host, "", "", "").advertise
-    assert "192.0.2.10:2377" == choose(host, "", "eth0", "").advertise
+    assert "198.51.100.1:2377" == choose_addresses(host, "", "", "").advertise
+    assert "192.0.2.10:2377" == choose_addresses(host, "", "eth0", "").advertise
 
 
 @pytest.mark.parametrize(
@@ -131,10 +139,10 @@ def test_the_configured_default_is_advertised() -> None:
     ],
 )  # fmt: skip
 def test_what_cannot_be_used_is_refused_in_the_words_of_the_reference(
-    host: Machine, listen: str, advertise: str, data_path: str, message: str
+    host: HostNetwork, listen: str, advertise: str, data_path: str, message: str
 ) -> None:
     with pytest.raises(BadAddress) as caught:
-        choose(host, listen, advertise, data_path)
+        choose_addresses(host, listen, advertise, data_path)
 
     assert message == caught.value.message
 
@@ -142,7 +150,7 @@ def test_what_cannot_be_used_is_refused_in_the_words_of_the_reference(
 def test_ipv4_is_preferred_on_an_interface_with_both() -> None:
     host = machine("eth0 2001:db8::5 192.0.2.10")
 
-    assert "192.0.2.10:2377" == choose(host, "", "", "").advertise
+    assert "192.0.2.10:2377" == choose_addresses(host, "", "", "").advertise
 
 
 @pytest.mark.parametrize(
@@ -156,14 +164,14 @@ def test_ipv4_is_preferred_on_an_interface_with_both() -> None:
     ],
 )
 def test_a_remote_address_has_a_port_in_the_end(text: str, expected: str) -> None:
-    assert expected == remote(text)
+    assert expected == parse_remote(text)
 
 
 @pytest.mark.parametrize("text", ["", "http://x", "a b", ":2377", "x:0"])
 def test_a_remote_address_that_is_none_is_refused(text: str) -> None:
     with pytest.raises(BadAddress):
-        remote(text)
+        parse_remote(text)
 
 
 def test_a_bare_ipv6_address_has_no_port() -> None:
-    assert ("2001:db8::1", 7) == split("2001:db8::1", 7)
+    assert ("2001:db8::1", 7) == split_host_port("2001:db8::1", 7)

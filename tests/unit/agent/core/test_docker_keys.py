@@ -10,7 +10,13 @@ import pytest
 
 from agent.cli.daemon_flags import FILE_ALONE, add_flags, flags_as_keys
 from agent.cli.daemon_help import HELP
-from agent.core.docker_keys import FOREIGN, SELINUX, set_aside, table
+from agent.core.docker_keys import (
+    SELINUX,
+    UNSUPPORTED_KEYS,
+    UnsupportedKey,
+    filter_unsupported,
+    format_value,
+)
 from agent.startup.config import InvalidConfiguration, make_config, read_config
 from agent.startup.options import KEYS
 from api.errors import InvalidArgument
@@ -116,7 +122,7 @@ def test_a_key_that_changes_nothing_is_a_line_in_the_log() -> None:
     config = make_config({"userland-proxy-path": "/bin/x", "storage-driver": "overlay2"})
 
     assert [
-        "userland-proxy-path changes nothing: one process for all ports comes with Skep",
+        "userland-proxy-path changes nothing: Skep has a built-in proxy for all ports",
         "storage-driver changes nothing: layers are on overlayfs",
     ] == list(config.warnings)
 
@@ -126,10 +132,10 @@ def test_selinux_matters_where_the_kernel_has_it() -> None:
     given = {"selinux-enabled": True}
 
     with pytest.raises(InvalidArgument, match="containers get no SELinux labels"):
-        set_aside(given, KEYS)
+        filter_unsupported(given, KEYS)
 
     lines = ("selinux-enabled changes nothing: the kernel has no SELinux",)
-    assert ({}, lines) == set_aside(given, KEYS, {SELINUX})
+    assert ({}, lines) == filter_unsupported(given, KEYS, {SELINUX})
 
 
 def test_proxies_become_variables_and_are_not_logged() -> None:
@@ -144,8 +150,8 @@ def test_devices_by_cdi_can_be_switched_off() -> None:
 
 
 def test_no_key_is_both_ours_and_foreign() -> None:
-    assert set() == KEYS & FOREIGN.keys()
-    assert ({"debug": True}, ()) == set_aside({"debug": True}, KEYS)
+    assert set() == KEYS & UNSUPPORTED_KEYS.keys()
+    assert ({"debug": True}, ()) == filter_unsupported({"debug": True}, KEYS)
 
 
 def test_every_flag_has_a_line_of_help() -> None:
@@ -175,7 +181,22 @@ def test_dockerds_flags_are_taken() -> None:
     } == given
 
 
+def describe(key: UnsupportedKey) -> str:
+    """Return the second column of the key's row in the manual."""
+    if key.harmless is None:
+        return f"ignored: {key.explanation}"
+    texts = dict.fromkeys(format_value(value) for value in key.harmless if value != "")
+    values = ", ".join(f"`{text}`" for text in texts)
+    if not values:
+        return f"refused: {key.refusal}"
+    if key.needs:
+        values += f", and any value where the kernel has no {key.needs},"
+    accepted = f"{values} accepted" + (f": {key.explanation}" if key.explanation else "")
+    return f"{accepted}; else refused: {key.refusal}"
+
+
 def test_the_guide_has_the_table_of_the_code() -> None:
     shown = (DOCS / "configuration.md").read_text().partition("## Docker's other keys")[2]
 
-    assert table() == [line for line in shown.splitlines() if line.startswith("| `")]
+    rows = [f"| `{name}` | {describe(key)} |" for name, key in sorted(UNSUPPORTED_KEYS.items())]
+    assert rows == [line for line in shown.splitlines() if line.startswith("| `")]

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from agent.core.migration.changed_files import own_paths
-from agent.core.migration.inventory import Side
-from agent.core.migration.journal import Journal
+from agent.core.migration.changed_files import changed_paths
+from agent.core.migration.inventory import Inventory
+from agent.core.migration.journal import MigrationJournal
 from agent.core.migration.plan import plan
 from agent.core.migration.requests import container_request, differences
 from api.errors import InvalidArgument
@@ -33,7 +33,7 @@ DATABASE: dict[str, Any] = {
     },
     "State": {"Running": True},
 }
-OLD = Side(
+OLD = Inventory(
     images=[
         {"Id": "sha256:1", "RepoTags": ["db:1"], "Size": 5},
         {"Id": "sha256:2", "RepoTags": ["<none>:<none>"], "Size": 5},
@@ -45,7 +45,7 @@ OLD = Side(
 
 
 def test_plan_names_what_comes_and_what_changes() -> None:
-    found = plan(OLD, Side())
+    found = plan(OLD, Inventory())
 
     assert ["sha256:1"] == [each.image_id for each in found.images]
     assert ["app"] == [each["Name"] for each in found.networks]
@@ -59,7 +59,7 @@ def test_plan_names_what_comes_and_what_changes() -> None:
 
 
 def test_what_is_there_is_not_moved_again() -> None:
-    there = Side(
+    there = Inventory(
         images=[{"Id": "sha256:1", "RepoTags": ["db:1"]}],
         networks=[{"Name": "app"}],
         volumes=[{"Name": "f" * 64}],
@@ -70,7 +70,7 @@ def test_what_is_there_is_not_moved_again() -> None:
 
 
 def test_some_kinds_alone_are_moved() -> None:
-    found = plan(OLD, Side(), {"images"})
+    found = plan(OLD, Inventory(), {"images"})
 
     assert (1, 0, 0) == (len(found.images), len(found.volumes), len(found.containers))
 
@@ -96,13 +96,13 @@ def test_files_of_a_container_are_named_by_their_highest_new_path() -> None:
         {"Path": "/gone", "Kind": 2},
     ]
 
-    assert ["/etc/motd", "/srv/new"] == own_paths(changes)
+    assert ["/etc/motd", "/srv/new"] == changed_paths(changes)
 
 
 def test_mounts_are_no_files_of_the_container() -> None:
     added = ["/app", "/app/data", "/app/data/hidden", "/app/data.log", "/app/own", "/app/own/a"]
 
-    found = own_paths([{"Path": path, "Kind": 1} for path in added], ["/app/data"])
+    found = changed_paths([{"Path": path, "Kind": 1} for path in added], ["/app/data"])
 
     assert ["/app/data.log", "/app/own"] == found
 
@@ -121,7 +121,7 @@ def container(name, *, volume="", network="bridge", started="1", running=True, *
 
 
 def side(*containers):
-    return Side(containers=containers, networks=OLD.networks, volumes=[{"Name": "v"}])
+    return Inventory(containers=containers, networks=OLD.networks, volumes=[{"Name": "v"}])
 
 
 def names(found):
@@ -138,13 +138,13 @@ def test_containers_that_work_together_move_together_and_in_order() -> None:
         container("f", network="app", running=False),
     )
 
-    assert ["adbc", "e", "f"] == names(plan(old, Side()))
+    assert ["adbc", "e", "f"] == names(plan(old, Inventory()))
 
 
 def test_container_that_a_stop_would_delete_stays_with_its_group_and_volume() -> None:
     old = side(container("a", volume="v", AutoRemove=True), container("b", volume="v"))
 
-    found = plan(old, Side())
+    found = plan(old, Inventory())
 
     assert ((), ()) == (found.groups, found.volumes)
     assert "container b stays: it works together with a" in found.remarks
@@ -158,20 +158,20 @@ def test_container_that_a_stop_would_delete_stays_with_its_group_and_volume() ->
 def test_only_an_unfinished_copy_of_a_volume_is_replaced(copies, groups, volumes) -> None:
     old = side(container("a", volume="v", started="2"))
 
-    found = plan(old, side(), journal=Journal(volumes=copies))
+    found = plan(old, side(), journal=MigrationJournal(volumes=copies))
 
     assert (groups, volumes) == (names(found), len(found.volumes))
 
 
 def test_repeated_run_leaves_a_name_with_the_image_that_was_built_since() -> None:
-    new = Side(images=[{"Id": "sha256:7"}, {"Id": "sha256:8", "RepoTags": ["db:1"]}])
+    new = Inventory(images=[{"Id": "sha256:7"}, {"Id": "sha256:8", "RepoTags": ["db:1"]}])
 
-    assert plan(OLD, new, {"images"}, Journal(images={"sha256:1": "sha256:7"})).is_empty
+    assert plan(OLD, new, {"images"}, MigrationJournal(images={"sha256:1": "sha256:7"})).is_empty
 
 
 def test_daemons_that_map_users_differently_are_refused() -> None:
     with pytest.raises(InvalidArgument, match="userns-remap"):
-        plan(OLD, Side(root_ids="100000.100000"))
+        plan(OLD, Inventory(root_ids="100000.100000"))
 
 
 def test_exit_code_and_extra_hosts_that_change_are_named() -> None:

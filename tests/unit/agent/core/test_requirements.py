@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from agent.core.requirements import PROGRAMS, install_command, missing
+from agent.core.requirements import PROGRAMS, find_missing, install_command
 
 
 def test_one_of_several_programs_is_enough() -> None:
     found = {"crun", "conmon", "libnftables.so.1", "setpriv", "ps", "tini-static", "docker", "git"}
 
-    assert [] == missing(PROGRAMS, found)
+    assert [] == find_missing(PROGRAMS, found)
 
 
 def test_command_names_the_packages_of_this_system() -> None:
-    lacking = missing(PROGRAMS, {"setpriv", "ps", "tini-static", "docker", "git"})
+    lacking = find_missing(PROGRAMS, {"setpriv", "ps", "tini-static", "docker", "git"})
 
     assert "apt-get install runc conmon libnftables1" == install_command(lacking, "apt-get")
     assert "apk add runc conmon nftables" == install_command(lacking, "apk")
@@ -22,4 +22,4 @@ def test_command_names_the_packages_of_this_system() -> None:
 def test_dynamically_linked_tini_is_no_init_program() -> None:
     found = {"crun", "conmon", "libnftables.so.1", "setpriv", "ps", "tini", "docker", "git"}
 
-    assert [each.purpose for each in missing(PROGRAMS, found)] == ["docker run --init"]
+    assert [each.purpose for each in find_missing(PROGRAMS, found)] == ["docker run --init"]

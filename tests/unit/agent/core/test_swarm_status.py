@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from agent.core.swarm_status import ManagerPhase, Standing, has_control, local_state, ping_header
+from agent.core.swarm_status import ManagerPhase, SwarmStatus, has_control, local_state, ping_header
 from api.types.nodes import NodeRole
 
-WORKER = Standing(in_swarm=True, role=NodeRole.WORKER, has_session=True)
-MANAGER = Standing(
+WORKER = SwarmStatus(in_swarm=True, role=NodeRole.WORKER, has_session=True)
+MANAGER = SwarmStatus(
     in_swarm=True, role=NodeRole.MANAGER, has_session=True, manager=ManagerPhase.SERVING
 )
 
@@ -16,22 +16,22 @@ MANAGER = Standing(
 @pytest.mark.parametrize(
     ("standing", "state", "control", "header"),
     [
-        (Standing(), "inactive", False, "inactive"),
-        (Standing(in_swarm=True), "pending", False, "pending"),
+        (SwarmStatus(), "inactive", False, "inactive"),
+        (SwarmStatus(in_swarm=True), "pending", False, "pending"),
         (WORKER, "active", False, "active/worker"),
         (MANAGER, "active", True, "active/manager"),
         (
-            Standing(in_swarm=True, role=NodeRole.MANAGER, manager=ManagerPhase.LOCKED),
+            SwarmStatus(in_swarm=True, role=NodeRole.MANAGER, manager=ManagerPhase.LOCKED),
             "locked",
             False,
             "locked",
         ),
-        (Standing(in_swarm=True, role=NodeRole.WORKER, error="no"), "error", False, "error"),
-        (Standing(in_swarm=True, is_expired=True), "error", False, "error"),
+        (SwarmStatus(in_swarm=True, role=NodeRole.WORKER, error="no"), "error", False, "error"),
+        (SwarmStatus(in_swarm=True, is_expired=True), "error", False, "error"),
     ],
 )
 def test_state_control_and_header(
-    standing: Standing, state: str, control: bool, header: str
+    standing: SwarmStatus, state: str, control: bool, header: str
 ) -> None:
     """What `docker info` and the CLI's ping read."""
     assert state == local_state(standing)

@@ -197,7 +197,7 @@ def test_limits_and_reservations() -> None:
 
 
 def test_swap_needs_a_limit_of_memory() -> None:
-    with pytest.raises(InvalidArgument, match="limit of memory"):
+    with pytest.raises(InvalidArgument, match="needs a memory limit"):
         host(with_resources(SwapBytes=1))
     assert -1 == host(with_resources(SwapBytes=-1)).MemorySwap
 

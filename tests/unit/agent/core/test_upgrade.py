@@ -6,35 +6,35 @@ import msgspec
 from msgspec.structs import replace
 
 from agent.core.upgrade import (
-    Cluster,
-    File,
-    Manager,
-    Node,
-    check_closed_manager,
+    ClusterUpgrade,
+    ManagerVersion,
+    NodeUpgrade,
+    StoredFile,
     check_cluster,
     check_file_modes,
     check_node,
     check_tls,
+    check_unavailable_manager,
     schema_read_by,
 )
 from api.types.services import Service
 
-NODE = Node(installed="2", running="1", files=[File("engine.db", 1, 1)], containers=2)
-HERE = Manager("a", "1", 1, is_leader=False, is_reachable=True, is_here=True)
-OTHER = replace(HERE, hostname="b", is_here=False)
+NODE = NodeUpgrade(installed="2", running="1", files=[StoredFile("engine.db", 1, 1)], containers=2)
+HERE = ManagerVersion("a", "1", 1, is_leader=False, is_reachable=True, is_local=True)
+OTHER = replace(HERE, hostname="b", is_local=False)
 THIRD = replace(OTHER, hostname="c")
 
 
 def obstacles(found) -> list[str]:
-    return [each.text for each in found if each.is_obstacle]
+    return [each.text for each in found if each.is_blocker]
 
 
 def texts(found) -> str:
     return "\n".join(each.text for each in found)
 
 
-def cluster(*managers: Manager, schema: int = 1, installed: int = 1) -> Cluster:
-    return Cluster(managers, schema, "2", installed)
+def cluster(*managers: ManagerVersion, schema: int = 1, installed: int = 1) -> ClusterUpgrade:
+    return ClusterUpgrade(managers, schema, "2", installed)
 
 
 def test_an_ordinary_upgrade_has_no_obstacle() -> None:
@@ -44,7 +44,9 @@ def test_an_ordinary_upgrade_has_no_obstacle() -> None:
 
 
 def test_a_step_back_over_a_newer_file_is_told() -> None:
-    found = check_node(replace(NODE, files=[File("engine.db", 3, 2), File("raft.db", None, 1)]))
+    found = check_node(
+        replace(NODE, files=[StoredFile("engine.db", 3, 2), StoredFile("raft.db", None, 1)])
+    )
 
     assert [
         "engine.db has version 3; the installed Skep reads up to 2, and will not start: install a "
@@ -111,9 +113,9 @@ def test_autolock_is_announced() -> None:
 
 
 def test_locked_manager_can_be_upgraded_but_not_downgraded() -> None:
-    found = [check_closed_manager(is_locked=True, is_older=older) for older in (False, True)]
+    found = [check_unavailable_manager(is_locked=True, is_older=older) for older in (False, True)]
 
-    assert [each.is_obstacle for each in found] == [False, True]
+    assert [each.is_blocker for each in found] == [False, True]
 
 
 def test_new_need_for_client_certificates_is_an_obstacle_after_the_first_release() -> None:

@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from agent.overlay.sync import NodeOverlays, NoManagers
-from agent.swarm.session import NoNews
+from agent.overlay.sync import NoManagers, OverlaySync
+from agent.ports.dispatcher import SessionClosed
 from api.errors import Unavailable
 from api.types.cluster_networks import ClusterNetwork, NetworkSpec
 from api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate, Place, Settled
@@ -36,12 +36,14 @@ class Bed:
         self.plane = FakeOverlayPlane()
         self.clock = FakeClock()
         self.manager = FakeManager()
-        self.overlays = NodeOverlays(self.plane, self.clock, lambda: "n", lambda: "10.0.0.1")
+        self.overlays = OverlaySync(self.plane, self.clock, lambda: "n", lambda: "10.0.0.1")
 
     @asynccontextmanager
     async def session(self) -> AsyncIterator[None]:
         """Be in a session."""
-        parts = [asyncio.ensure_future(each) for each in self.overlays.part_of(self.manager, "s")]
+        parts = [
+            asyncio.ensure_future(each) for each in self.overlays.session_loops(self.manager, "s")
+        ]
         try:
             yield
         finally:
@@ -73,7 +75,7 @@ async def test_news_that_come_while_others_are_taken_over_become_one() -> None:
     async with bed.session():
         bed.plane.is_free.clear()
         bed.tell(1, whole("a"), is_complete=True)
-        await until(lambda: bed.plane.known() == {"a"})
+        await until(lambda: bed.plane.network_ids() == {"a"})
         for sequence in (2, 3, 4):
             bed.tell(sequence, NetworkUpdate(network_id="a", removed_members=(f"m{sequence}",)))
         await until(bed.manager.overlay_news.empty)
@@ -118,9 +120,9 @@ async def test_a_network_goes_when_no_container_is_on_it() -> None:
         await until(lambda: 2 in bed.manager.confirmed)
         bed.clock.advance(3)
         await until(lambda: True)
-        assert bed.plane.known() == {"a"}
+        assert bed.plane.network_ids() == {"a"}
         bed.plane.used.clear()
-        await until(lambda: _advanced(bed) and not bed.plane.known())
+        await until(lambda: _advanced(bed) and not bed.plane.network_ids())
 
 
 async def test_what_the_managers_do_not_tell_of_any_more_goes() -> None:
@@ -129,7 +131,7 @@ async def test_what_the_managers_do_not_tell_of_any_more_goes() -> None:
     await bed.plane.put(network("old"), "10.0.0.1")
     async with bed.session():
         bed.tell(1, whole("a"), is_complete=True)
-        await until(lambda: _advanced(bed) and bed.plane.known() == {"a"})
+        await until(lambda: _advanced(bed) and bed.plane.network_ids() == {"a"})
 
 
 async def test_keys_are_taken_over_after_networks_and_asked_for_anew_when_worn() -> None:
@@ -162,7 +164,7 @@ async def test_a_place_needs_managers() -> None:
         place = await bed.overlays.attach("c", "a_name", ["c"])
 
     assert place.addresses == ("10.0.1.2/24",)
-    assert bed.plane.known() == {"a"}
+    assert bed.plane.network_ids() == {"a"}
 
 
 async def test_a_place_is_given_up_at_once() -> None:
@@ -175,7 +177,7 @@ async def test_a_place_is_given_up_at_once() -> None:
             _advanced(bed)
             await asyncio.sleep(0)
         for _ in range(3):
-            bed.overlays.detached()
+            bed.overlays.on_detached()
             await until(lambda: len(bed.manager.kept) >= 2)
 
         assert 2 == len(bed.manager.kept)
@@ -199,7 +201,7 @@ async def test_a_place_that_is_being_given_is_not_taken_back() -> None:
         await until(lambda: _advanced(bed) and len(bed.manager.kept) == 1)
         attaching = asyncio.ensure_future(bed.overlays.attach("c", "a_name", ["c"]))
         await begun.wait()
-        bed.overlays.detached()
+        bed.overlays.on_detached()
         for _ in range(100):
             _advanced(bed)
             await asyncio.sleep(0)
@@ -226,10 +228,10 @@ async def test_a_stream_that_ends_ends_the_session() -> None:
             yield OverlayUpdate()
 
     bed.manager.overlays = nothing  # type: ignore[method-assign]  # a manager that says nothing
-    listen, *others = bed.overlays.part_of(bed.manager, "s")
+    listen, *others = bed.overlays.session_loops(bed.manager, "s")
     for each in others:
         each.close()
-    with pytest.raises(NoNews):
+    with pytest.raises(SessionClosed):
         await listen
 
 
@@ -243,7 +245,7 @@ async def test_held_network_is_dropped_only_after_its_release() -> None:
 
     def advance_until_only(*network_ids: str) -> bool:
         bed.clock.advance(2)
-        return bed.plane.known() == {*network_ids}
+        return bed.plane.network_ids() == {*network_ids}
 
     async with bed.session():
         async with bed.overlays.hold([network("held")]):

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from ipaddress import ip_address
 
-from agent.core.addresses import Interface, Machine
-from agent.core.node_state import NodeState
-from agent.core.swarm_status import Standing
-from agent.ports.manager_process import Ready
-from agent.swarm.env import Membership, SwarmEnv
-from agent.swarm.node import Node, NodeEnv
+from agent.core.addresses import HostNetwork, Interface
+from agent.core.node_state import SavedNodeState
+from agent.core.swarm_status import SwarmStatus
+from agent.ports.manager_process import ManagerReady
+from agent.swarm.env import SwarmEnv, SwarmMembership
+from agent.swarm.node import NodeEnv, SwarmNode
 from api.types.nodes import NodeDescription, NodeRole
 from api.types.swarm import SwarmJoinRequest
 from tests.fakes.certificates import FakeCertificates
@@ -32,10 +32,10 @@ class Bed:
     """The verbs among fakes; the leader takes every session."""
 
     def __init__(self) -> None:
-        self.membership = Membership()
+        self.membership = SwarmMembership()
         self.file = FakeNodeFile()
         self.certificates = FakeCertificates(on_disk=NodeRole.MANAGER)
-        self.launcher = FakeLauncher([Ready("self", locked=False)])
+        self.launcher = FakeLauncher([ManagerReady("self", locked=False)])
         self.manager = FakeManagerApi()
         self.leader = FakeManager()
         self.interfaces = [Interface("eth0", (ip_address("10.0.0.9"),))]
@@ -53,8 +53,8 @@ class Bed:
             remove_tasks=self._remove_tasks,
         )
 
-    async def _machine(self) -> Machine:
-        return Machine(self.interfaces)
+    async def _machine(self) -> HostNetwork:
+        return HostNetwork(self.interfaces)
 
     async def _source_towards(self, remotes: Sequence[str]) -> str:
         assert [REMOTE] == [*remotes]
@@ -66,20 +66,20 @@ class Bed:
     async def _remove_tasks(self, node_id: str) -> None:
         self.removed.append(node_id)
 
-    async def _new_node(self, state: NodeState) -> Node:
+    async def _new_node(self, state: SavedNodeState) -> SwarmNode:
         self.leader.messages.put_nowait(news(role=self.certificates.on_disk or NodeRole.WORKER))
         return await self.new_node_without_session(state)
 
-    async def new_node_without_session(self, state: NodeState) -> Node:
+    async def new_node_without_session(self, state: SavedNodeState) -> SwarmNode:
         """Return a node whose session no manager takes yet."""
-        return Node(
+        return SwarmNode(
             NodeEnv(
                 file=self.file,
                 certificates=self.certificates,
                 launcher=self.launcher,
                 dispatchers=FakeDispatchers(dict.fromkeys((SELF, LOCAL, REMOTE), self.leader)),
                 clock=FakeClock(),
-                chance=lambda: 0.0,
+                random=lambda: 0.0,
                 describe=self._describe,
                 follow_events=silence,
                 worker=idle_worker(FakeClock()),
@@ -94,5 +94,5 @@ class Bed:
         self.certificates.granted = [granted]
 
     @property
-    def standing(self) -> Standing:
-        return self.membership.standing
+    def status(self) -> SwarmStatus:
+        return self.membership.status

@@ -17,7 +17,7 @@ TARGET = (b"GET", b"/cluster/events")
 class Pieces(FakeAnswer):
     """An answer in pieces that cut lines in two."""
 
-    async def pieces(self) -> AsyncIterator[bytes]:
+    async def iter_chunks(self) -> AsyncIterator[bytes]:
         for start in range(0, len(self.content), 7):
             yield self.content[start : start + 7]
 

@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from agent.core.addresses import NoSystemAddress
-from agent.core.swarm_status import ManagerPhase, Standing
-from agent.ports.manager_process import ManagerFailed, Ready
+from agent.core.swarm_status import ManagerPhase, SwarmStatus
+from agent.ports.manager_process import ManagerFailed, ManagerReady
 from agent.swarm.init import InitTimedOut, init
 from api.swarm_errors import AlreadyInSwarm
 from api.types.swarm import SwarmInitRequest
@@ -19,7 +19,7 @@ from tests.unit.agent.swarm.harness import Bed
 async def test_init_makes_a_manager_and_answers_its_id(bed: Bed) -> None:
     assert "self" == await init(bed.env, SwarmInitRequest(AutoLockManagers=True))
 
-    assert ManagerPhase.SERVING is bed.standing.manager
+    assert ManagerPhase.SERVING is bed.status.manager
     orders = msgspec.json.decode(bed.launcher.launched[0][0].init)
     assert True is orders["Request"]["AutoLockManagers"]
     assert "here" == orders["Description"]["Hostname"]
@@ -38,7 +38,7 @@ async def test_an_init_without_an_address_starts_nothing(bed: Bed) -> None:
     with pytest.raises(NoSystemAddress):
         await init(bed.env, SwarmInitRequest())
 
-    assert Standing() == bed.standing
+    assert SwarmStatus() == bed.status
     assert not bed.launcher.launched
 
 
@@ -48,7 +48,7 @@ async def test_an_init_that_the_manager_refuses_leaves_nothing(bed: Bed) -> None
     with pytest.raises(ManagerFailed, match="invalid spec"):
         await init(bed.env, SwarmInitRequest())
 
-    assert Standing() == bed.standing
+    assert SwarmStatus() == bed.status
     assert "clear" == bed.file.history[-1]
 
 
@@ -64,13 +64,13 @@ async def test_a_forced_init_takes_the_old_state_over(bed: Bed) -> None:
 async def test_a_forced_init_that_fails_leaves_the_manager_as_it_was(bed: Bed) -> None:
     await init(bed.env, SwarmInitRequest())
     bed.file.has_log = True
-    bed.launcher.words = [ManagerFailed("damaged"), Ready("self", locked=False)]
+    bed.launcher.words = [ManagerFailed("damaged"), ManagerReady("self", locked=False)]
 
     with pytest.raises(ManagerFailed, match="damaged"):
         await init(bed.env, SwarmInitRequest(ForceNewCluster=True))
 
     assert bed.membership.node is not None
-    await bed.membership.node.ready()
+    await bed.membership.node.wait_ready()
     assert not bed.launcher.launched[-1][0].force_new_cluster
 
 
@@ -87,5 +87,5 @@ async def test_init_without_session_ends_with_reason_and_leaves_nothing(bed: Bed
     with pytest.raises(InitTimedOut, match=r"not ready after 0.05 s \(\w"):
         await init(env, SwarmInitRequest())
 
-    assert bed.standing == Standing()
+    assert bed.status == SwarmStatus()
     assert not bed.membership.lock.locked()

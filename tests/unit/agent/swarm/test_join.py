@@ -8,7 +8,7 @@ from ipaddress import ip_address
 import pytest
 
 from agent.core.addresses import Interface
-from agent.core.swarm_status import ManagerPhase, Standing
+from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.join import join
 from api.errors import InvalidArgument
 from api.swarm_errors import InvalidJoinToken, JoinTimedOut
@@ -27,8 +27,8 @@ async def test_join_returns_when_the_node_is_what_the_token_makes_it(
 
     await join(bed.env, JOIN)
 
-    assert role is bed.standing.role
-    assert (role is NodeRole.MANAGER) is (bed.standing.manager is ManagerPhase.SERVING)
+    assert role is bed.status.role
+    assert (role is NodeRole.MANAGER) is (bed.status.manager is ManagerPhase.SERVING)
 
 
 async def test_a_join_advertises_the_address_that_reaches_the_managers(bed: Bed) -> None:
@@ -50,7 +50,7 @@ async def test_a_refused_join_leaves_nothing(bed: Bed) -> None:
     with pytest.raises(InvalidJoinToken):
         await join(bed.env, JOIN)
 
-    assert Standing() == bed.standing
+    assert SwarmStatus() == bed.status
     assert bed.file.state is None
 
 
@@ -61,10 +61,10 @@ async def test_a_join_that_takes_long_goes_on_without_its_client(bed: Bed) -> No
     with pytest.raises(JoinTimedOut):
         await join(env, JOIN)
 
-    assert (True, False) == (bed.standing.in_swarm, bed.standing.has_session)
+    assert (True, False) == (bed.status.in_swarm, bed.status.has_session)
     bed.leader.messages.put_nowait(news())
     assert bed.membership.node is not None
-    await bed.membership.node.ready()
+    await bed.membership.node.wait_ready()
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.core.swarm_status import ManagerPhase, Standing
+from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.init import init
 from agent.swarm.join import join
 from agent.swarm.leave import Refused, leave
@@ -28,7 +28,7 @@ async def test_a_worker_leaves_and_nothing_stays(bed: Bed) -> None:
 
     await leave(bed.env, force=False)
 
-    assert Standing() == bed.standing
+    assert SwarmStatus() == bed.status
     assert bed.file.state is None
     assert ["self"] == bed.removed
 
@@ -40,17 +40,17 @@ async def test_a_manager_leaves_by_force_only_and_says_what_would_be_lost(bed: B
     with pytest.raises(Refused, match="the last one") as caught:
         await leave(bed.env, force=False)
     assert 503 == caught.value.http
-    assert ManagerPhase.SERVING is bed.standing.manager
+    assert ManagerPhase.SERVING is bed.status.manager
 
     await leave(bed.env, force=True)
-    assert Standing() == bed.standing
+    assert SwarmStatus() == bed.status
 
 
 async def test_a_manager_that_does_not_serve_leaves_by_force_only(bed: Bed) -> None:
     await init(bed.env, SwarmInitRequest())
     bed.launcher.launched[0][1].end(1)
     assert bed.membership.node is not None
-    await bed.membership.node.changed(lambda standing: standing.manager is ManagerPhase.STARTING)
+    await bed.membership.node.changed(lambda status: status.manager is ManagerPhase.STARTING)
 
     with pytest.raises(CutOffManagerLeaves):
         await leave(bed.env, force=False)

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from agent.core.peers import Peers
-from agent.ports.dispatcher import Elsewhere, News, Registration
+from agent.core.peers import WeightedPeers
+from agent.ports.dispatcher import LeaderRedirect, Registration, SessionMessage
 from agent.swarm.session import ManagerSession, SessionEnv
 from api.errors import NotFound, SkepError, Unavailable
 from api.types.nodes import NodeDescription
@@ -32,19 +32,19 @@ class Bed:
         self.hostname = "a"
         self.renewed = Notifier()
         self.credentials = Credentials(b"", b"chain", b"")
-        self.heard: list[News] = []
+        self.heard: list[SessionMessage] = []
         self.losses: list[SkepError] = []
         env = SessionEnv(
             dispatchers=self.dispatchers,
             clock=self.clock,
-            chance=lambda: 0.0,
+            random=lambda: 0.0,
             credentials=lambda: self.credentials,
             credentials_changed=self._until_outdated,
             register=self._register,
-            on_news=self._hear,
+            on_message=self._hear,
             on_loss=self.losses.append,
         )
-        self.session = ManagerSession(env, Peers().updated(BOTH))
+        self.session = ManagerSession(env, WeightedPeers().with_managers(BOTH))
 
     def renew(self) -> None:
         self.credentials = Credentials(b"", b"new chain", b"")
@@ -59,10 +59,12 @@ class Bed:
             description=NodeDescription(Hostname=self.hostname), previous_session_id=previous
         )
 
-    async def _hear(self, told: News) -> None:
+    async def _hear(self, told: SessionMessage) -> None:
         self.heard.append(told)
 
-    async def registered(self, count: int = 1, at: str = ONE, told: News | None = None) -> None:
+    async def registered(
+        self, count: int = 1, at: str = ONE, told: SessionMessage | None = None
+    ) -> None:
         """Let the manager take the session that it has been asked for."""
         await until(lambda: len(self.managers[at].registrations) == count, "a registration")
         self.managers[at].messages.put_nowait(told or news(f"s{count}", managers=BOTH))
@@ -100,7 +102,7 @@ async def test_heartbeats_come_within_the_period(bed: Bed) -> None:
 
 async def test_who_does_not_lead_names_the_leader_who_is_asked_at_once(bed: Bed) -> None:
     await until(lambda: len(bed.managers[ONE].registrations) == 1)
-    bed.managers[ONE].messages.put_nowait(Elsewhere("m2", TWO))
+    bed.managers[ONE].messages.put_nowait(LeaderRedirect("m2", TWO))
 
     await bed.registered(at=TWO)
 
@@ -111,7 +113,7 @@ async def test_managers_that_send_one_another_on_do_not_keep_the_agent_running(b
     """After an election managers may believe in different leaders for a while."""
     for address, other in ((ONE, TWO), (TWO, ONE)):
         for _ in range(20):
-            bed.managers[address].messages.put_nowait(Elsewhere("m", other))
+            bed.managers[address].messages.put_nowait(LeaderRedirect("m", other))
 
     for _ in range(100):
         await asyncio.sleep(0)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager_process import ManagerArguments, ManagerFailed, Ready
+from agent.ports.manager_process import ManagerArguments, ManagerFailed, ManagerReady
 from agent.swarm.supervisor import ManagerStatus, Supervisor
 from process.manager_exit import REMOVED_CODE
 from tests.fakes.clock import FakeClock
@@ -22,14 +22,14 @@ ARGUMENTS = ManagerArguments(
     listen="0.0.0.0:2377",
     advertise="10.0.0.1:2377",
 )
-SERVES = Ready("node", locked=False)
+SERVES = ManagerReady("node", locked=False)
 SERVING = ManagerStatus(ManagerPhase.SERVING)
 
 
 class Bed:
     """A supervisor among fakes."""
 
-    def __init__(self, *words: Ready | ManagerFailed) -> None:
+    def __init__(self, *words: ManagerReady | ManagerFailed) -> None:
         self.launcher = FakeLauncher([*words])
         self.clock = FakeClock()
         self.told: list[ManagerStatus] = []
@@ -153,7 +153,7 @@ async def test_making_and_joining_are_asked_until_a_manager_served_and_never_aga
 async def test_the_first_managers_failure_is_told_and_final_where_somebody_waits() -> None:
     """`docker swarm init` shows it, and nothing goes on behind its back."""
     bed = Bed(ManagerFailed("invalid spec", 400))
-    first: asyncio.Future[Ready] = asyncio.get_running_loop().create_future()
+    first: asyncio.Future[ManagerReady] = asyncio.get_running_loop().create_future()
 
     await bed.supervisor.run(replace(ARGUMENTS, init=b"{}"), first)
 
@@ -163,18 +163,18 @@ async def test_the_first_managers_failure_is_told_and_final_where_somebody_waits
 
 
 async def test_a_locked_manager_serves_once_it_has_its_key() -> None:
-    bed = Bed(Ready("node", locked=True))
+    bed = Bed(ManagerReady("node", locked=True))
 
     async with bed.running():
         await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.LOCKED)
-        bed.supervisor.unlocked()
+        bed.supervisor.on_unlocked()
 
         assert SERVING == bed.supervisor.status
 
 
 async def test_locked_manager_keeps_the_reason_of_its_last_end() -> None:
     """A manager that is too old for the cluster's state finds this out after each unlock."""
-    locked = Ready("node", locked=True)
+    locked = ManagerReady("node", locked=True)
     bed = Bed(locked, locked)
 
     async with bed.running():

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from agent.core.addresses import Addresses
-from agent.core.node_state import first_state
+from agent.core.addresses import NodeAddresses
+from agent.core.node_state import initial_state
 from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager_process import Ready
+from agent.ports.manager_process import ManagerReady
 from agent.swarm.bootstrap import Resume
 from agent.swarm.init import init
 from agent.swarm.leave import Refused, leave
@@ -22,13 +22,13 @@ UNLOCK = (b"POST", b"/swarm/unlock")
 
 async def locked(bed: Bed) -> None:
     """Let the node be a manager that waits for its key after a restart."""
-    bed.launcher.words = [Ready("self", locked=True)]
+    bed.launcher.words = [ManagerReady("self", locked=True)]
     bed.certificates.is_locked = True
     bed.file.has_log = True
-    state = first_state(Addresses("0.0.0.0:2377", SELF, "", "10.0.0.9"))
+    state = initial_state(NodeAddresses("0.0.0.0:2377", SELF, "", "10.0.0.9"))
     bed.membership.node = await bed.env.new_node(state)
     bed.membership.node.start(Resume())
-    await bed.membership.node.ready()
+    await bed.membership.node.wait_ready()
 
 
 async def test_a_locked_manager_is_unlocked_by_its_key(bed: Bed) -> None:
@@ -38,7 +38,7 @@ async def test_a_locked_manager_is_unlocked_by_its_key(bed: Bed) -> None:
 
     await unlock(bed.env, SwarmUnlockRequest("right"))
 
-    assert ManagerPhase.SERVING is bed.standing.manager
+    assert ManagerPhase.SERVING is bed.status.manager
     assert b'{"UnlockKey":"right"}' == bed.manager.asked[-1].body
 
 
@@ -49,7 +49,7 @@ async def test_a_wrong_key_leaves_it_locked(bed: Bed) -> None:
     with pytest.raises(Refused, match="invalid key"):
         await unlock(bed.env, SwarmUnlockRequest("wrong"))
 
-    assert ManagerPhase.LOCKED is bed.standing.manager
+    assert ManagerPhase.LOCKED is bed.status.manager
 
 
 async def test_there_must_be_something_to_unlock(bed: Bed) -> None:

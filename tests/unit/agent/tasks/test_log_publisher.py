@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any, cast
 
-from agent.ports.dispatcher import LogOrder, LogPiece
+from agent.ports.dispatcher import PublishLogsMessage, SubscriptionMessage
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.runner import TaskRunner
 from api.types.assignments import AssignedTask
@@ -41,7 +41,7 @@ class Bench:
     def _runner(self, task_id: str) -> TaskRunner | None:
         return cast("TaskRunner | None", self.runners.get(task_id))
 
-    async def sent(self, reading_id: str, number: int) -> list[LogPiece | None]:
+    async def sent(self, reading_id: str, number: int) -> list[PublishLogsMessage | None]:
         await until(lambda: len(self.manager.published.get(reading_id, [])) >= number)
         return self.manager.published[reading_id]
 
@@ -57,8 +57,8 @@ async def bench() -> AsyncIterator[Bench]:
         await asyncio.gather(part, return_exceptions=True)
 
 
-def of_task(data: bytes) -> LogPiece:
-    return LogPiece(data, task_id="t1")
+def of_task(data: bytes) -> PublishLogsMessage:
+    return PublishLogsMessage(data, task_id="t1")
 
 
 async def test_a_log_goes_on_behind_what_the_reader_has() -> None:
@@ -69,7 +69,7 @@ async def test_a_log_goes_on_behind_what_the_reader_has() -> None:
         position = LogPosition(5000, 3)
 
         found.manager.orders.put_nowait(
-            LogOrder("r1", options, ("t1",), positions={"t1": position})
+            SubscriptionMessage("r1", options, ("t1",), positions={"t1": position})
         )
 
         await found.sent("r1", 1)
@@ -81,7 +81,7 @@ async def test_whole_log_is_sent_with_its_context() -> None:
         found.logs.chunks["c1"] = [b"one", b"two"]
         found.add("t1", "c1", TaskState.RUNNING)
 
-        found.manager.orders.put_nowait(LogOrder("r1", LogOptions(), ("t1",)))
+        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(), ("t1",)))
 
         assert [of_task(b"one"), of_task(b"two"), None] == await found.sent("r1", 3)
         context = found.logs.asked[0][2]
@@ -95,7 +95,7 @@ async def test_task_without_a_container_has_no_log() -> None:
     async with bench() as found:
         found.add("t1", None, TaskState.REJECTED)
 
-        found.manager.orders.put_nowait(LogOrder("r1", LogOptions(), ("t1", "unknown")))
+        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(), ("t1", "unknown")))
 
         assert [None] == await found.sent("r1", 1)
 
@@ -106,7 +106,7 @@ async def test_unreadable_log_is_a_problem_and_no_end() -> None:
         found.add("t1", "gone", TaskState.RUNNING)
         found.add("t2", "c2", TaskState.RUNNING)
 
-        found.manager.orders.put_nowait(LogOrder("r1", LogOptions(), ("t1", "t2")))
+        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(), ("t1", "t2")))
 
         pieces = [each for each in await found.sent("r1", 3) if each is not None]
         assert [b"", b"two"] == sorted(each.data for each in pieces)
@@ -117,7 +117,7 @@ async def test_follower_waits_for_a_task_to_run() -> None:
     async with bench() as found:
         found.logs.chunks["c1"] = [b"begun"]
         found.add("t1", None, TaskState.PREPARING)
-        found.manager.orders.put_nowait(LogOrder("r1", LogOptions(follow=True), ("t1",)))
+        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(follow=True), ("t1",)))
         await until(lambda: "r1" in found.manager.published)
         assert not found.logs.asked
 
@@ -130,11 +130,11 @@ async def test_order_to_close_ends_what_is_sent() -> None:
     async with bench() as found:
         found.logs.chunks["c1"] = [b"x"]
         found.add("t1", "c1", TaskState.RUNNING)
-        found.manager.orders.put_nowait(LogOrder("r1", LogOptions(follow=True), ("t1",)))
+        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(follow=True), ("t1",)))
         await found.sent("r1", 1)
 
-        found.manager.orders.put_nowait(LogOrder("r1", LogOptions(), is_close=True))
-        found.manager.orders.put_nowait(LogOrder("r2", LogOptions(), ("t1",)))
+        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(), is_close=True))
+        found.manager.orders.put_nowait(SubscriptionMessage("r2", LogOptions(), ("t1",)))
 
         await found.sent("r2", 2)
         assert [of_task(b"x")] == found.manager.published["r1"]

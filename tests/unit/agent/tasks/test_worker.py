@@ -10,10 +10,10 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from agent.core.assignments import Piece
+from agent.core.assignments import AssignmentsMessage
 from agent.core.task_to_container import NodeFacts
 from agent.ports.task_records import TaskRecord
-from agent.tasks.worker import Worker, WorkerEnv
+from agent.tasks.worker import TaskWorker, WorkerEnv
 from api.errors import Internal, NoSuchImage, SkepError
 from api.types.assignments import AssignedNetwork, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork, PortConfig
@@ -53,14 +53,14 @@ class Bed:
         self.logs = FakeTaskLogs()
         self.manager = FakeManager()
         self.networks = idle_overlays(self.clock)
-        self.worker = Worker(
+        self.worker = TaskWorker(
             WorkerEnv(
                 executor=self.executor,
                 files=self.files,
                 records=self.records,
                 logs=self.logs,
                 clock=self.clock,
-                chance=lambda: 0.0,
+                random=lambda: 0.0,
                 node=lambda: NodeFacts("n", "host", "linux", "x86_64"),
                 networks=self.networks,
             )
@@ -70,7 +70,7 @@ class Bed:
     async def running(self, *, session: bool = True) -> AsyncIterator[None]:
         parts = [asyncio.ensure_future(self.worker.run())]
         if session:
-            parts += map(asyncio.ensure_future, self.worker.part_of(self.manager, "s"))
+            parts += map(asyncio.ensure_future, self.worker.session_loops(self.manager, "s"))
         try:
             yield
         finally:
@@ -79,7 +79,7 @@ class Bed:
             await asyncio.wait(parts)
 
     def assign(self, *tasks: AssignedTask, complete: bool = False) -> None:
-        self.manager.pieces.put_nowait(Piece(items=tasks, is_complete=complete))
+        self.manager.pieces.put_nowait(AssignmentsMessage(items=tasks, is_complete=complete))
 
     async def told(self, state: TaskState, task_id: str = "t") -> TaskStatus:
         """Return the status of a task once the manager has heard that it is in this state."""
@@ -249,12 +249,12 @@ async def test_an_unhealthy_task_is_stopped_and_fails(bed: Bed, after_start: boo
 
 async def test_an_unhealthy_task_on_a_network_is_told_of_before_it_is_stopped(bed: Bed) -> None:
     """So that it gets nothing new while it ends."""
-    parts = [asyncio.ensure_future(each) for each in bed.networks.part_of(bed.manager, "s")]
+    parts = [asyncio.ensure_future(each) for each in bed.networks.session_loops(bed.manager, "s")]
     bed.manager.overlay_news.put_nowait(OverlayUpdate(is_complete=True, sequence=1))
     await until(lambda: bed.manager.confirmed == [1])
     bed.executor.probed = True
     task = replace(TASK, Networks=[AssignedNetwork(NetworkID="net", Addresses=["10.0.1.2/24"])])
-    bed.manager.pieces.put_nowait(Piece(items=(ClusterNetwork(ID="net"), task)))
+    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(ClusterNetwork(ID="net"), task)))
     await bed.told(TaskState.STARTING)
     bed.container.health.set_result(True)
     await bed.told(TaskState.RUNNING)
@@ -285,7 +285,7 @@ async def test_a_task_on_a_network_is_drained_before_it_is_stopped(bed: Bed) -> 
     """What nobody accepted yet would be reset."""
     network = AssignedNetwork(NetworkID="net", Addresses=["10.0.1.2/24"])
     task = replace(TASK, Networks=[network])
-    bed.manager.pieces.put_nowait(Piece(items=(ClusterNetwork(ID="net"), task)))
+    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(ClusterNetwork(ID="net"), task)))
     await bed.told(TaskState.RUNNING)
 
     bed.assign(replace(task, DesiredState=TaskState.SHUTDOWN))
@@ -459,7 +459,7 @@ async def test_secrets_are_laid_down_before_the_start_and_taken_away_after_the_e
     bed: Bed,
 ) -> None:
     secret = AssignedSecret(ID="s", Name="pw", Data=b"x")
-    bed.manager.pieces.put_nowait(Piece(items=(secret, with_secret())))
+    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(secret, with_secret())))
     await bed.told(TaskState.RUNNING)
     assert ["/run/secrets/pw"] == [each.target for each in bed.container.files]
     assert [b"x"] == [each.content for each in bed.files.placed["t"]]
@@ -475,7 +475,7 @@ async def test_secrets_are_deleted_when_a_task_ends_by_itself(
     bed: Bed, code: int, state: TaskState
 ) -> None:
     secret = AssignedSecret(ID="s", Name="pw", Data=b"x")
-    bed.manager.pieces.put_nowait(Piece(items=(secret, with_secret())))
+    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(secret, with_secret())))
     await bed.told(TaskState.RUNNING)
 
     bed.container.end(code)
@@ -486,7 +486,7 @@ async def test_secrets_are_deleted_when_a_task_ends_by_itself(
 
 async def test_task_recreates_a_network_that_the_node_dropped_after_its_last_task(bed: Bed) -> None:
     task = replace(TASK, Networks=[AssignedNetwork(NetworkID="net", Addresses=["10.0.1.2/24"])])
-    bed.manager.pieces.put_nowait(Piece(items=(ClusterNetwork(ID="net"), task)))
+    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(ClusterNetwork(ID="net"), task)))
     await bed.told(TaskState.RUNNING)
     bed.container.end(0)
     await bed.told(TaskState.COMPLETE)
@@ -496,7 +496,7 @@ async def test_task_recreates_a_network_that_the_node_dropped_after_its_last_tas
     bed.assign(replace(task, ID="next"))
 
     await bed.told(TaskState.RUNNING, "next")
-    assert plane.known() == {"net"}
+    assert plane.network_ids() == {"net"}
 
 
 async def test_a_secret_that_did_not_come_rejects_the_task(bed: Bed) -> None:
@@ -533,10 +533,12 @@ async def test_a_report_that_fails_is_told_to_the_next_manager() -> None:
     async with bed.running(session=False):
         bed.assign(TASK)
         with pytest.raises(SkepError, match="gone"):
-            await asyncio.gather(*bed.worker.part_of(bed.manager, "s"))
+            await asyncio.gather(*bed.worker.session_loops(bed.manager, "s"))
         bed.manager = FakeManager()
         bed.assign(TASK, complete=True)
-        parts = [asyncio.ensure_future(each) for each in bed.worker.part_of(bed.manager, "s2")]
+        parts = [
+            asyncio.ensure_future(each) for each in bed.worker.session_loops(bed.manager, "s2")
+        ]
 
         await bed.told(TaskState.RUNNING)
 
@@ -570,7 +572,9 @@ async def test_a_task_whose_session_broke_before_it_was_kept_runs_by_the_next() 
     async with bed.running(session=False):
         bed.records.may_write.clear()
         bed.assign(TASK, complete=True)
-        parts = [asyncio.ensure_future(each) for each in bed.worker.part_of(bed.manager, "s1")]
+        parts = [
+            asyncio.ensure_future(each) for each in bed.worker.session_loops(bed.manager, "s1")
+        ]
         await until(lambda: "t" in bed.worker._runners)
         for part in parts:
             part.cancel()
@@ -578,7 +582,9 @@ async def test_a_task_whose_session_broke_before_it_was_kept_runs_by_the_next() 
         bed.records.may_write.set()
 
         bed.assign(TASK, complete=True)
-        parts = [asyncio.ensure_future(each) for each in bed.worker.part_of(bed.manager, "s2")]
+        parts = [
+            asyncio.ensure_future(each) for each in bed.worker.session_loops(bed.manager, "s2")
+        ]
 
         await bed.told(TaskState.RUNNING)
         assert "t" in bed.records.tasks
@@ -599,7 +605,7 @@ async def test_a_task_that_cannot_be_kept_is_rejected_and_the_node_gets_no_other
         assert "no space left on device: /data" in (await bed.told(TaskState.REJECTED, "new")).Err
         await bed.told(TaskState.SHUTDOWN)
         await until(lambda: bed.manager.pauses == ["s"])
-        assert "this node takes no new tasks: no space left" in bed.worker.trouble
+        assert "this node takes no new tasks: no space left" in bed.worker.problem
 
 
 async def test_a_node_is_ready_again_when_its_disk_takes_tasks() -> None:
@@ -607,7 +613,7 @@ async def test_a_node_is_ready_again_when_its_disk_takes_tasks() -> None:
     bed = Bed()
     async with bed.running(session=False):
         bed.records.error = Internal("full")
-        parts = [asyncio.ensure_future(each) for each in bed.worker.part_of(bed.manager, "s")]
+        parts = [asyncio.ensure_future(each) for each in bed.worker.session_loops(bed.manager, "s")]
         bed.assign(TASK)
         await until(lambda: bed.manager.pauses == ["s"])
 
@@ -615,7 +621,7 @@ async def test_a_node_is_ready_again_when_its_disk_takes_tasks() -> None:
         bed.clock.advance(10)
 
         await until(lambda: any(each.done() for each in parts))
-        assert "" == bed.worker.trouble
+        assert "" == bed.worker.problem
         for part in parts:
             part.cancel()
         await asyncio.wait(parts)

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.adapters.engine_overlay import EngineOverlay
-from agent.overlay.sync import NodeOverlays
+from agent.overlay.sync import OverlaySync
 from api.errors import Internal, Unsupported
 from api.types.cluster_networks import (
     ClusterIPAMConfig,
@@ -87,10 +87,10 @@ class Node:
         await self.daemon.boot()
         await adopt_gateway(env)
         self.plane = EngineOverlay(env)
-        self.overlays = NodeOverlays(self.plane, self.clock, lambda: "n1", lambda: "192.0.2.1")
+        self.overlays = OverlaySync(self.plane, self.clock, lambda: "n1", lambda: "192.0.2.1")
 
     async def update(self, *networks, is_complete=False):
-        await self.overlays.take_over(OverlayUpdate(networks=networks, is_complete=is_complete))
+        await self.overlays.apply_update(OverlayUpdate(networks=networks, is_complete=is_complete))
 
     async def change(self, **fields):
         await self.update(NetworkUpdate(network_id="net1", **fields))
@@ -151,7 +151,7 @@ async def test_virtual_address_leads_to_the_route_in_running_and_new_containers(
     await node.change(services=(replace(WEB, id="api", addresses=("10.0.1.10",)),))
 
     assert await node.in_client() == {*STEERED, "routes4 10.0.1.10 . 80 : 10.0.1.2 . 20001"}
-    assert node.plane.attached() == set()
+    assert node.plane.attachments() == set()
     assert await node.env.state.gateway.examine() == []
 
 
@@ -201,7 +201,7 @@ async def test_proxy_gets_a_new_share_before_the_networks(node):
 
     await node.plane.prepare_routes(update, "n1")
     assert node.proxy.routes["web/net1"].http.split == split
-    await node.overlays.take_over(update)
+    await node.overlays.apply_update(update)
 
     assert len(node.proxy.changes) == 1
 

@@ -18,7 +18,7 @@ from manager.loops.agent_sessions import AgentSessions, NoSession
 from manager.ports.outcomes import NotLeader
 from manager.rpc import auth
 from manager.rpc.dispatcher import DispatcherService
-from pki.certificates import Identity, Role
+from pki.certificates import CertificateRole, Identity
 from protos.skep.v1.dispatcher_pb2 import (
     ApiValue,
     ConnectionCount,
@@ -56,7 +56,7 @@ def _serving(cluster: SmallCluster) -> tuple[DispatcherService, AgentSessions]:
 
 
 def _call_as(node_id: str) -> None:
-    auth._caller.set(Identity(node_id, Role.WORKER, "c1"))
+    auth._caller.set(Identity(node_id, CertificateRole.WORKER, "c1"))
 
 
 async def _first(stream: AsyncIterator[SessionMessage]) -> SessionMessage:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from agent.adapters.dispatcher_client import join_pieces
+from agent.adapters.dispatcher_client import reassemble_updates
 from api.types.gateway import HostCertificate, HttpRoute
 from api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate
 from api.types.secrets import SecretSpec
@@ -68,4 +68,4 @@ async def test_many_certificates_travel_in_small_messages_and_arrive_as_one_upda
         for message in sent:
             yield message
 
-    assert [joined async for joined in join_pieces(stream())] == [update]
+    assert [joined async for joined in reassemble_updates(stream())] == [update]
