@@ -34,7 +34,7 @@ class MembershipManager:
     def __init__(
         self,
         *,
-        seat: MemberAddress,
+        local_member: MemberAddress,
         raft_id: int,
         raft: Raft,
         proposals: PendingProposals,
@@ -45,7 +45,7 @@ class MembershipManager:
         clock: Clock,
         settings: ConsensusSettings,
     ) -> None:
-        self._seat = seat
+        self._local_member = local_member
         self._raft_id = raft_id
         self._raft = raft
         self._proposals = proposals
@@ -169,7 +169,7 @@ class MembershipManager:
         for raft_id, seat in self._roster().members.items():
             address = self._inbound.moved().get(raft_id)
             if raft_id == self._raft_id:
-                address = self._seat.address
+                address = self._local_member.address
             if address is not None and address != seat.address:
                 await self._change(ChangeKind.UPDATE, raft_id, MemberAddress(seat.node_id, address))
                 return

@@ -86,7 +86,7 @@ class GrpcServices:
         membership: MembershipService,
         control: ManagerControlService,
         dispatcher: DispatcherService,
-        authority: CAService,
+        ca: CAService,
         logs: LogsService,
         overlays: OverlayRpcService,
     ) -> None:
@@ -94,7 +94,7 @@ class GrpcServices:
         self._membership = membership
         self._control = control
         self._dispatcher = dispatcher
-        self._authority = authority
+        self._ca = ca
         self._logs = logs
         self._overlays = overlays
 
@@ -104,20 +104,20 @@ class GrpcServices:
         add_MembershipServicer_to_server(self._membership, server)
         add_ControlServicer_to_server(self._control, server)
         add_DispatcherServicer_to_server(self._dispatcher, server)
-        add_CAServicer_to_server(self._authority, server)
+        add_CAServicer_to_server(self._ca, server)
         add_LogsServicer_to_server(self._logs, server)
         add_OverlayServicer_to_server(self._overlays, server)
 
 
 @asynccontextmanager
 async def serve_grpc(
-    services: GrpcServices, address: str, standing: TlsState
+    services: GrpcServices, address: str, tls_state: TlsState
 ) -> AsyncIterator[None]:
     """Serve peers and agents on host:port while the block runs. Errors: CannotListen."""
-    server = grpc.aio.server(interceptors=[standing.guard], options=SERVER_OPTIONS)
+    server = grpc.aio.server(interceptors=[tls_state.guard], options=SERVER_OPTIONS)
     services.add_to(server)
     try:
-        port = server.add_secure_port(address, standing.tls.credentials())
+        port = server.add_secure_port(address, tls_state.tls.credentials())
     except RuntimeError:
         port = 0
     if not port:

@@ -1,4 +1,4 @@
-"""The status of this manager, the others and the leader, from the consensus."""
+"""Membership, status and leadership of the managers, read from consensus."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ class RaftStatusView:
         """Return the members in this manager's log, including learners."""
         return self._consensus.membership.list_local()
 
-    def silent_managers(self) -> Collection[str]:
-        """Return the nodes of members that this leading manager gets no answers from."""
+    def unreachable_managers(self) -> Collection[str]:
+        """Return the nodes of the members that do not respond to this manager as leader."""
         return {each.node_id for each in self.list_local() if each.is_reachable is False}
 
     async def list_from_leader(self) -> Sequence[RaftMember]:
@@ -68,21 +68,21 @@ class RaftStatusView:
 
     def leader(self) -> WeightedPeer | None:
         """Return the leader's address for agents; None if unknown."""
-        lead = self._consensus.status().lead.leader
+        leader_id = self._consensus.status().lead.leader
         for member in self.list_local():
-            if member.raft_id == lead:
+            if member.raft_id == leader_id:
                 return WeightedPeer(member.node_id, member.address, FOLLOWER_WEIGHT)
         return None
 
     async def wait_elected(self) -> int:
         """Wait until this manager leads; return the term."""
-        async for lead in self._consensus.watch_leader():
-            if lead.is_own:
-                return lead.term
+        async for state in self._consensus.watch_leader():
+            if state.is_own:
+                return state.term
         raise AssertionError
 
     async def wait_deposed(self, term: int) -> None:
         """Wait until this manager no longer leads in this term."""
-        async for lead in self._consensus.watch_leader():
-            if not lead.is_own or lead.term != term:
+        async for state in self._consensus.watch_leader():
+            if not state.is_own or state.term != term:
                 return

@@ -50,10 +50,10 @@ async def choose_start_mode(
     await asyncio.to_thread(state.clear_unfinished)
     others = tuple(each for each in options.peers if each != options.advertise)
     if await asyncio.to_thread(state.certificates.exist):
-        if await asyncio.to_thread(state.is_forced):
+        if await asyncio.to_thread(state.has_force_marker):
             return replace(options, force_new_cluster=True)
         return replace(options, join=others)
-    await asyncio.to_thread(state.forget_forced)  # lost state has nothing to go on from
+    await asyncio.to_thread(state.remove_force_marker)  # lost state has nothing to go on from
     rounds = 0
     while True:
         token = await asyncio.to_thread(read_token, options.join_token_file)

@@ -1,4 +1,4 @@
-"""Create or open a manager's first state: a new cluster, a backup, a joined cluster, its own."""
+"""Create or open a manager's state: init a cluster, restore a backup, join, or restart."""
 
 from __future__ import annotations
 
@@ -55,44 +55,51 @@ class BootstrapResult:
 
 
 async def bootstrap(
-    state: StateDirectory, options: ManagerOptions, orders: InitConfig, issuer: Issuer, clock: Clock
+    state: StateDirectory,
+    options: ManagerOptions,
+    init_config: InitConfig,
+    issuer: Issuer,
+    clock: Clock,
 ) -> BootstrapResult:
-    """Create or open the state that the options ask for.
+    """Create or open the state that the options select.
 
-    Errors:  invalid orders, after which nothing is left on disk; SwarmLocked while the keys are
+    Errors:  an invalid init config, which leaves nothing on disk; SwarmLocked while the keys are
              locked; LogDamaged; Conflict if the directory has other content.
     """
     if options.init:
-        return await _begin_cluster(state, options, orders, issuer)
+        return await _init_cluster(state, options, init_config, issuer)
     identity = await state.identity()
     local_member = MemberAddress(identity.node_id, options.advertise)
     if options.join:
         unlock_key = None
         if not state.keys.is_open:
-            unlock_key = await fetch_unlock_key(await state.open_credentials(), options.join, clock)
-        return BootstrapResult(identity, await state.make_member(local_member, unlock_key))
+            credentials = await state.unencrypted_credentials()
+            unlock_key = await fetch_unlock_key(credentials, options.join, clock)
+        return BootstrapResult(identity, await state.create_member(local_member, unlock_key))
     if not state.keys.is_open:
         raise SwarmLocked
-    opened = await state.open(local_member, force_new_cluster_=options.force_new_cluster)
+    opened = await state.open(local_member, is_forced=options.force_new_cluster)
     return BootstrapResult(identity, opened)
 
 
-async def _begin_cluster(
-    state: StateDirectory, options: ManagerOptions, orders: InitConfig, issuer: Issuer
+async def _init_cluster(
+    state: StateDirectory, options: ManagerOptions, init_config: InitConfig, issuer: Issuer
 ) -> BootstrapResult:
     node_id = new_object_id()
-    lost: Sequence[Node] = ()
-    if orders.Backup:
-        cluster, dump, lost = await asyncio.to_thread(_read_backup, orders)
+    old_managers: Sequence[Node] = ()
+    if init_config.Backup:
+        cluster, snapshot, old_managers = await asyncio.to_thread(_read_backup, init_config)
     else:
-        cluster, dump = new_cluster(new_object_id(), orders.Request, issuer), None
+        cluster, snapshot = new_cluster(new_object_id(), init_config.Request, issuer), None
     identity = Identity(node_id, CertificateRole.MANAGER, cluster.id)
-    credentials = await _first_credentials(cluster, identity, issuer)
-    node = new_node(node_id, orders.Request.Availability, orders.Description, credentials.chain)
-    node = _with_labels(node, lost, options.advertise)
+    credentials = await _issue_first_credentials(cluster, identity, issuer)
+    node = new_node(
+        node_id, init_config.Request.Availability, init_config.Description, credentials.chain
+    )
+    node = _restore_labels(node, old_managers, options.advertise)
 
     def first_change(tx: Transaction) -> None:
-        if dump is None:
+        if snapshot is None:
             tx.clusters.create(cluster)
             add_network(tx, ingress_network())
         else:
@@ -100,19 +107,21 @@ async def _begin_cluster(
         tx.nodes.create(node)
 
     local_member = MemberAddress(node_id, options.advertise)
-    opened = await state.make_cluster(local_member, credentials, cluster.unlock_key or None, dump)
+    opened = await state.create_cluster(
+        local_member, credentials, cluster.unlock_key or None, snapshot
+    )
     return BootstrapResult(identity, opened, first_change)
 
 
-def _with_labels(node: Node, lost: Sequence[Node], address: str) -> Node:
+def _restore_labels(node: Node, old_managers: Sequence[Node], address: str) -> Node:
     """Return the node with the labels that this machine had; log the labels that are lost."""
-    former = find_former_node(lost, node.description.Hostname, address)
-    for each in lost:
-        if each is not former and each.spec.Labels:
+    former = find_former_node(old_managers, node.description.Hostname, address)
+    for manager in old_managers:
+        if manager is not former and manager.spec.Labels:
             log.warning(
                 "restore.labels_gone",
-                hostname=each.description.Hostname,
-                labels=" ".join(f"{key}={value}" for key, value in each.spec.Labels.items()),
+                hostname=manager.description.Hostname,
+                labels=" ".join(f"{key}={value}" for key, value in manager.spec.Labels.items()),
             )
     return (
         node
@@ -121,12 +130,12 @@ def _with_labels(node: Node, lost: Sequence[Node], address: str) -> Node:
     )
 
 
-def _read_backup(orders: InitConfig) -> tuple[Cluster, StoreSnapshot, Sequence[Node]]:
+def _read_backup(init_config: InitConfig) -> tuple[Cluster, StoreSnapshot, Sequence[Node]]:
     """Return a backup's cluster, its whole state, and the nodes of its managers.
 
     Errors:  BadBackup, BadBackupKey.
     """
-    pieces = tuple(BackupFiles().open(Path(orders.Backup), orders.BackupKey))
+    pieces = tuple(BackupFiles().open(Path(init_config.Backup), init_config.BackupKey))
     try:
         view = View(decode_snapshot(pieces, FieldReader()))
     except UnreadableState as error:
@@ -137,10 +146,12 @@ def _read_backup(orders: InitConfig) -> tuple[Cluster, StoreSnapshot, Sequence[N
     return cluster, StoreSnapshot(pieces, view.version), former_managers(view.nodes)
 
 
-async def _first_credentials(cluster: Cluster, identity: Identity, issuer: Issuer) -> Credentials:
-    """Return the first manager's credentials, signed locally or by an external authority."""
+async def _issue_first_credentials(
+    cluster: Cluster, identity: Identity, issuer: Issuer
+) -> Credentials:
+    """Return the first manager's credentials, signed locally or by an external CA."""
     key = new_key()
-    elsewhere = CfsslIssuer(lambda: None)
+    external_issuer = CfsslIssuer(lambda: None)
     config = cluster.spec.CAConfig
-    chain = await sign(issuer, elsewhere, cluster.root, config, new_csr(key), identity)
+    chain = await sign(issuer, external_issuer, cluster.root, config, new_csr(key), identity)
     return Credentials(roots=roots_pem(cluster.root), chain=chain, key=key_to_pem(key))

@@ -31,16 +31,16 @@ from process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 RAFT_FILE = "raft.db"
-# Marks an unfinished first state of a cluster, if there is no agent to remove it.
-_UNFINISHED_FILE = "cluster.unfinished"
-# Made by an operator where no agent takes a request to force a new cluster.
-_FORCED_FILE = "force-new-cluster"
+# Marks state that the next start removes. Only standalone managers use it: an agent does the same.
+_UNFINISHED_MARKER = "cluster.unfinished"
+# An operator creates this file to force a new cluster on a standalone manager.
+_FORCE_MARKER = "force-new-cluster"
 _RAFT_IDS = 1 << 63
 
 
 @dataclass(frozen=True, slots=True)
 class StoreSnapshot:
-    """An initial state in pieces, and its version."""
+    """A snapshot of the store that a new cluster starts from, and its log index."""
 
     pieces: tuple[bytes, ...]
     index: int
@@ -48,9 +48,9 @@ class StoreSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class OpenLog:
-    """The log and its content. is_joining: this member has not joined a cluster yet."""
+    """The open Raft log and its content. is_joining: the member has not joined a cluster yet."""
 
-    log: SqliteRaftStorage
+    storage: SqliteRaftStorage
     stored: StoredLog
     local_member: MemberAddress
     is_joining: bool = False
@@ -64,8 +64,8 @@ class StateDirectory:
         self.keys = keys
         self.certificates = CertificateFiles(directory)
         self.cipher = RingCipher(lambda: keys.ring)
-        self._unfinished = directory / _UNFINISHED_FILE
-        self._is_fresh = False
+        self._unfinished = directory / _UNFINISHED_MARKER
+        self._is_uncommitted = False
 
     async def is_locked(self) -> bool:
         """Open the keys if they need no unlock key; return whether they need one."""
@@ -91,37 +91,39 @@ class StateDirectory:
         """Return this node's certificate and trusted roots. Errors: UnusableKey, BadCertificate."""
         return await asyncio.to_thread(self.certificates.load, self.keys.ring.node_key)
 
-    async def open_credentials(self) -> Credentials:
+    async def unencrypted_credentials(self) -> Credentials:
         """Return the credentials of a node without a manager's keys. Errors: UnusableKey."""
         return await asyncio.to_thread(self.certificates.load)
 
-    async def make_cluster(
+    async def create_cluster(
         self,
         local_member: MemberAddress,
         credentials: Credentials,
         unlock_key: bytes | None,
-        dump: StoreSnapshot | None,
+        snapshot: StoreSnapshot | None,
     ) -> OpenLog:
         """Create the state of a new cluster's first manager.
 
         Errors:  Conflict if there is already a log.
         """
-        await self._refuse_used()
+        await self._check_unused()
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._is_fresh = True
+        self._is_uncommitted = True
         await finish_in_thread(self.keys.create, unlock_key)
         node_key = self.keys.ring.node_key
         await finish_in_thread(self.certificates.replace, credentials, node_key)
-        found, stored = await self._new_log()
-        if dump is None:
-            await bootstrap_cluster(found, stored, local_member)
+        storage, stored = await self._create_log()
+        if snapshot is None:
+            await bootstrap_cluster(storage, stored, local_member)
         else:
-            await bootstrap_from_snapshot(found, stored, local_member, dump.pieces, dump.index)
-        await found.close()
+            await bootstrap_from_snapshot(
+                storage, stored, local_member, snapshot.pieces, snapshot.index
+            )
+        await storage.close()
         return await self.open(local_member)
 
     def mark_unfinished(self) -> None:
-        """Have the next start remove the state, unless `keep` is called before."""
+        """Make the next start remove the state, unless `commit` is called before."""
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         replace_file(self._unfinished, b"")
 
@@ -130,24 +132,24 @@ class StateDirectory:
         if self._unfinished.exists():
             self._remove()
 
-    def is_forced(self) -> bool:
-        """Return whether the next start is to go on as the only manager."""
-        return self.directory.joinpath(_FORCED_FILE).exists()
+    def has_force_marker(self) -> bool:
+        """Return whether an operator has requested a forced new cluster."""
+        return self.directory.joinpath(_FORCE_MARKER).exists()
 
-    def forget_forced(self) -> None:
-        """Have the order carried out once: each time, all other managers are removed."""
-        self.directory.joinpath(_FORCED_FILE).unlink(missing_ok=True)
+    def remove_force_marker(self) -> None:
+        """Remove the marker, so that later starts do not remove the other managers again."""
+        self.directory.joinpath(_FORCE_MARKER).unlink(missing_ok=True)
 
-    def keep(self) -> None:
-        """Keep the state: its creation has been reported."""
-        self._is_fresh = False
+    def commit(self) -> None:
+        """Keep the new state from now on: its creation has been reported."""
+        self._is_uncommitted = False
         if self._unfinished.exists():
             self._unfinished.unlink()
             fsync_paths(self.directory)
 
-    def unmake(self) -> None:
-        """Undo `make_cluster`, unless the state must be kept."""
-        if self._is_fresh:
+    def roll_back(self) -> None:
+        """Undo `create_cluster`, unless the state was committed."""
+        if self._is_uncommitted:
             self._remove()
 
     def _remove(self) -> None:
@@ -158,42 +160,40 @@ class StateDirectory:
             f"{RAFT_FILE}-shm",
             f"{RAFT_FILE}-mark",
             KEY_FILE,
-            _UNFINISHED_FILE,
+            _UNFINISHED_MARKER,
         ):
             self.directory.joinpath(name).unlink(missing_ok=True)
 
-    async def make_member(self, local_member: MemberAddress, unlock_key: bytes | None) -> OpenLog:
+    async def create_member(self, local_member: MemberAddress, unlock_key: bytes | None) -> OpenLog:
         """Create keys and an empty log for a joining manager, unless they exist."""
         if not await has_log(self._path):
             with suppress(FileExistsError):
                 await finish_in_thread(self.keys.create, unlock_key)
-            found, stored = await self._new_log()
+            storage, stored = await self._create_log()
         else:
-            found, stored = await open_log(self._path, self.cipher)
-        return OpenLog(found, stored, local_member, is_joining=stored.is_empty)
+            storage, stored = await open_log(self._path, self.cipher)
+        return OpenLog(storage, stored, local_member, is_joining=stored.is_empty)
 
-    async def open(
-        self, local_member: MemberAddress, *, force_new_cluster_: bool = False
-    ) -> OpenLog:
-        """Open the log of a former participant. Errors: LogDamaged."""
-        found, stored = await open_log(self._path, self.cipher)
-        if force_new_cluster_:
+    async def open(self, local_member: MemberAddress, *, is_forced: bool = False) -> OpenLog:
+        """Open an existing member's log; `is_forced` forces a new cluster. Errors: LogDamaged."""
+        storage, stored = await open_log(self._path, self.cipher)
+        if is_forced:
             try:
-                await force_new_cluster(found, stored, local_member)
+                await force_new_cluster(storage, stored, local_member)
             finally:
-                await found.close()
-            await asyncio.to_thread(self.forget_forced)
-            found, stored = await open_log(self._path, self.cipher)
-        return OpenLog(found, stored, local_member, is_joining=stored.is_empty)
+                await storage.close()
+            await asyncio.to_thread(self.remove_force_marker)
+            storage, stored = await open_log(self._path, self.cipher)
+        return OpenLog(storage, stored, local_member, is_joining=stored.is_empty)
 
     @property
     def _path(self) -> Path:
         return self.directory / RAFT_FILE
 
-    async def _new_log(self) -> tuple[SqliteRaftStorage, StoredLog]:
+    async def _create_log(self) -> tuple[SqliteRaftStorage, StoredLog]:
         await create_log(self._path, self.cipher, random.SystemRandom().randrange(1, _RAFT_IDS))
         return await open_log(self._path, self.cipher)
 
-    async def _refuse_used(self) -> None:
+    async def _check_unused(self) -> None:
         if await has_log(self._path) or self.directory.joinpath(KEY_FILE).exists():
             raise Conflict(f"{self.directory} holds the state of a manager already")

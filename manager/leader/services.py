@@ -1,0 +1,123 @@
+"""The services that exist only while this manager leads, and access to the current ones."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from dataclasses import dataclass
+from functools import partial
+from secrets import token_bytes
+from typing import TypeVar
+
+from manager.core.network_keys import SECRET_BYTES
+from manager.core.rollout.results import CheckResultCache
+from manager.gateway.acme_server import ConnectAcme
+from manager.gateway.certificate_loop import CertificateLoop
+from manager.gateway.core.monitor import RolloutMonitor
+from manager.gateway.core.reports import GatewayReports
+from manager.leader.run_loops import Loop, Term
+from manager.leader.service_loops import create_service_loops
+from manager.loops.agent_sessions import AgentSessions
+from manager.loops.dispatch import DispatchLoop
+from manager.loops.log_broker import LogBroker
+from manager.loops.network_keys import NetworkKeyLoop
+from manager.loops.overlays import OverlayLoop
+from manager.loops.raise_schema import SchemaLoop
+from manager.loops.roles import RoleLoop
+from manager.loops.rotate_ca import RootRotationLoop
+from manager.ports.issuer import Issuer
+from manager.ports.manager_status import StatusSource
+from manager.ports.members import RaftMembers
+from manager.ports.metrics_provider import MetricsProvider
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LeaderEnv:
+    """The dependencies of the leader's services, which outlive a term.
+
+    unreachable_managers:  returns the nodes whose Raft members do not respond to the leader.
+    is_host_up:            probes the machine at an address, with or without a daemon.
+    """
+
+    node_id: str
+    store: ReplicatedStore
+    clock: Clock
+    members: RaftMembers
+    statuses: StatusSource
+    issuer: Issuer
+    metrics_provider: MetricsProvider
+    connect_acme: ConnectAcme
+    unreachable_managers: Callable[[], Collection[str]]
+    is_host_up: Callable[[str], Awaitable[bool]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LeaderServices:
+    """The services of one term that gRPC methods and routes call, and all loops by name."""
+
+    sessions: AgentSessions
+    dispatch: DispatchLoop
+    log_broker: LogBroker
+    overlays: OverlayLoop
+    network_keys: NetworkKeyLoop
+    monitor: RolloutMonitor
+    loops: Mapping[str, Loop]
+
+
+class CurrentLeaderServices:
+    """Holds the `LeaderServices` of the current term; empty while another manager leads."""
+
+    def __init__(self, env: LeaderEnv) -> None:
+        self._env = env
+        self._services: LeaderServices | None = None
+
+    def start_term(self) -> Term:
+        """Create the services of a new term. They are current until the term is closed."""
+        self._services = services = _create_services(self._env)
+
+        def close() -> None:
+            self._services = None
+            services.log_broker.close()
+            services.sessions.close()
+
+        return Term(services.loops, close)
+
+    def getter(self, select: Callable[[LeaderServices], T]) -> Callable[[], T | None]:
+        """Return a function that gives one current service, or None unless this manager leads."""
+        return lambda: None if self._services is None else select(self._services)
+
+
+def _create_services(env: LeaderEnv) -> LeaderServices:
+    store, clock = env.store, env.clock
+    sessions = AgentSessions(env.node_id, store, clock, env.unreachable_managers, env.is_host_up)
+    dispatch = DispatchLoop(store, clock, sessions)
+    log_broker = LogBroker(store, clock, sessions)
+    overlays = OverlayLoop(store, clock, sessions)
+    network_keys = NetworkKeyLoop(store, clock, store.now_ns, partial(token_bytes, SECRET_BYTES))
+    monitor = RolloutMonitor(GatewayReports(), sessions.connections, CheckResultCache())
+    certificates = CertificateLoop(
+        store, clock, store.now_ns, env.connect_acme, overlays.wait_confirmed
+    )
+    return LeaderServices(
+        sessions=sessions,
+        dispatch=dispatch,
+        log_broker=log_broker,
+        overlays=overlays,
+        network_keys=network_keys,
+        monitor=monitor,
+        loops={
+            "sessions": sessions.run,
+            "roles": RoleLoop(env.node_id, store, env.members).run,
+            "rotation": RootRotationLoop(store, env.issuer).run,
+            "schema": SchemaLoop(store, env.members, env.statuses, clock).run,
+            "dispatch": dispatch.run,
+            "logs": log_broker.run,
+            "overlays": overlays.run,
+            "network keys": network_keys.run,
+            "certificates": certificates.run,
+            **create_service_loops(store, clock, store.now_ns, env.metrics_provider, monitor),
+        },
+    )

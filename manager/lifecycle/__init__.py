@@ -1,0 +1,1 @@
+"""Start and shutdown order of the manager process and of its components."""

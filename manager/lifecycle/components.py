@@ -1,0 +1,160 @@
+"""Start the components of a manager in order, join the cluster, and shut down."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+import grpc.aio
+from starlette.types import ASGIApp
+
+from api.errors import Conflict, SkepError
+from manager.adapters.manager_client import ManagerClient
+from manager.adapters.membership_client import MembershipClient
+from manager.consensus.consensus import Consensus
+from manager.core.store.tables import CLUSTERS
+from manager.core.store.watch import WatchFilter
+from manager.leader.run_loops import Term, run_leader_loops
+from manager.ports.log import RaftStorage
+from manager.ports.proposer import Proposer
+from manager.routes.local_call import serve_own
+from manager.server.listeners import GrpcServices, serve_grpc
+from manager.server.raft_status import RaftStatusView
+from manager.server.tls_identity import TlsState
+from manager.standalone.removal import schedule_rejoin
+from manager.standalone.run import run_standalone_tasks
+from manager.startup.autolock import AutolockWatcher
+from manager.startup.bootstrap import BootstrapResult
+from manager.startup.join import join_cluster
+from manager.startup.options import ManagerOptions
+from manager.startup.state_directory import StateDirectory
+from manager.store.log_retention import watch_raft_config
+from manager.store.replicated_store import ReplicatedStore
+from process.clock import Clock
+from process.tasks import wait_first
+
+_TRANSFER_TIMEOUT_S = 1.5
+# How long a removed manager keeps running. This is enough for its node to stop it after a demotion,
+# and for the response to a leave request.
+_EXIT_DELAY_S = 10.0
+# A standalone manager joins again once it is restarted. An operator who removes it permanently has
+# this long to stop it.
+_REJOIN_DELAY_S = 60.0
+
+
+class RemovedFromCluster(Conflict):
+    """The cluster removed this manager; its log will never be accepted again."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "this manager was removed from the cluster: it cannot return with its present "
+            "state; demote its node and promote it again, or let the node leave the swarm and join"
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ManagerComponents:
+    """The connected components of one manager. wiring.py creates them; `run` starts them."""
+
+    options: ManagerOptions
+    state: StateDirectory
+    bootstrap: BootstrapResult
+    clock: Clock
+    storage: RaftStorage
+    consensus: Consensus
+    proposer: Proposer
+    store: ReplicatedStore
+    status: RaftStatusView
+    tls: TlsState
+    autolock: AutolockWatcher
+    client: ManagerClient
+    membership_client: MembershipClient
+    open_channel: Callable[[str], grpc.aio.Channel]
+    app: ASGIApp
+    grpc_services: GrpcServices
+    start_term: Callable[[], Term]
+
+    @property
+    def node_id(self) -> str:
+        """The id of this manager's node."""
+        return self.bootstrap.identity.node_id
+
+    async def run(
+        self, serve_api: Callable[[ASGIApp], Awaitable[None]], stop: asyncio.Event
+    ) -> None:
+        """Run until `stop` is set; pass the HTTP application to `serve_api` once it is ready."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                # Consensus restores the store from the snapshot, which everything else reads.
+                tasks = [group.create_task(self.consensus.run())]
+                await self.consensus.wait_started()
+                tasks += [
+                    group.create_task(self.store.run(self.proposer)),
+                    group.create_task(self.tls.run()),
+                    group.create_task(self.autolock.run()),
+                    group.create_task(watch_raft_config(self.store, self.consensus)),
+                    group.create_task(run_leader_loops(self.status, self.start_term, self.clock)),
+                    group.create_task(self._exit_when_removed()),
+                ]
+                # gRPC serves before the join: the leader sends the log to a new member over it.
+                async with serve_grpc(self.grpc_services, self.options.listen, self.tls):
+                    await wait_first(self._enter_cluster(), stop.wait())
+                    if not stop.is_set():
+                        await serve_api(self.app)
+                        if self.options.peers:
+                            tasks.append(group.create_task(self._run_standalone_tasks()))
+                    await stop.wait()
+                    await self._transfer_leadership()
+                for task in tasks:
+                    task.cancel()
+        finally:
+            await self.client.reset()
+            await self.storage.close()
+
+    async def _exit_when_removed(self) -> None:
+        await self.consensus.removed.wait()
+        may_rejoin = self.options.peers and await schedule_rejoin(self.options, self.state)
+        await self.clock.sleep(_REJOIN_DELAY_S if may_rejoin else _EXIT_DELAY_S)
+        raise RemovedFromCluster
+
+    async def _enter_cluster(self) -> None:
+        """Join or initialise the cluster, and wait until a new member has the cluster object."""
+        log, options = self.bootstrap.log, self.options
+        if log.is_joining:
+            await join_cluster(
+                self.membership_client,
+                options.join,
+                log.stored.raft_id,
+                log.local_member,
+                self.clock,
+            )
+        if self.bootstrap.first_change is not None:
+            await self.status.wait_elected()
+            await self.store.update(self.bootstrap.first_change)
+        # A standalone manager also has addresses to join after a restart, but must then serve
+        # without a quorum.
+        is_new = log.is_joining or not options.peers
+        if options.init or (options.join and is_new):
+            await self._wait_for_cluster_object()
+
+    async def _wait_for_cluster_object(self) -> None:
+        with self.store.watch(WatchFilter(CLUSTERS)) as changes:
+            while not len(self.store.view().clusters):
+                await anext(changes)
+
+    async def _run_standalone_tasks(self) -> None:
+        call_api = partial(serve_own, self.app)
+        await run_standalone_tasks(
+            self.options, self.node_id, self.state, self.open_channel, call_api, self.clock
+        )
+
+    async def _transfer_leadership(self) -> None:
+        """Transfer leadership to another manager, if possible, before stopping."""
+        if not self.consensus.is_leader:
+            return
+        with suppress(SkepError, TimeoutError):
+            async with asyncio.timeout(_TRANSFER_TIMEOUT_S):
+                await self.consensus.membership.transfer_leadership()

@@ -1,0 +1,117 @@
+"""Start sequence of the manager process: health port, start mode, unlock, state, API."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
+
+from msgspec import Struct
+from starlette.types import ASGIApp
+
+from api.http.listeners import Access, listen
+from manager.lifecycle.components import ManagerComponents
+from manager.server.listeners import (
+    SwitchableApp,
+    listen_on_health_port,
+    listen_on_socket,
+    serve_http,
+)
+from manager.standalone.api import DockerApiApp, HealthOnlyApp, bootstrap_app
+from manager.standalone.bootstrap import choose_start_mode, load_init_config
+from manager.standalone.unlock import unlock_by_file
+from manager.startup.autolock import Unlocker
+from manager.startup.gc_tuning import tuned_gc
+from manager.startup.options import InitConfig, ManagerOptions
+from manager.startup.state_directory import StateDirectory
+from process.clock import Clock
+from process.tasks import wait_first
+
+
+class ReadyNotice(Struct, frozen=True):
+    """Reported to the parent process once the API socket accepts requests."""
+
+    node_id: str
+    is_locked: bool
+
+
+OpenManager = Callable[[ManagerOptions, InitConfig], Awaitable[ManagerComponents]]
+"""Creates or opens the state on disk, and wires the components. The keys are unlocked by then."""
+
+
+async def run_process(
+    options: ManagerOptions,
+    init_config: InitConfig,
+    *,
+    state: StateDirectory,
+    clock: Clock,
+    open_manager: OpenManager,
+    on_ready: Callable[[ReadyNotice], None],
+    stop: asyncio.Event,
+) -> None:
+    """Run a manager until `stop` is set; call `on_ready` once its socket accepts requests.
+
+    Errors:  SkepError if it cannot start, after removing everything it created; LogFailed and
+             others if it cannot continue; RemovedFromCluster.
+    """
+    unlocker = Unlocker(state.keys)
+    api = SwitchableApp(bootstrap_app() if options.health else unlocker.app)
+    async with AsyncExitStack() as stack:
+        stack.callback(state.roll_back)
+        # The health port opens first: liveness probes must pass while a manager waits to join.
+        if options.health:
+            health_server = serve_http(HealthOnlyApp(api), listen_on_health_port(options.health))
+            await stack.enter_async_context(health_server)
+        if options.peers:
+            start = await wait_first(_prepare_standalone(options, state, clock), _wait_stop(stop))
+            if start is None:
+                return
+            options, init_config = start
+        is_locked = await state.is_locked()
+
+        async def open_listeners(node_id: str) -> None:
+            state.commit()
+            await stack.enter_async_context(serve_http(api, listen_on_socket(options.socket)))
+            if options.hosts:
+                docker_api = DockerApiApp(api, lambda: api.app is unlocker.app)
+                listeners = listen(options.hosts, Access(tls=options.tls))
+                await stack.enter_async_context(serve_http(docker_api, listeners))
+            on_ready(ReadyNotice(node_id, is_locked))
+
+        # A locked manager listens before it opens its state, to receive the unlock key.
+        if is_locked:
+            api.app = unlocker.app
+            await open_listeners((await state.identity()).node_id)
+            await wait_first(_wait_unlocked(unlocker, options, clock), stop.wait())
+            if stop.is_set():
+                return
+        manager = await open_manager(options, init_config)
+
+        async def serve_api(app: ASGIApp) -> None:
+            api.app = app
+            if not is_locked:
+                await open_listeners(manager.node_id)
+
+        with tuned_gc(lambda: manager.store.changes):
+            await manager.run(serve_api, stop)
+
+
+async def _prepare_standalone(
+    options: ManagerOptions, state: StateDirectory, clock: Clock
+) -> tuple[ManagerOptions, InitConfig] | None:
+    """Return the options of a restart, join or init, and the configuration for an init."""
+    start_options = await choose_start_mode(options, state, clock)
+    return start_options, await load_init_config(options) if start_options.init else InitConfig()
+
+
+async def _wait_stop(stop: asyncio.Event) -> None:
+    await stop.wait()
+
+
+async def _wait_unlocked(unlocker: Unlocker, options: ManagerOptions, clock: Clock) -> bool:
+    """Wait until a client's request, or the key in a file, unlocks the keys."""
+    if options.unlock_key_file is not None:
+        await wait_first(
+            unlocker.opened.wait(), unlock_by_file(options.unlock_key_file, unlocker.unlock, clock)
+        )
+    return await unlocker.opened.wait()
