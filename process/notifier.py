@@ -4,21 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Generic, TypeVar, cast
+from typing import Generic, TypeVar
 
-if TYPE_CHECKING:
-    import typing_extensions
-
-    T = typing_extensions.TypeVar("T", default=None)  # `typing` has defaults from Python 3.13 on
-else:
-    T = TypeVar("T")
+T = TypeVar("T")
 
 
-class Notifier(Generic[T]):
+class ValueNotifier(Generic[T]):
     """A condition variable without a lock: `notify` wakes the current waiters, oldest first.
 
-    Unlike `asyncio.Event` it has no state, so a notification without waiters is lost. A
-    notification may carry a value, such as an exit code.
+    Unlike `asyncio.Event` it has no state, so a notification without waiters is lost. Each
+    notification carries a value, such as an exit code.
     """
 
     def __init__(self) -> None:
@@ -29,13 +24,13 @@ class Notifier(Generic[T]):
         """Whether any caller waits for the next notification."""
         return any(not waiter.done() for waiter in self._waiters)
 
-    def notify(self, value: T | None = None) -> None:
+    def notify(self, value: T) -> None:
         """Wake all waiters."""
         if self._waiters:
             waiters, self._waiters = self._waiters, {}
             for waiter in waiters:
                 if not waiter.done():
-                    waiter.set_result(cast("T", value))
+                    waiter.set_result(value)
 
     def subscribe(self) -> asyncio.Future[T]:
         """Return a future for the next notification; cancel it to unsubscribe.
@@ -63,3 +58,11 @@ class Notifier(Generic[T]):
 
     def _remove(self, waiter: asyncio.Future[T]) -> None:
         self._waiters.pop(waiter, None)
+
+
+class Notifier(ValueNotifier[None]):
+    """A `ValueNotifier` whose notifications carry no value."""
+
+    def notify(self, value: None = None) -> None:
+        """Wake all waiters."""
+        super().notify(value)

@@ -15,7 +15,7 @@ from engine.containers.readings import StatsCollector
 from engine.containers.recent_exits import RecentExits
 from engine.containers.record import ContainerRecord
 from engine.ports.runtime import MonitoredProcess, MonitorStream
-from process.notifier import Notifier
+from process.notifier import ValueNotifier
 
 log = structlog.get_logger(__name__)
 
@@ -59,8 +59,8 @@ class LiveContainer:
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     monitored: MonitoredProcess | None = None
-    exited: Notifier[int] = field(default_factory=Notifier)
-    removed: Notifier[int] = field(default_factory=Notifier)
+    exited: ValueNotifier[int] = field(default_factory=ValueNotifier)
+    removed: ValueNotifier[int] = field(default_factory=ValueNotifier)
     attachers: list[Attacher] = field(default_factory=list)
     execs: dict[str, Any] = field(default_factory=dict)
     teardown: asyncio.Task[None] | None = None

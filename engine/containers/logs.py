@@ -18,7 +18,7 @@ from engine.core.logs.log_details import log_details
 from engine.core.logs.log_options import is_readable
 from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.ports.logs import LogCursor
-from process.notifier import Notifier
+from process.notifier import ValueNotifier
 
 _NS = 1_000_000_000
 
@@ -100,7 +100,7 @@ async def _read(
     if not record.log_path:
         return
     current = env.store.find(record.id)
-    exited = (env.live.of(record.id).exited if current else Notifier[int]()).subscribe()
+    exited = (env.live.of(record.id).exited if current else ValueNotifier[int]()).subscribe()
     ends = asyncio.Event()
     if not (follow and current is not None and current.state.has_process):
         ends.set()

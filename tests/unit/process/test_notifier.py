@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from process.notifier import Notifier
+from process.notifier import Notifier, ValueNotifier
 
 
 async def test_notify_wakes_all_waiters_with_its_value() -> None:
-    notifier: Notifier[int] = Notifier()
+    notifier: ValueNotifier[int] = ValueNotifier()
     waiter, subscription = asyncio.ensure_future(notifier.wait()), notifier.subscribe()
     await asyncio.sleep(0)
 
