@@ -1,0 +1,67 @@
+"""The daemon's own metrics in Prometheus' text format."""
+
+from __future__ import annotations
+
+import os
+import resource
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from prometheus_client import generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from engine.system.env import Counts
+
+_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+
+
+@dataclass(frozen=True)
+class NodeCollector(Collector):
+    """Collects the metrics of one scrape. `certificate_end_s` is 0 outside a swarm."""
+
+    data_root: Path
+    counts: Counts
+    certificate_end_s: float
+
+    def render(self) -> bytes:
+        """Return the metrics as text. Blocks: call it in a thread."""
+        return generate_latest(self)
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield the metrics of the disk, the process, the containers and the certificate."""
+        disk = os.statvfs(self.data_root)
+        for name, text, blocks in (
+            ("skep_disk_size_bytes", "Size of the data root's disk.", disk.f_blocks),
+            ("skep_disk_free_bytes", "Free space on the data root's disk.", disk.f_bavail),
+        ):
+            gauge = GaugeMetricFamily(name, text, labels=["path"])
+            gauge.add_metric([str(self.data_root)], blocks * disk.f_frsize)
+            yield gauge
+        yield from _collect_process()
+        containers = GaugeMetricFamily(
+            "engine_daemon_container_states_containers", "Containers by state.", labels=["state"]
+        )
+        containers.add_metric(["running"], self.counts.running)
+        containers.add_metric(["paused"], self.counts.paused)
+        containers.add_metric(["stopped"], self.counts.stopped)
+        yield containers
+        if self.certificate_end_s:
+            yield GaugeMetricFamily(
+                "skep_certificate_end_timestamp_seconds",
+                "Expiry of the node's certificate, which is renewed at half its lifetime.",
+                self.certificate_end_s,
+            )
+
+
+def _collect_process() -> Iterator[Metric]:
+    usage = resource.getrusage(resource.RUSAGE_SELF)
+    cpu_s = usage.ru_utime + usage.ru_stime
+    resident_bytes = int(Path("/proc/self/statm").read_text().split()[1]) * _PAGE_BYTES
+    open_fds = len(os.listdir("/proc/self/fd"))
+    yield CounterMetricFamily("skep_daemon_cpu_seconds_total", "The daemon's CPU time.", cpu_s)
+    yield GaugeMetricFamily(
+        "skep_daemon_resident_memory_bytes", "The daemon's resident memory.", resident_bytes
+    )
+    yield GaugeMetricFamily("skep_daemon_open_fds", "The daemon's open descriptors.", open_fds)
