@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections import deque
 from collections.abc import Awaitable, Callable
 from urllib.parse import urlsplit
 
@@ -13,100 +11,24 @@ from starlette.types import Receive, Scope, Send
 
 from api.errors import Forbidden, Internal, InvalidArgument
 from api.http.hijack import Duplex, connection_of
-from api.http.websocket_frames import (
-    FrameReader,
-    Opcode,
-    ProtocolError,
-    accept_key,
-    pack,
-    pack_close,
-)
-from process.tasks import wait_first
-
-_GOING, _NORMAL = 1001, 1000
-
-
-class WebSocketStream:
-    """Fulfils Duplex over another: frames of `opcode` out, any data frames in."""
-
-    def __init__(self, raw: Duplex, opcode: Opcode = Opcode.BINARY) -> None:
-        self._opcode = opcode
-        self._raw = raw
-        self._frames = FrameReader()
-        self._ready: deque[bytes] = deque()
-        self._ended = False
-        self._over = asyncio.Event()
-
-    async def read(self, limit: int = 65536) -> bytes:
-        """Return the next bytes; b"" once the client closed."""
-        while not self._ready and not self._ended:
-            await self._take(await self._raw.read(limit))
-        return self._ready.popleft() if self._ready else b""
-
-    async def write(self, data: bytes) -> None:
-        """Send one frame. Errors: ConnectionError when the client is gone."""
-        await self._raw.write(pack(self._opcode, data))
-
-    async def flush(self) -> None:
-        """Return when the kernel has all that was written."""
-        await self._raw.flush()
-
-    def write_eof(self) -> None:
-        """Do nothing: a websocket ends in both directions at once."""
-
-    async def closed(self) -> None:
-        """Return when the client has closed, or is gone."""
-        await wait_first(self._raw.closed(), self._over.wait())
-
-    def close(self) -> None:
-        """Close the connection."""
-        self._raw.close()
-
-    async def finish(self) -> None:
-        """Say that there is no more. Errors: ConnectionError."""
-        if not self._ended:
-            await self._raw.write(pack_close(_NORMAL))
-
-    async def _take(self, data: bytes) -> None:
-        if not data:
-            self._end()
-            return
-        try:
-            for frame in self._frames.feed(data):
-                await self._act(frame.opcode, frame.payload)
-        except ProtocolError as error:
-            self._end()
-            await self._raw.write(pack_close(error.code))
-
-    async def _act(self, opcode: Opcode, payload: bytes) -> None:
-        if self._ended:
-            return
-        if opcode is Opcode.CLOSE:
-            self._end()
-            await self._raw.write(pack(Opcode.CLOSE, payload[:2]))
-        elif opcode is Opcode.PING:
-            await self._raw.write(pack(Opcode.PONG, payload))
-        elif opcode is not Opcode.PONG and payload:
-            self._ready.append(payload)
-
-    def _end(self) -> None:
-        self._ended = True
-        self._over.set()
 
 
 class WebSocketUpgraded(Response):
     """Upgrades the connection to a websocket for `serve`, and closes it when that returns."""
 
     def __init__(
-        self, serve: Callable[[Duplex], Awaitable[None]], key: str, opcode: Opcode = Opcode.BINARY
+        self, serve: Callable[[Duplex], Awaitable[None]], key: str, *, is_text: bool = False
     ) -> None:
         super().__init__()
-        self._opcode = opcode
+        self._is_text = is_text
         self._serve = serve
         self._key = key
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Take the connection over and serve it to the end."""
+        # Imported at first use, so that the daemon starts without wsproto.
+        from api.http.websocket_stream import WebSocketStream, accept_key  # noqa: PLC0415
+
         connection = connection_of(scope)
         if connection is None:
             raise Internal("the connection to this client cannot be hijacked")
@@ -114,7 +36,7 @@ class WebSocketUpgraded(Response):
             "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
             f"Sec-WebSocket-Accept: {accept_key(self._key)}\r\n"
         )
-        stream = WebSocketStream(await connection.hijack(head.encode()), self._opcode)
+        stream = WebSocketStream(await connection.hijack(head.encode()), is_text=self._is_text)
         try:
             await self._serve(stream)
             await stream.finish()

@@ -13,7 +13,6 @@ from api.http.hijack import Upgraded
 from api.http.query import Arguments, Form, Query
 from api.http.stream_type import stream_media_type
 from api.http.websocket import WebSocketUpgraded, handshake_key
-from api.http.websocket_frames import Opcode
 from api.types.containers import ContainerTopResponse
 from api.versions import version_of
 from engine.containers.attach import AttachQuery, attach
@@ -94,8 +93,8 @@ async def attach_websocket(request: Request, ref: str, query: Query, env: Contai
         framed=False,
     )
     key = handshake_key(request)
-    opcode = Opcode.BINARY if version_of(request) >= _BINARY_FRAMES_SINCE else Opcode.TEXT
-    return WebSocketUpgraded((await attach(env, ref, wanted)).serve, key, opcode)
+    is_text = version_of(request) < _BINARY_FRAMES_SINCE
+    return WebSocketUpgraded((await attach(env, ref, wanted)).serve, key, is_text=is_text)
 
 
 @router.post("/containers/{ref:path}/resize")

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from itertools import cycle
 from pathlib import Path
 
 import pytest
+from wsproto.frame_protocol import Opcode
 
 from api.http.app import Api
-from api.http.websocket_frames import Opcode, pack, unmask
 from api.types.containers import ContainerConfig
 from engine.routes.containers_io import router
 from tests.api.served import Client, serve
@@ -60,7 +61,9 @@ class Socket:
         """Send one masked frame."""
         mask = b"\x01\x02\x03\x04"
         head = bytes((0x80 | opcode, 0x80 | len(payload)))
-        self.writer.write(head + mask + unmask(payload, mask))
+        self.writer.write(
+            head + mask + bytes(byte ^ key for byte, key in zip(payload, cycle(mask)))
+        )
 
     async def take(self, count: int) -> bytes:
         """Return so many bytes of what the server sends."""
@@ -81,7 +84,7 @@ async def test_output_comes_in_binary_frames_without_headers(world: World, clien
 
     assert b"101 Switching Protocols" in socket.head
     assert b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" in socket.head
-    assert frame == pack(Opcode.BINARY, b"hello")
+    assert frame == b"\x82\x05hello"
     assert last == bytes.fromhex("880203e8")
 
 
@@ -96,7 +99,7 @@ async def test_frames_are_input_and_pings_are_answered(world: World, client: Cli
     socket.send(Opcode.CLOSE, b"\x03\xe8")
     closing = await socket.take(4)
 
-    assert (pong, closing) == (pack(Opcode.PONG, b"?"), bytes.fromhex("880203e8"))
+    assert (pong, closing) == (b"\x8a\x01?", bytes.fromhex("880203e8"))
     assert stream.typed == b"typed"
 
 
