@@ -39,7 +39,7 @@ _FALLBACK = "this node balances by connection, and serves no host names"
 
 
 class Gateway:
-    """Fulfils `NodeGateway`."""
+    """Implements `NodeGateway`."""
 
     def __init__(self, env: OverlayEnv, proxy: Proxy, clock: Clock) -> None:
         self._env = env
@@ -202,9 +202,9 @@ class Gateway:
         plans: dict[str, RoutePlan | None] = {}
         is_complete = True
         for network_id in self._attachments:
-            known = env.state.find(network_id)
-            if known is not None and known.is_synced:
-                plans |= self._plans(network_id, known.services)
+            net_state = env.state.find(network_id)
+            if net_state is not None and net_state.is_synced:
+                plans |= self._plans(network_id, net_state.services)
             else:
                 is_complete = False
         served = {key: plan for key, plan in plans.items() if plan is not None}
@@ -245,23 +245,23 @@ class Gateway:
             log.warning("gateway.not_stopped", error=second.message)
 
     def _plans(self, network_id: str, service_ids: Iterable[str]) -> dict[str, RoutePlan | None]:
-        attachment, known = self._attachments.get(network_id), self._env.state.find(network_id)
+        attachment, net_state = self._attachments.get(network_id), self._env.state.find(network_id)
         plans: dict[str, RoutePlan | None] = {}
-        if attachment is not None and known is not None:
+        if attachment is not None and net_state is not None:
             for id_ in service_ids:
-                plans |= plans_of(attachment, id_, known.services.get(id_), known.members)
+                plans |= plans_of(attachment, id_, net_state.services.get(id_), net_state.members)
         return plans
 
     def _urgent_plans(self, update: NetworkUpdate) -> dict[str, RoutePlan | None]:
         """Return the plans of the update's rollouts whose targets the node can already reach."""
         network_id = update.network_id
-        attachment, known = self._attachments.get(network_id), self._env.state.find(network_id)
+        attachment, net_state = self._attachments.get(network_id), self._env.state.find(network_id)
         plans: dict[str, RoutePlan | None] = {}
-        if attachment is None or known is None or update.network is not None or update.targets:
+        if attachment is None or net_state is None or update.network is not None or update.targets:
             return plans
         for service in update.services:
-            if service.http is not None and known.members.keys() >= service.targets.keys():
-                plans |= plans_of(attachment, service.id, service, known.members)
+            if service.http is not None and net_state.members.keys() >= service.targets.keys():
+                plans |= plans_of(attachment, service.id, service, net_state.members)
         return plans
 
 

@@ -37,13 +37,13 @@ class Holds:
     async def expect(self, update: NetworkUpdate) -> None:
         """Hold connections to the update's new HTTP services, before clients can find them."""
         network_id = update.network_id
-        known = self._env.state.find(network_id)
+        net_state = self._env.state.find(network_id)
         elements = {
             element: ""
             for service in update.services
             # Services with ports are on the ingress network, whose addresses no client uses.
             if service.http is not None and not service.ports
-            if known is None or service.id not in known.services
+            if net_state is None or service.id not in net_state.services
             for element in held_elements(service.addresses, service.http.port)
         }
         if not elements:
@@ -81,7 +81,7 @@ class Holds:
         return dict(elements) if self._clock.now_s() < end_s else {}
 
     async def _write(self, records: Iterable[SandboxRecord]) -> None:
-        orders = []
+        transactions = []
         for record in list(records):
             container_id = record.container_id
             networks = (endpoint.network_id for endpoint in record.endpoints)
@@ -94,7 +94,7 @@ class Holds:
             else:
                 continue
             path = self._env.links.namespace_path(container_id)
-            orders.append(NftTransaction(container_id, path, text))
-        failed = await self._env.nft.run_all(orders) if orders else {}
+            transactions.append(NftTransaction(container_id, path, text))
+        failed = await self._env.nft.run_all(transactions) if transactions else {}
         for container_id, error in failed.items():
             log.info("gateway.hold_failed", container_id=container_id, error=error.message)

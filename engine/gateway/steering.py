@@ -113,13 +113,13 @@ class Steering:
         networks = {rules.network_id for rules in (*before, *after) if rules.client}
         if not networks:
             return
-        orders = [
+        transactions = [
             self._order(record, text)
             for record in clients(self._env, networks)
             if record.container_id in self._clients
             and (text := CLIENT.change(_of_client(record, before), _of_client(record, after)))
         ]
-        failed = await self._env.nft.run_all(orders)
+        failed = await self._env.nft.run_all(transactions)
         self._clients -= failed.keys()
         records = clients(self._env, networks)
         await self._rebuild_clients(r for r in records if r.container_id not in self._clients)
@@ -149,8 +149,8 @@ class Steering:
         await self._env.nft.run(_HOST_KEY, HOST, text)
 
     async def _rebuild_clients(self, records: Iterable[SandboxRecord]) -> None:
-        orders = [self._client_rebuild(record) for record in records]
-        failed = await self._env.nft.run_all(orders) if orders else {}
+        transactions = [self._client_rebuild(record) for record in records]
+        failed = await self._env.nft.run_all(transactions) if transactions else {}
         for container_id, error in failed.items():
             self._clients.discard(container_id)
             log.warning("gateway.not_steered", container_id=container_id, error=error.message)
@@ -182,7 +182,7 @@ def clients(env: OverlayEnv, networks: Collection[str] | None = None) -> list[Sa
         record
         for record in env.store.all_sandboxes()
         if record.container_id not in OWN_SANDBOXES
-        and (record.container_id in state.balances or record.container_id in state.restored)
+        and (record.container_id in state.balancers or record.container_id in state.restored)
         and any(
             state.find(endpoint.network_id) if networks is None else endpoint.network_id in networks
             for endpoint in record.endpoints

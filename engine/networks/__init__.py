@@ -1,1 +1,1 @@
-"""Verbs on networks and sandboxes, one per file."""
+"""Operations on networks and sandboxes, one per file."""

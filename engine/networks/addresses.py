@@ -1,4 +1,4 @@
-"""Addresses of endpoints, from the subnets of their network."""
+"""Allocate the IP and MAC addresses of endpoints."""
 
 from __future__ import annotations
 
@@ -7,32 +7,38 @@ from msgspec.structs import replace
 from api.addresses import Subnet
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.core.networks.link_names import mac_from, mac_of, parse_mac
-from engine.networks.record import ROUTERS, NetworkRecord
+from engine.networks.record import GATEWAY_AUX_NAMES, NetworkRecord
 from engine.networks.store import NetworkStore
 
 
 def claim_addresses(
     store: NetworkStore,
     network: NetworkRecord,
-    asked: EndpointSettings,
+    requested: EndpointSettings,
     *,
-    only_asked: bool = False,
+    only_static: bool = False,
 ) -> EndpointSettings:
-    """Return an endpoint with an address in each family of its network, and the gateways.
+    """Return the settings with an address and a gateway for each IP family of the network.
 
-    With `only_asked` families without a requested address get none.
+    With `only_static`, families without a static address get none.
     Errors:  AddressTaken, AddressOutside, SubnetFull; nothing is claimed then.
     """
-    wishes = asked.IPAMConfig or EndpointIPAMConfig()
-    settings = asked
+    ipam = requested.IPAMConfig or EndpointIPAMConfig()
+    settings = requested
     try:
         for record, subnet in zip(network.subnets, store.subnets(network.id), strict=True):
-            wish = wishes.IPv4Address if subnet.version == 4 else wishes.IPv6Address
-            has_one = settings.IPAddress if subnet.version == 4 else settings.GlobalIPv6Address
-            if has_one or (wish and not subnet.may_hold(wish)) or (only_asked and not wish):
+            static_ip = ipam.IPv4Address if subnet.version == 4 else ipam.IPv6Address
+            assigned = settings.IPAddress if subnet.version == 4 else settings.GlobalIPv6Address
+            if (
+                assigned
+                or (static_ip and not subnet.may_hold(static_ip))
+                or (only_static and not static_ip)
+            ):
                 continue
-            address = subnet.claim(wish) if wish else subnet.allocate()
-            router = record.auxiliary.get(ROUTERS[subnet.version]) if network.bridge else None
+            address = subnet.claim(static_ip) if static_ip else subnet.allocate()
+            router = (
+                record.auxiliary.get(GATEWAY_AUX_NAMES[subnet.version]) if network.bridge else None
+            )
             settings = _with_address(settings, subnet, address, router or record.gateway)
     except BaseException:
         release_addresses(store, network.id, settings)

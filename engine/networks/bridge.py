@@ -16,10 +16,10 @@ from engine.core.networks.link_names import is_host_link, mac_from
 from engine.core.networks.network_options import NetworkOptions, parse_options
 from engine.core.networks.port_isolation import ISOLATED_GROUP
 from engine.networks.addresses import claim_addresses, with_mac
-from engine.networks.client_routes import has_other_link, masqueraded_clients
-from engine.networks.default_gateway import Gateways, gateways
+from engine.networks.client_routes import has_non_bridge_network, masqueraded_clients
+from engine.networks.default_gateway import DefaultGateways, choose_gateways
 from engine.networks.dns_names import GWBRIDGE
-from engine.networks.driver import FirewallPart, NetworkDriver
+from engine.networks.driver import DriverRules, NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.forwarding import enable_ip_forwarding
 from engine.networks.link import bridge_link
@@ -32,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 
 class BridgeTaken(Forbidden):
-    """Another network has a bridge of this name."""
+    """Another network has a bridge with this name."""
 
     def __init__(self, bridge: str, network: str) -> None:
         super().__init__(
@@ -42,7 +42,7 @@ class BridgeTaken(Forbidden):
 
 
 class BridgeDriver(NetworkDriver):
-    """Serves bridge networks."""
+    """The network driver `bridge`."""
 
     has_host_end = True
 
@@ -50,19 +50,19 @@ class BridgeDriver(NetworkDriver):
         self._env = env
         self._flows = flows
 
-    def options(self, wanted: NetworkCreateRequest, network_id: str) -> NetworkOptions:
+    def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
         """Return the complete options. Errors: InvalidArgument, OptionMissing, BridgeTaken."""
-        found = parse_options(
+        options = parse_options(
             "bridge",
-            wanted.Options or {},
+            request.Options or {},
             network_id,
             self._env.settings.current.mtu,
-            internal=wanted.Internal,
+            internal=request.Internal,
         )
         for other in self._env.store.all():
-            if other.bridge == found.bridge:
-                raise BridgeTaken(found.bridge, other.name)
-        return found
+            if other.bridge == options.bridge:
+                raise BridgeTaken(options.bridge, other.name)
+        return options
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
         """Create the bridge, and permit its traffic."""
@@ -81,28 +81,32 @@ class BridgeDriver(NetworkDriver):
             steps.push_async_callback(self._env.firewall.remove_network, network_rules(network))
             await self._env.links.remove_bridge(bridge_spec(network))
 
-    def address(self, network: NetworkRecord, asked: EndpointSettings) -> EndpointSettings:
+    def assign_addresses(
+        self, network: NetworkRecord, requested: EndpointSettings
+    ) -> EndpointSettings:
         """Return an endpoint with addresses of the network's subnets."""
-        return with_mac(claim_addresses(self._env.store, network, asked))
+        return with_mac(claim_addresses(self._env.store, network, requested))
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
+    def link_spec(
+        self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
+    ) -> LinkSpec:
         """Return the link to the bridge."""
-        order = bridge_link(network, endpoint, chosen)
+        spec = bridge_link(network, endpoint, default_gateways)
         if network.icc or not self._env.firewall.isolates_ports:
-            return order
-        return dataclasses.replace(order, is_isolated=False, group=ISOLATED_GROUP)
+            return spec
+        return dataclasses.replace(spec, is_isolated=False, group=ISOLATED_GROUP)
 
     async def join(self, network: NetworkRecord) -> None:
-        """Let the firewall isolate the ports of a network that keeps its containers apart."""
+        """Enable port isolation in the firewall if the network has `enable_icc=false`."""
         if not network.icc:
             await self._env.firewall.isolate_ports()
 
     async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
-        """Let the sandbox's answers reach outside clients from the subnets of its networks."""
+        """Update the routes and masquerading that let replies reach external clients."""
         # The route to a container must exist before the container sends anything.
         if any(endpoint.network_name == GWBRIDGE for endpoint in sandbox.endpoints):
             await narrow_gwbridge_routes(self._env)
-        if len(sandbox.endpoints) > 1 and has_other_link(self._env, sandbox):
+        if len(sandbox.endpoints) > 1 and has_non_bridge_network(self._env, sandbox):
             await self._env.firewall.masquerade_clients(masqueraded_clients(self._env))
 
     async def after_leave(
@@ -112,44 +116,48 @@ class BridgeDriver(NetworkDriver):
         if self._env.firewall.isolates_ports and not _has_isolated_ports(self._env):
             await self._env.firewall.end_isolation()
         await self.sync_sandbox(sandbox)
-        addresses = [address for each in endpoints for address in each.addresses]
-        if not addresses or all(each.protocol != "udp" for each in sandbox.publications):
+        addresses = [address for endpoint in endpoints for address in endpoint.addresses]
+        if not addresses or all(
+            publication.protocol != "udp" for publication in sandbox.publications
+        ):
             return
         failed = await self._flows.delete([HOST], addresses, FlowKind.DATAGRAMS)
         for error in failed.values():
             log.warning("network.flows_remain", place=HOST, error=error.message)
 
-    async def restore(self, kept: Sequence[SandboxRecord]) -> FirewallPart:
+    async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
         """Create missing bridges, and remove links without a sandbox."""
         bridges = [network for network in self._env.store.all() if network.bridge]
-        await enable_ip_forwarding(self._env, ipv6=any(each.ipv6 for each in bridges))
+        await enable_ip_forwarding(self._env, ipv6=any(bridge.ipv6 for bridge in bridges))
         for network in bridges:
             await self._env.links.ensure_bridge(bridge_spec(network))
         if _has_isolated_ports(self._env):
             await self._env.firewall.isolate_ports()
         await narrow_gwbridge_routes(self._env)
         await self._env.firewall.masquerade_clients(masqueraded_clients(self._env))
-        ours = {endpoint.link for record in kept for endpoint in record.endpoints}
+        known_links = {endpoint.link for record in sandboxes for endpoint in record.endpoints}
         for network in bridges:
-            for name in await self._env.links.bridge_ports(network.bridge) - ours:
+            for name in await self._env.links.bridge_ports(network.bridge) - known_links:
                 # Users and other engines may have connected interfaces of their own.
                 if is_host_link(name):
                     await self._env.links.detach(name)
                     log.info("network.link_removed", link=name)
-        return FirewallPart([network_rules(each) for each in bridges])
+        return DriverRules([network_rules(bridge) for bridge in bridges])
 
     async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
-        """Connect the host's end of a link again, or create a new link."""
+        """Reattach the host's end of a link to its bridge, or create a new link."""
         is_intact = endpoint.link in await self._env.links.bridge_ports(network.bridge)
         # An earlier daemon may have isolated the port in another way.
         if is_intact and network.icc:
             return False
-        pairs = [(self._env.store.get(each.network_id), each) for each in sandbox.endpoints]
-        order = self.link(network, endpoint, gateways(pairs))
-        if not await self._env.links.adopt(order):
-            await self._env.links.attach(sandbox.container_id, order)
+        pairs = [
+            (self._env.store.get(endpoint.network_id), endpoint) for endpoint in sandbox.endpoints
+        ]
+        spec = self.link_spec(network, endpoint, choose_gateways(pairs))
+        if not await self._env.links.adopt(spec):
+            await self._env.links.attach(sandbox.container_id, spec)
         return not is_intact
 
     async def shut_down(self) -> None:
@@ -160,7 +168,7 @@ class BridgeDriver(NetworkDriver):
 
 
 def _has_isolated_ports(env: NetworksEnv) -> bool:
-    """Return whether any sandbox is on a network that keeps its containers apart."""
+    """Return whether any sandbox is on a network with `enable_icc=false`."""
     return any(
         not network.icc and env.store.sandboxes_on(network.id) for network in env.store.all()
     )
@@ -192,11 +200,11 @@ async def widen_gwbridge_routes(env: NetworksEnv) -> None:
 
 def bridge_spec(network: NetworkRecord) -> BridgeSpec:
     """Return the bridge, with the gateways as its addresses if these belong to the host."""
-    others = {*network.isolated, *([4] if network.inhibit_ipv4 else [])}
+    excluded_versions = {*network.isolated, *([4] if network.inhibit_ipv4 else [])}
     addresses = tuple(
-        f"{each.gateway}/{ip_network(each.subnet).prefixlen}"
-        for each in network.subnets
-        if each.gateway and ip_network(each.subnet).version not in others
+        f"{subnet.gateway}/{ip_network(subnet.subnet).prefixlen}"
+        for subnet in network.subnets
+        if subnet.gateway and ip_network(subnet.subnet).version not in excluded_versions
     )
     mac = mac_from(bytes.fromhex(network.id[:8]))
     return BridgeSpec(name=network.bridge, mac=mac, addresses=addresses, mtu=network.mtu)
@@ -206,10 +214,10 @@ def network_rules(network: NetworkRecord) -> NetworkRules:
     """Return the network's part of the firewall."""
     return NetworkRules(
         bridge=network.bridge,
-        subnets=tuple(each.subnet for each in network.subnets),
+        subnets=tuple(subnet.subnet for subnet in network.subnets),
         is_masqueraded=network.masquerade,
         is_internal=network.internal,
-        may_talk_inside=network.icc,
+        allows_icc=network.icc,
         routed=tuple(network.routed),
         unprotected=tuple(network.unprotected),
         isolated=tuple(network.isolated),

@@ -1,4 +1,4 @@
-"""The table of drivers for the networks of this machine."""
+"""Register the built-in drivers of local networks."""
 
 from __future__ import annotations
 

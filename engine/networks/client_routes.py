@@ -1,6 +1,6 @@
-"""Let answers reach outside clients whose addresses lie in a subnet of containers.
+"""Let replies reach external clients whose addresses overlap with a container subnet.
 
-Two routes could capture such an answer. A container routes the subnets of its overlay, macvlan and
+Two routes could capture such a reply. A container routes the subnets of its overlay, macvlan and
 ipvlan networks to these networks, so the host masquerades clients from there. The host routes the
 subnet of `docker_gwbridge` to that bridge, so this route is narrowed to the addresses in use.
 """
@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from api.addresses import version_of
 from engine.core.networks.firewall import MasqueradedClients
-from engine.networks.default_gateway import gateways, publishing
+from engine.networks.default_gateway import choose_gateways, publish_target
 from engine.networks.env import NetworksEnv
 from engine.networks.record import SandboxRecord
 from engine.networks.sandbox import GATEWAY_SANDBOX
@@ -19,11 +19,13 @@ from engine.networks.sandbox import GATEWAY_SANDBOX
 
 def masqueraded_clients(env: NetworksEnv) -> set[MasqueradedClients]:
     """Return the subnets whose clients must appear under the host's address, for each container."""
-    return {clients for box in env.store.all_sandboxes() for clients in _clients_of(env, box)}
+    return {
+        clients for sandbox in env.store.all_sandboxes() for clients in _clients_of(env, sandbox)
+    }
 
 
-def has_other_link(env: NetworksEnv, sandbox: SandboxRecord) -> bool:
-    """Return whether a sandbox is on a network that is no bridge of the host, or a removed one."""
+def has_non_bridge_network(env: NetworksEnv, sandbox: SandboxRecord) -> bool:
+    """Return whether a sandbox is on a non-bridge network, or on a removed network."""
     networks = (env.store.find(endpoint.network_id) for endpoint in sandbox.endpoints)
     return any(network is None or not network.bridge for network in networks)
 
@@ -38,11 +40,13 @@ def _clients_of(env: NetworksEnv, sandbox: SandboxRecord) -> Iterator[Masquerade
     is_published = sandbox.publications or any(network.is_ingress for network, _ in pairs)
     if not is_published and not is_gateway:
         return
-    target = publishing(gateways(pairs)).settings
+    target = publish_target(choose_gateways(pairs)).settings
     addresses = {4: target.IPAddress, 6: target.GlobalIPv6Address}
     for network, endpoint in pairs:
-        # The gateway routes its answers by their source, so only its own addresses capture any.
-        subnets = endpoint.addresses if is_gateway else [each.subnet for each in network.subnets]
+        # The gateway routes replies by source address, so only its own addresses can collide.
+        subnets = (
+            endpoint.addresses if is_gateway else [subnet.subnet for subnet in network.subnets]
+        )
         for subnet in () if network.bridge else subnets:
             # Earlier releases stored subnets with a zone, which nftables cannot parse.
             if "%" not in subnet and (address := addresses[version_of(subnet)]):

@@ -1,4 +1,4 @@
-"""Configuration networks: templates for networks on this machine, without any effect in the kernel.
+"""Config-only networks: templates for local networks, without any effect in the kernel.
 
 The nodes of a cluster differ in interfaces and subnets. With a configuration of the same name on
 each, one command can create a network on all of them.
@@ -17,7 +17,7 @@ from engine.networks.subnets import check_pools
 
 
 class BadConfiguration(Forbidden):
-    """A configuration network and a network made from it contradict each other."""
+    """A configuration network and a network created from it contradict each other."""
 
 
 class ConfigurationMissing(NotFound):
@@ -34,50 +34,50 @@ class ConfigurationInUse(Forbidden):
         super().__init__(f'configuration network "{name}" is in use')
 
 
-def configuration_record(env: NetworksEnv, wanted: NetworkCreateRequest) -> NetworkRecord:
+def config_only_record(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkRecord:
     """Return the record of a configuration network, which takes no containers.
 
     Errors:  BadConfiguration, BadPool.
     """
-    if wanted.Ingress or wanted.Internal or wanted.Attachable or wanted.Scope:
+    if request.Ingress or request.Internal or request.Attachable or request.Scope:
         raise BadConfiguration(
             "configuration network can only contain network specific fields. Network operator "
             "fields like [ ingress | internal | attachable | scope ] are not supported."
         )
-    if _source(wanted):
+    if _config_from(request):
         raise BadConfiguration(
             "a configuration network cannot depend on another configuration network"
         )
-    check_pools(wanted)
+    check_pools(request)
     return NetworkRecord(
         id=new_id(),
-        name=wanted.Name,
+        name=request.Name,
         driver="null",
         created_ns=env.events.now_ns(),
-        ipv4=wanted.EnableIPv4 is not False,
-        ipv6=bool(wanted.EnableIPv6),
-        options=dict(wanted.Options or {}),
-        labels=dict(wanted.Labels or {}),
-        configuration=wanted.IPAM or IPAM(),
+        ipv4=request.EnableIPv4 is not False,
+        ipv6=bool(request.EnableIPv6),
+        options=dict(request.Options or {}),
+        labels=dict(request.Labels or {}),
+        configuration=request.IPAM or IPAM(),
     )
 
 
-def configured(env: NetworksEnv, wanted: NetworkCreateRequest) -> NetworkCreateRequest:
+def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCreateRequest:
     """Return a request merged with its configuration network, if it names one.
 
     Errors:  ConfigurationMissing, BadConfiguration.
     """
-    name = _source(wanted)
+    name = _config_from(request)
     if not name:
-        return wanted
-    source = next((each for each in env.store.all() if each.name == name), None)
+        return request
+    source = next((network for network in env.store.all() if network.name == name), None)
     if source is None or source.configuration is None:
         raise ConfigurationMissing(name)
-    pools = wanted.IPAM or IPAM()
+    pools = request.IPAM or IPAM()
     if (
-        wanted.EnableIPv4 is False
-        or wanted.EnableIPv6
-        or wanted.Labels
+        request.EnableIPv4 is False
+        or request.EnableIPv6
+        or request.Labels
         or pools.Config
         or pools.Options
     ):
@@ -85,13 +85,13 @@ def configured(env: NetworksEnv, wanted: NetworkCreateRequest) -> NetworkCreateR
             "user-specified configurations are not supported if the network depends on a "
             "configuration network"
         )
-    if wanted.Options:
+    if request.Options:
         raise BadConfiguration(
             "network driver options are not supported if the network depends on a configuration "
             "network"
         )
     return replace(
-        wanted,
+        request,
         EnableIPv4=source.ipv4,
         EnableIPv6=source.ipv6,
         Options=source.options,
@@ -100,12 +100,12 @@ def configured(env: NetworksEnv, wanted: NetworkCreateRequest) -> NetworkCreateR
     )
 
 
-def refuse_in_use(env: NetworksEnv, record: NetworkRecord) -> None:
+def check_config_unused(env: NetworksEnv, record: NetworkRecord) -> None:
     """Refuse to remove a configuration that networks use. Errors: ConfigurationInUse."""
     is_source = record.configuration is not None
-    if is_source and any(each.config_from == record.name for each in env.store.all()):
+    if is_source and any(network.config_from == record.name for network in env.store.all()):
         raise ConfigurationInUse(record.name)
 
 
-def _source(wanted: NetworkCreateRequest) -> str:
-    return wanted.ConfigFrom.Network if wanted.ConfigFrom else ""
+def _config_from(request: NetworkCreateRequest) -> str:
+    return request.ConfigFrom.Network if request.ConfigFrom else ""

@@ -10,7 +10,7 @@ from engine.core.networks.network_options import interface_names
 from engine.networks.endpoint import EndpointOwner, create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
-from engine.networks.open_sandbox import sandbox_of, without_state
+from engine.networks.open_sandbox import sandbox_of, without_operational_data
 from engine.networks.overlap import check_no_overlap
 from engine.networks.publish import release_ports
 from engine.networks.reconfigure import apply_routes_and_ports, with_endpoints
@@ -34,55 +34,61 @@ class AlreadyAttached(Conflict):
 
 
 class NoSandbox(Conflict):
-    """The container has no network namespace of its own now."""
+    """The container has no network namespace of its own."""
 
     def __init__(self, container_id: str) -> None:
         super().__init__(f"container {container_id} has no network sandbox: it is not running")
 
 
 async def connect(
-    env: NetworksEnv, container_id: str, ref: str, asked: EndpointSettings
+    env: NetworksEnv, container_id: str, ref: str, requested: EndpointSettings
 ) -> Sandbox:
     """Connect a running container to a network; return its new sandbox.
 
-    After a failure, nothing has changed. DNS works at once in both directions.
+    After a failure, nothing has changed. DNS works immediately in both directions.
     Errors:  NoSuchNetwork, NoSandbox, EndpointExists, AlreadyAttached, those of `create_endpoint`,
              PublishingFailed, Internal.
     """
-    present = require_sandbox(env, container_id)
-    names = present.container_name, present.hostname
+    current = require_sandbox(env, container_id)
+    names = current.container_name, current.hostname
     # Check this before requesting an address, which would replace that of the existing endpoint.
-    _check_not_connected(present, env.store.find(ref))
+    _check_not_connected(current, env.store.find(ref))
     async with (
-        env.drivers.reserve(container_id, names, {ref: asked}) as placed,
+        env.drivers.reserve(container_id, names, {ref: requested}) as reserved,
         env.store.lock(container_id),
         AsyncExitStack() as undo,
     ):
-        ((ref, asked),) = placed.items()
+        ((ref, requested),) = reserved.items()
         network = env.store.get(ref)
         before = require_sandbox(env, container_id)
         _check_not_connected(before, network)
-        check_no_overlap([*(env.store.get(each.network_id) for each in before.endpoints), network])
+        check_no_overlap(
+            [*(env.store.get(endpoint.network_id) for endpoint in before.endpoints), network]
+        )
         owner = EndpointOwner(container_id, before.container_name, before.hostname)
-        taken = [each.name for each in before.endpoints]
-        (name,) = interface_names([(network.prefix, asked.DriverOpts or {})], taken)
-        endpoint = await create_endpoint(env, network, owner, name, without_state(asked))
+        used_names = [endpoint.name for endpoint in before.endpoints]
+        (name,) = interface_names([(network.prefix, requested.DriverOpts or {})], used_names)
+        endpoint = await create_endpoint(
+            env, network, owner, name, without_operational_data(requested)
+        )
         undo.callback(release_endpoint, env, endpoint)
         after = with_endpoints(env, before, [*before.endpoints, endpoint])
-        fresh = [each for each in after.publications if not before.publications]
-        undo.callback(release_ports, env, fresh)
+        new_publications = [
+            publication for publication in after.publications if not before.publications
+        ]
+        undo.callback(release_ports, env, new_publications)
         # Runs after the endpoint was removed from the store.
         undo.push_async_callback(env.drivers.after_leave, after, [endpoint])
-        # Store this in memory first, so that the network counts as used before the first wait.
+        # Store this in memory first, so that the network counts as used before the first await.
         env.store.register(after)
         undo.callback(env.store.register, before)
         undo.push_async_callback(env.store.save, before)
         await env.store.save(after)
         driver = env.drivers.of(network)
         await driver.join(network)
-        order = driver.link(network, endpoint, {})
-        undo.push_async_callback(env.links.unplug, container_id, order)
-        await env.links.attach(container_id, order)
+        spec = driver.link_spec(network, endpoint, {})
+        undo.push_async_callback(env.links.unplug, container_id, spec)
+        await env.links.attach(container_id, spec)
         undo.push_async_callback(apply_routes_and_ports, env, after, before)
         await apply_routes_and_ports(env, before, after)
         await env.drivers.sync_sandbox(after)
@@ -94,7 +100,7 @@ async def connect(
 
 
 async def ensure_network_known(env: NetworksEnv, container_id: str, name: str, ref: str) -> None:
-    """Make sure that the engine knows a network that a container will join, if it exists.
+    """Fetch a network that a container will join from the managers, if it is not known yet.
 
     A stopped container gets its addresses with its next start.
     Errors:  those of `NetworkDriver.reserve`.
@@ -107,7 +113,9 @@ async def ensure_network_known(env: NetworksEnv, container_id: str, name: str, r
 
 
 def _check_not_connected(record: SandboxRecord, network: NetworkRecord | None) -> None:
-    if network is not None and any(each.network_id == network.id for each in record.endpoints):
+    if network is not None and any(
+        endpoint.network_id == network.id for endpoint in record.endpoints
+    ):
         if network.overlay is not None:
             raise AlreadyAttached(record.container_name, network.name)
         raise EndpointExists(record.container_name, network.name)

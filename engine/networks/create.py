@@ -1,4 +1,4 @@
-"""Create a user-defined network of this machine."""
+"""Create a user-defined local network."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from api.errors import Conflict, Forbidden, InvalidArgument
 from api.ids import new_id
 from api.types.networks import NetworkCreateRequest, NetworkCreateResponse
 from engine.core.networks.network_options import NoSuchNetworkDriver, unknown_options
-from engine.networks.config_only import configuration_record, configured
+from engine.networks.config_only import config_only_record, merge_config_from
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import NAMES
 from engine.networks.record import NetworkRecord
@@ -31,64 +31,64 @@ class PredefinedName(Forbidden):
         super().__init__(f"operation is not permitted on predefined {name} network")
 
 
-async def create(env: NetworksEnv, wanted: NetworkCreateRequest) -> NetworkCreateResponse:
+async def create(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCreateResponse:
     """Create a network: record, interfaces and firewall rules. A failure leaves nothing.
 
     Errors:  InvalidArgument, NetworkExists, PredefinedName, NoSuchNetworkDriver, PoolOverlaps,
              PoolsExhausted, ConfigurationMissing, BadConfiguration, Internal; those of the driver.
     """
-    _check(wanted)
+    _validate(request)
     async with env.store.change_lock, AsyncExitStack() as undo:
-        if env.store.has_name(wanted.Name):
-            raise NetworkExists(wanted.Name)
-        if wanted.ConfigOnly:
-            record = configuration_record(env, wanted)
+        if env.store.has_name(request.Name):
+            raise NetworkExists(request.Name)
+        if request.ConfigOnly:
+            record = config_only_record(env, request)
         else:
-            record = await _record(env, configured(env, wanted))
+            record = await _new_record(env, merge_config_from(env, request))
         driver = env.drivers.of(record)
         undo.push_async_callback(env.store.drop, record)
         await env.store.put(record)
-        ready = await driver.prepare(record)
-        undo.push_async_callback(driver.remove, ready)
-        if ready != record:
-            await env.store.put(ready)
+        prepared = await driver.prepare(record)
+        undo.push_async_callback(driver.remove, prepared)
+        if prepared != record:
+            await env.store.put(prepared)
         undo.pop_all()
     env.events.publish("network", "create", record.id, {"name": record.name, "type": record.driver})
-    unknown = [] if wanted.ConfigOnly else unknown_options(record.driver, record.options)
+    unknown = [] if request.ConfigOnly else unknown_options(record.driver, record.options)
     warning = f"options without effect: {', '.join(unknown)}" if unknown else ""
     return NetworkCreateResponse(Id=record.id, Warning=warning)
 
 
-def _check(wanted: NetworkCreateRequest) -> None:
-    if not wanted.Name.strip():
+def _validate(request: NetworkCreateRequest) -> None:
+    if not request.Name.strip():
         raise InvalidArgument("invalid network name: name is empty")
-    if wanted.Name in {*NAMES, "default"}:
-        raise PredefinedName(wanted.Name)
-    if wanted.Scope not in {"", "local"} or (wanted.Ingress and not wanted.ConfigOnly):
+    if request.Name in {*NAMES, "default"}:
+        raise PredefinedName(request.Name)
+    if request.Scope not in {"", "local"} or (request.Ingress and not request.ConfigOnly):
         raise InvalidArgument("only networks of this machine are supported")
-    if wanted.IPAM and wanted.IPAM.Driver not in {"", "default"}:
-        raise NoSuchNetworkDriver(wanted.IPAM.Driver)
+    if request.IPAM and request.IPAM.Driver not in {"", "default"}:
+        raise NoSuchNetworkDriver(request.IPAM.Driver)
 
 
-async def _record(env: NetworksEnv, wanted: NetworkCreateRequest) -> NetworkRecord:
+async def _new_record(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkRecord:
     network_id = new_id()
-    driver = wanted.Driver or "bridge"
+    driver = request.Driver or "bridge"
     defaults = env.settings.current.default_network_opts.get(driver, {})
-    options = {**defaults, **(wanted.Options or {})}
-    parsed = env.drivers.get(driver).options(replace(wanted, Options=options), network_id)
+    options = {**defaults, **(request.Options or {})}
+    parsed = env.drivers.get(driver).resolve_options(replace(request, Options=options), network_id)
     return NetworkRecord(
         id=network_id,
-        name=wanted.Name,
+        name=request.Name,
         driver=driver,
         created_ns=env.events.now_ns(),
         bridge=parsed.bridge,
         parent=parsed.parent,
         mode=parsed.mode,
-        subnets=await choose_subnets(env, wanted, without_gateway=parsed.isolated),
-        ipv4=wanted.EnableIPv4 is not False,
-        ipv6=bool(wanted.EnableIPv6),
-        internal=wanted.Internal,
-        attachable=wanted.Attachable,
+        subnets=await choose_subnets(env, request, without_gateway=parsed.isolated),
+        ipv4=request.EnableIPv4 is not False,
+        ipv6=bool(request.EnableIPv6),
+        internal=request.Internal,
+        attachable=request.Attachable,
         icc=parsed.icc,
         masquerade=parsed.masquerade,
         mtu=parsed.mtu,
@@ -99,7 +99,7 @@ async def _record(env: NetworksEnv, wanted: NetworkCreateRequest) -> NetworkReco
         isolated=list(parsed.isolated),
         inhibit_ipv4=parsed.inhibit_ipv4,
         options=options,
-        labels=dict(wanted.Labels or {}),
-        ipam_options=dict((wanted.IPAM.Options if wanted.IPAM else None) or {}),
-        config_from=wanted.ConfigFrom.Network if wanted.ConfigFrom else "",
+        labels=dict(request.Labels or {}),
+        ipam_options=dict((request.IPAM.Options if request.IPAM else None) or {}),
+        config_from=request.ConfigFrom.Network if request.ConfigFrom else "",
     )

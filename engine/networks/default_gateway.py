@@ -1,4 +1,4 @@
-"""Choose the network that holds a container's default route."""
+"""Choose the network that provides a container's default gateway."""
 
 from __future__ import annotations
 
@@ -9,36 +9,36 @@ from msgspec import Struct
 from api.types.networks import EndpointSettings
 from engine.networks.record import EndpointRecord, NetworkRecord
 
-Pair = tuple[NetworkRecord, EndpointRecord]
+NetworkEndpoint = tuple[NetworkRecord, EndpointRecord]
 # The endpoint with the default route of each family, 4 and 6; a family that has none is missing.
-Gateways = Mapping[int, Pair]
+DefaultGateways = Mapping[int, NetworkEndpoint]
 
 
-def by_priority(pairs: Sequence[Pair]) -> list[Pair]:
+def sort_by_priority(pairs: Sequence[NetworkEndpoint]) -> list[NetworkEndpoint]:
     """Return the endpoints by rank: internal networks last, then by GwPriority, then by name."""
     return sorted(
         pairs, key=lambda pair: (pair[0].internal, -pair[1].settings.GwPriority, pair[0].name)
     )
 
 
-def gateways(pairs: Sequence[Pair]) -> Gateways:
+def choose_gateways(pairs: Sequence[NetworkEndpoint]) -> DefaultGateways:
     """Return the endpoint that has the default route, for each family that can have one."""
-    found: dict[int, Pair] = {}
-    for network, endpoint in by_priority(pairs):
+    selected: dict[int, NetworkEndpoint] = {}
+    for network, endpoint in sort_by_priority(pairs):
         if network.internal:
             continue
         if endpoint.settings.Gateway:
-            found.setdefault(4, (network, endpoint))
+            selected.setdefault(4, (network, endpoint))
         if endpoint.settings.IPv6Gateway:
-            found.setdefault(6, (network, endpoint))
-    return found
+            selected.setdefault(6, (network, endpoint))
+    return selected
 
 
-class Publishing(Struct, frozen=True):
-    """Where ports are published to: the container's addresses, and how the network does it.
+class PublishTarget(Struct, frozen=True):
+    """The container addresses that published ports forward to, and the network's options for it.
 
-    `host_ip` is the network's own host address, "" for none; `routed` the families without
-    translation.
+    `host_ip` is the network's default binding address, "" for none. `routed` are the IP families
+    without NAT.
     """
 
     settings: EndpointSettings = EndpointSettings()
@@ -46,21 +46,23 @@ class Publishing(Struct, frozen=True):
     routed: tuple[int, ...] = ()
 
 
-def publishing(chosen: Gateways) -> Publishing:
-    """Return where ports are published to.
+def publish_target(default_gateways: DefaultGateways) -> PublishTarget:
+    """Return the target of a container's published ports.
 
     Only bridges publish: on other networks the container is reached under its own address.
     """
     settings, host_ip, routed = EndpointSettings(), "", []
-    for family, (network, endpoint) in sorted(chosen.items(), reverse=True):
+    for family, (network, endpoint) in sorted(default_gateways.items(), reverse=True):
         if not network.bridge:
             continue
-        its = endpoint.settings
+        current = endpoint.settings
         host_ip = network.host_ip
         routed += [family] if family in network.routed else []
         settings = EndpointSettings(
-            EndpointID=its.EndpointID,
-            IPAddress=its.IPAddress if family == 4 else settings.IPAddress,
-            GlobalIPv6Address=its.GlobalIPv6Address if family == 6 else settings.GlobalIPv6Address,
+            EndpointID=current.EndpointID,
+            IPAddress=current.IPAddress if family == 4 else settings.IPAddress,
+            GlobalIPv6Address=current.GlobalIPv6Address
+            if family == 6
+            else settings.GlobalIPv6Address,
         )
-    return Publishing(settings, host_ip, tuple(routed))
+    return PublishTarget(settings, host_ip, tuple(routed))

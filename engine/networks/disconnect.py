@@ -28,19 +28,19 @@ class NotConnected(Internal):
 async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
     """Disconnect a running container from a network; return its new sandbox.
 
-    Once started, every step is tried, and failed ones are repeated when the sandbox closes. The
+    Once started, every step is tried, and failed ones are retried when the sandbox closes. The
     record changes last, so that after a crash it still names everything to remove.
     Errors:  NoSuchNetwork, NoSandbox, NotConnected, Internal.
     """
     async with env.store.lock(container_id):
         network = env.store.get(ref)
         before = require_sandbox(env, container_id)
-        leaving = [each for each in before.endpoints if each.network_id == network.id]
+        leaving = [endpoint for endpoint in before.endpoints if endpoint.network_id == network.id]
         if not leaving:
             raise NotConnected(container_id, network.name)
         endpoint = leaving[0]
-        staying = [each for each in before.endpoints if each.network_id != network.id]
-        after = with_endpoints(env, before, staying)
+        remaining = [endpoint for endpoint in before.endpoints if endpoint.network_id != network.id]
+        after = with_endpoints(env, before, remaining)
         env.store.register(after)
         if not needs_resolver(after):
             env.name_servers.close(container_id)
@@ -48,21 +48,24 @@ async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
             # These steps run in reverse order, each even if others fail.
             steps.push_async_callback(env.drivers.after_leave, before, [endpoint])
             steps.callback(release_endpoint, env, endpoint)
-            steps.callback(release_ports, env, _given_up(before, after))
+            steps.callback(release_ports, env, _dropped_publications(before, after))
             # Save this before another container can get the address.
             steps.push_async_callback(env.store.save, after)
             steps.push_async_callback(apply_routes_and_ports, env, before, after)
             steps.push_async_callback(env.drivers.sync_sandbox, after)
-            order = env.drivers.of(network).link(network, endpoint, {})
-            steps.push_async_callback(env.links.unplug, container_id, order)
+            spec = env.drivers.of(network).link_spec(network, endpoint, {})
+            steps.push_async_callback(env.links.unplug, container_id, spec)
     publish_event(env, "disconnect", endpoint, container_id)
     return sandbox_of(env, after)
 
 
-def _given_up(before: SandboxRecord, after: SandboxRecord) -> list[Publication]:
-    kept = {(each.protocol, each.host_ip, each.host_port) for each in after.publications}
+def _dropped_publications(before: SandboxRecord, after: SandboxRecord) -> list[Publication]:
+    remaining_ports = {
+        (publication.protocol, publication.host_ip, publication.host_port)
+        for publication in after.publications
+    }
     return [
-        each
-        for each in before.publications
-        if (each.protocol, each.host_ip, each.host_port) not in kept
+        publication
+        for publication in before.publications
+        if (publication.protocol, publication.host_ip, publication.host_port) not in remaining_ports
     ]

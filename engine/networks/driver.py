@@ -9,37 +9,37 @@ from typing import NamedTuple, Protocol
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.firewall import NetworkRules
 from engine.core.networks.network_options import NetworkOptions, NoSuchNetworkDriver
-from engine.networks.default_gateway import Gateways
+from engine.networks.default_gateway import DefaultGateways
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.ports.network import LinkSpec
 
 
-class FirewallPart(NamedTuple):
-    """A driver's data for the firewall: its bridges, and UDP ports closed to containers."""
+class DriverRules(NamedTuple):
+    """A driver's input to the firewall: its bridges, and UDP ports closed to containers."""
 
     networks: Sequence[NetworkRules] = ()
     tunnel_ports: frozenset[int] = frozenset()
 
 
 class NetworkDriver(Protocol):
-    """One kind of network. Inherited methods do nothing.
+    """The driver of one kind of network. The default methods do nothing.
 
     The engine manages records, containers' namespaces, DNS names and published ports; a driver
     manages the networks and their links. `has_host_end` means that a link has an end outside the
-    container, `needs_gwbridge` that its networks have no way out, so that a container needs another
-    endpoint for that.
+    container. `needs_gwbridge` means that the networks have no external connectivity, so that a
+    container needs another endpoint for that.
     """
 
     has_host_end: bool = False
     needs_gwbridge: bool = False
 
-    def options(self, wanted: NetworkCreateRequest, network_id: str) -> NetworkOptions:
+    def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
         """Return the options of a new network, including defaults.
 
         Errors:  InvalidArgument, OptionMissing; NoSuchNetworkDriver if clients cannot create this
                  kind; Forbidden if another network uses a required resource.
         """
-        raise NoSuchNetworkDriver(wanted.Driver)
+        raise NoSuchNetworkDriver(request.Driver)
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
         """Set up a recorded network; return the record to store. A failure leaves nothing.
@@ -53,32 +53,37 @@ class NetworkDriver(Protocol):
         del network
 
     def reserve(
-        self, container_id: str, names: Sequence[str], asked: Mapping[str, EndpointSettings]
+        self, container_id: str, names: Sequence[str], requested: Mapping[str, EndpointSettings]
     ) -> AbstractAsyncContextManager[Mapping[str, EndpointSettings]]:
         """Reserve addresses that the engine does not assign itself; yield the endpoint settings.
 
-        `names` are the container's name and host name. `asked` is by network, which may be unknown
-        so far. At the end of the block, addresses that the sandbox does not use are released.
+        `names` are the container's name and host name. `requested` is by network, which may be
+        unknown so far. At the end of the block, addresses that the sandbox does not use are
+        released.
         """
         del container_id, names
-        return nullcontext(asked)
+        return nullcontext(requested)
 
-    def check(self, network: NetworkRecord, asked: EndpointSettings) -> None:
-        """Refuse endpoint settings with which no start could succeed.
+    def check(self, network: NetworkRecord, requested: EndpointSettings) -> None:
+        """Reject endpoint settings that would make every container start fail.
 
         Errors:  InvalidArgument, Forbidden.
         """
-        del network, asked
+        del network, requested
 
-    def address(self, network: NetworkRecord, asked: EndpointSettings) -> EndpointSettings:
+    def assign_addresses(
+        self, network: NetworkRecord, requested: EndpointSettings
+    ) -> EndpointSettings:
         """Return an endpoint with addresses and MAC; `release_endpoint` releases them.
 
         Errors:  AddressTaken, AddressOutside, SubnetFull, and other reasons.
         """
         ...
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
-        """Return an endpoint's link for the kernel, with its routes."""
+    def link_spec(
+        self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
+    ) -> LinkSpec:
+        """Return the spec of an endpoint's link, with its routes."""
         ...
 
     async def join(self, network: NetworkRecord) -> None:
@@ -89,11 +94,11 @@ class NetworkDriver(Protocol):
         del network
 
     async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
-        """Update an open sandbox to its present networks. Errors: Internal."""
+        """Update an open sandbox after its networks changed. Errors: Internal."""
         del sandbox
 
     def leave(self, sandbox: SandboxRecord) -> None:
-        """Release what a closing sandbox no longer needs: other containers may wait for it."""
+        """Release a closing sandbox's resources early: other containers may be waiting for them."""
         del sandbox
 
     async def after_leave(
@@ -101,17 +106,17 @@ class NetworkDriver(Protocol):
     ) -> None:
         """Clean up after endpoints that are gone from kernel and store.
 
-        `sandbox` is its state with them. Errors: Internal.
+        `sandbox` is the record that still has these endpoints. Errors: Internal.
         """
         del sandbox, endpoints
 
-    async def restore(self, kept: Sequence[SandboxRecord]) -> FirewallPart:
+    async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
         """After a daemon start, set up the networks with these sandboxes, and remove all others.
 
-        Returns the driver's data for the firewall, which is created again. Errors: Internal.
+        Returns the driver's input to the firewall, which is then rebuilt. Errors: Internal.
         """
-        del kept
-        return FirewallPart()
+        del sandboxes
+        return DriverRules()
 
     async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
@@ -125,4 +130,4 @@ class NetworkDriver(Protocol):
 
     async def shut_down(self) -> None:
         """Remove our rules from the host; no container is on a network. Errors: Internal."""
-        return  # a verb without a body would be an abstract one
+        return  # without a statement, type checkers treat the method as abstract

@@ -1,4 +1,4 @@
-"""The table of network drivers."""
+"""The registry of network drivers."""
 
 from __future__ import annotations
 
@@ -32,30 +32,32 @@ class Drivers:
         return self.get(network.driver)
 
     def all(self) -> list[NetworkDriver]:
-        """Return the drivers in the order of their addition."""
+        """Return the drivers in registration order."""
         return list(self._by_name.values())
 
     @asynccontextmanager
     async def reserve(
-        self, container_id: str, names: Sequence[str], asked: Mapping[str, EndpointSettings]
+        self, container_id: str, names: Sequence[str], requested: Mapping[str, EndpointSettings]
     ) -> AsyncIterator[Mapping[str, EndpointSettings]]:
-        """Yield the endpoint settings, whose networks the engine knows by then.
+        """Reserve addresses with every driver; yield the settings, whose networks are now known.
 
         Store the sandbox before the block ends: addresses that it does not use are released.
         Errors:  those of `NetworkDriver.reserve`.
         """
         async with AsyncExitStack() as stack:
             for driver in self.all():
-                asked = await stack.enter_async_context(driver.reserve(container_id, names, asked))
-            yield asked
+                requested = await stack.enter_async_context(
+                    driver.reserve(container_id, names, requested)
+                )
+            yield requested
 
     async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
-        """Update an open sandbox to its present networks. Errors: Internal."""
+        """Update an open sandbox after its networks changed. Errors: Internal."""
         for driver in self.all():
             await driver.sync_sandbox(sandbox)
 
     def leave(self, sandbox: SandboxRecord) -> None:
-        """Release what a closing sandbox no longer needs: other containers may wait for it."""
+        """Release a closing sandbox's resources early: other containers may be waiting for them."""
         for driver in self.all():
             driver.leave(sandbox)
 

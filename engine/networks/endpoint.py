@@ -11,7 +11,7 @@ from api.errors import Forbidden, InvalidArgument
 from api.ids import new_id
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.core.networks.link_names import host_link_name, parse_mac
-from engine.core.networks.network_options import asked_interface
+from engine.core.networks.network_options import requested_interface_name
 from engine.core.runtime.sysctls import endpoint_sysctls
 from engine.networks.addresses import address_in, release_addresses
 from engine.networks.dns_names import DEFAULT_BRIDGE, dns_names
@@ -27,7 +27,7 @@ class StaticAddressForbidden(InvalidArgument):
 
 
 class ConfigurationOnly(Forbidden):
-    """The network is only a configuration for others."""
+    """The network is config-only, and takes no containers."""
 
     def __init__(self) -> None:
         super().__init__("cannot create endpoint on configuration-only network")
@@ -42,7 +42,7 @@ class AliasesNeedNames(InvalidArgument):
 
 @dataclass(frozen=True, slots=True)
 class EndpointOwner:
-    """The container of an endpoint."""
+    """The container that an endpoint belongs to."""
 
     container_id: str
     name: str
@@ -54,7 +54,7 @@ async def create_endpoint(
     network: NetworkRecord,
     owner: EndpointOwner,
     name: str,
-    asked: EndpointSettings,
+    requested: EndpointSettings,
 ) -> EndpointRecord:
     """Return an endpoint with its own addresses; `release_endpoint` releases them.
 
@@ -65,34 +65,34 @@ async def create_endpoint(
     """
     while True:
         try:
-            return _create(env, network, owner, name, asked)
+            return _create(env, network, owner, name, requested)
         except (AddressTaken, SubnetFull):
             if not await env.store.wait_for_release():
                 raise
 
 
 def check_endpoint_settings(
-    env: NetworksEnv, network: NetworkRecord, asked: EndpointSettings
+    env: NetworksEnv, network: NetworkRecord, requested: EndpointSettings
 ) -> None:
-    """Refuse endpoint settings that no start could fulfil. Errors: those of `create_endpoint`."""
+    """Reject settings that would make every start fail. Errors: as `create_endpoint`."""
     if network.configuration is not None:
         raise ConfigurationOnly
-    if network.name == DEFAULT_BRIDGE and asked.Aliases:
+    if network.name == DEFAULT_BRIDGE and requested.Aliases:
         raise AliasesNeedNames
-    if asked.MacAddress:
-        parse_mac(asked.MacAddress)
-    endpoint_sysctls(asked.DriverOpts or {}, network.prefix)
-    asked_interface(asked.DriverOpts or {})
+    if requested.MacAddress:
+        parse_mac(requested.MacAddress)
+    endpoint_sysctls(requested.DriverOpts or {}, network.prefix)
+    requested_interface_name(requested.DriverOpts or {})
     subnets = env.store.subnets(network.id)
-    wishes = asked.IPAMConfig or EndpointIPAMConfig()
-    for version, wish in ((4, wishes.IPv4Address), (6, wishes.IPv6Address)):
-        if not wish:
+    ipam = requested.IPAMConfig or EndpointIPAMConfig()
+    for version, static_ip in ((4, ipam.IPv4Address), (6, ipam.IPv6Address)):
+        if not static_ip:
             continue
         if network.name == DEFAULT_BRIDGE:
             raise StaticAddressForbidden
-        if not any(each.version == version and each.may_hold(wish) for each in subnets):
-            raise AddressOutside(wish, ", ".join(str(each.network) for each in subnets))
-    env.drivers.of(network).check(network, asked)
+        if not any(subnet.version == version and subnet.may_hold(static_ip) for subnet in subnets):
+            raise AddressOutside(static_ip, ", ".join(str(subnet.network) for subnet in subnets))
+    env.drivers.of(network).check(network, requested)
 
 
 def release_endpoint(env: NetworksEnv, endpoint: EndpointRecord) -> None:
@@ -112,12 +112,14 @@ def _create(
     network: NetworkRecord,
     owner: EndpointOwner,
     name: str,
-    asked: EndpointSettings,
+    requested: EndpointSettings,
 ) -> EndpointRecord:
-    check_endpoint_settings(env, network, asked)
+    check_endpoint_settings(env, network, requested)
     driver = env.drivers.of(network)
-    settings = driver.address(network, replace(asked, NetworkID=network.id, EndpointID=new_id()))
-    names = dns_names(owner.container_id, owner.name, owner.hostname, asked.Aliases or [])
+    settings = driver.assign_addresses(
+        network, replace(requested, NetworkID=network.id, EndpointID=new_id())
+    )
+    names = dns_names(owner.container_id, owner.name, owner.hostname, requested.Aliases or [])
     return EndpointRecord(
         network_id=network.id,
         network_name=env.store.reference(network),

@@ -1,4 +1,4 @@
-"""The environment of the verbs on networks and sandboxes."""
+"""The environment of operations on networks and sandboxes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from engine.settings import LiveSettings
 
 @dataclass(frozen=True, slots=True)
 class NetworksEnv:
-    """The ports of the network verbs, and the drivers, which are added when it is there."""
+    """The dependencies of network operations. Drivers need the env, so they are added later."""
 
     settings: LiveSettings
     store: NetworkStore

@@ -10,9 +10,9 @@ log = structlog.get_logger(__name__)
 
 
 async def enable_ip_forwarding(env: NetworksEnv, *, ipv6: bool) -> None:
-    """Enable IP forwarding, unless the settings leave it to the host; guard the host's networks.
+    """Enable IP forwarding, unless `ip-forward` is off, and block routing between host networks.
 
-    Without rules in the host's firewall they are not guarded, as with Docker.
+    If the engine's firewall rules are disabled, routing is not blocked, as with Docker.
 
     Errors:  Internal.
     """
@@ -29,8 +29,8 @@ async def enable_ip_forwarding(env: NetworksEnv, *, ipv6: bool) -> None:
 
 
 async def _block_routing(env: NetworksEnv, version: int) -> None:
-    ours = {network.bridge for network in env.store.all()}
-    await env.firewall.block_routing(version, await env.links.virtual_uplinks() - ours)
+    own_bridges = {network.bridge for network in env.store.all()}
+    await env.firewall.block_routing(version, await env.links.virtual_uplinks() - own_bridges)
     log.info(
         "network.router_closed",
         version=version,

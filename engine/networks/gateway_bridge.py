@@ -1,8 +1,8 @@
-"""The way out for containers on overlay networks: another endpoint, on a bridge of the host.
+"""`docker_gwbridge`: the bridge that gives containers on overlay networks external connectivity.
 
-Overlay networks reach only their members. A container without another way out gets an endpoint on
-this bridge, where containers cannot reach one another. Users may create the network beforehand,
-with their own options.
+Overlay networks reach only their members. A container without another external route gets an
+endpoint on this bridge, where containers cannot reach one another. Users may create the network
+beforehand, with their own options.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ _OPTIONS = {
 
 
 def needs_gwbridge(env: NetworksEnv, networks: Sequence[NetworkRecord]) -> bool:
-    """Tell whether a container on these networks needs another endpoint to reach the outside."""
-    are_closed = [env.drivers.of(each).needs_gwbridge for each in networks if not each.internal]
-    return bool(are_closed) and all(are_closed)
+    """Return whether a container on these networks needs an endpoint on `docker_gwbridge`."""
+    needs = [env.drivers.of(network).needs_gwbridge for network in networks if not network.internal]
+    return bool(needs) and all(needs)
 
 
 async def ensure_gwbridge(env: NetworksEnv) -> NetworkRecord:
-    """Return the network for the way out; create it if it is missing. Errors: Internal."""
-    known = env.store.find(GWBRIDGE)
-    if known is not None:
-        return known
+    """Return the network `docker_gwbridge`; create it if it is missing. Errors: Internal."""
+    existing = env.store.find(GWBRIDGE)
+    if existing is not None:
+        return existing
     try:
         await _create(env, ipv6=env.links.has_ipv6())
     except Internal as error:
@@ -52,16 +52,18 @@ async def ensure_gwbridge(env: NetworksEnv) -> NetworkRecord:
 
 
 async def _create(env: NetworksEnv, *, ipv6: bool) -> None:
-    wanted = NetworkCreateRequest(Name=GWBRIDGE, Driver="bridge", EnableIPv6=ipv6, Options=_OPTIONS)
+    request = NetworkCreateRequest(
+        Name=GWBRIDGE, Driver="bridge", EnableIPv6=ipv6, Options=_OPTIONS
+    )
     # Another container's start may have created it meanwhile.
     with suppress(NetworkExists):
-        await create(env, wanted)
+        await create(env, request)
 
 
 async def create_gwbridge_endpoint(
     env: NetworksEnv, network: NetworkRecord, owner: EndpointOwner, name: str
 ) -> EndpointRecord:
-    """Return a hidden endpoint, without names. Errors: those of `create_endpoint`."""
+    """Return a hidden endpoint without DNS names. Errors: as `create_endpoint`."""
     endpoint = await create_endpoint(env, network, owner, name, EndpointSettings())
     settings = replace(endpoint.settings, DNSNames=None)
     return replace(endpoint, settings=settings, is_hidden=True)

@@ -1,10 +1,10 @@
-"""The networks host and none, and configurations, on which containers have no endpoints."""
+"""The driver of the networks `host` and `none`, and of config-only networks: no endpoints."""
 
 from __future__ import annotations
 
 from api.errors import InvalidArgument
 from api.types.networks import EndpointSettings
-from engine.networks.default_gateway import Gateways
+from engine.networks.default_gateway import DefaultGateways
 from engine.networks.driver import NetworkDriver
 from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.ports.network import LinkSpec
@@ -30,19 +30,23 @@ class NoneNetwork(InvalidArgument):
 
 
 class NoEndpointDriver(NetworkDriver):
-    """Serves networks without endpoints; `refusal` is the error for containers that request one."""
+    """A driver without endpoints; it raises `error` when a container requests one."""
 
-    def __init__(self, refusal: type[HostNetwork | NoneNetwork]) -> None:
-        self._refusal = refusal
+    def __init__(self, error: type[HostNetwork | NoneNetwork]) -> None:
+        self._error = error
 
-    def check(self, network: NetworkRecord, asked: EndpointSettings) -> None:
+    def check(self, network: NetworkRecord, requested: EndpointSettings) -> None:
         """Refuse every endpoint. Errors: HostNetwork, NoneNetwork."""
-        raise self._refusal
+        raise self._error
 
-    def address(self, network: NetworkRecord, asked: EndpointSettings) -> EndpointSettings:
+    def assign_addresses(
+        self, network: NetworkRecord, requested: EndpointSettings
+    ) -> EndpointSettings:
         """Refuse every endpoint. Errors: HostNetwork, NoneNetwork."""
-        raise self._refusal
+        raise self._error
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
+    def link_spec(
+        self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
+    ) -> LinkSpec:
         """Refuse every endpoint. Errors: HostNetwork, NoneNetwork."""
-        raise self._refusal
+        raise self._error

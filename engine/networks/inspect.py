@@ -1,4 +1,4 @@
-"""Show networks as the API spells them."""
+"""Inspect a network: convert its record to the API type."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ async def inspect(env: NetworksEnv, ref: str) -> Network:
     """Return a network with the containers on it. Errors: NoSuchNetwork, AmbiguousPrefix."""
     record = env.store.get(ref)
     containers = {
-        box.container_id: _resource(box, record.id)
-        for box in env.store.sandboxes_on(record.id)
-        if box.container_id != GATEWAY_SANDBOX
+        sandbox.container_id: _endpoint_resource(sandbox, record.id)
+        for sandbox in env.store.sandboxes_on(record.id)
+        if sandbox.container_id != GATEWAY_SANDBOX
     }
-    subnets = {str(each.network): each.status() for each in env.store.subnets(record.id)}
+    subnets = {str(subnet.network): subnet.status() for subnet in env.store.subnets(record.id)}
     return msgspec.structs.replace(
         summary(record), Containers=containers, Status=NetworkStatus(IPAMStatus(subnets))
     )
@@ -49,7 +49,7 @@ def summary(record: NetworkRecord) -> Network:
         IPAM=record.configuration
         or IPAM(
             Options=record.ipam_options or None,
-            Config=[_pool(each) for each in record.subnets],
+            Config=[_ipam_config(subnet) for subnet in record.subnets],
         ),
         ConfigOnly=record.configuration is not None,
         ConfigFrom=ConfigReference(record.config_from),
@@ -61,7 +61,7 @@ def summary(record: NetworkRecord) -> Network:
     )
 
 
-def _pool(subnet: SubnetRecord) -> IPAMConfig:
+def _ipam_config(subnet: SubnetRecord) -> IPAMConfig:
     return IPAMConfig(
         Subnet=subnet.subnet,
         IPRange=subnet.ip_range or UNSET,
@@ -70,11 +70,11 @@ def _pool(subnet: SubnetRecord) -> IPAMConfig:
     )
 
 
-def _resource(box: SandboxRecord, network_id: str) -> EndpointResource:
-    endpoint = next(each for each in box.endpoints if each.network_id == network_id)
+def _endpoint_resource(sandbox: SandboxRecord, network_id: str) -> EndpointResource:
+    endpoint = next(endpoint for endpoint in sandbox.endpoints if endpoint.network_id == network_id)
     settings = endpoint.settings
     return EndpointResource(
-        Name=box.container_name,
+        Name=sandbox.container_name,
         EndpointID=settings.EndpointID,
         MacAddress=settings.MacAddress,
         IPv4Address=f"{settings.IPAddress}/{settings.IPPrefixLen}" if settings.IPAddress else "",

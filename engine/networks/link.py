@@ -1,23 +1,29 @@
-"""Links of endpoints, in the form for the kernel."""
+"""Build the link spec of an endpoint on a bridge."""
 
 from __future__ import annotations
 
 from engine.core.runtime.sysctls import endpoint_sysctls
-from engine.networks.default_gateway import Gateways
+from engine.networks.default_gateway import DefaultGateways
 from engine.networks.record import EndpointRecord, NetworkRecord
 from engine.ports.network import LinkSpec
 
 
-def bridge_link(network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
-    """Return the link to a network's bridge, with the default routes that `chosen` gives it."""
+def bridge_link(
+    network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
+) -> LinkSpec:
+    """Return the link to a network's bridge, with the default routes that it provides."""
     settings = endpoint.settings
     addresses, gateways = [], []
     if settings.IPAddress:
         addresses.append(f"{settings.IPAddress}/{settings.IPPrefixLen}")
-        gateways.append(settings.Gateway if _is_chosen(chosen, 4, endpoint) else "")
+        gateways.append(
+            settings.Gateway if _has_default_route(default_gateways, 4, endpoint) else ""
+        )
     if settings.GlobalIPv6Address:
         addresses.append(f"{settings.GlobalIPv6Address}/{settings.GlobalIPv6PrefixLen}")
-        gateways.append(settings.IPv6Gateway if _is_chosen(chosen, 6, endpoint) else "")
+        gateways.append(
+            settings.IPv6Gateway if _has_default_route(default_gateways, 6, endpoint) else ""
+        )
     return LinkSpec(
         host_name=endpoint.link,
         bridge=network.bridge,
@@ -25,11 +31,15 @@ def bridge_link(network: NetworkRecord, endpoint: EndpointRecord, chosen: Gatewa
         mac=settings.MacAddress,
         mtu=network.mtu,
         addresses=tuple(addresses),
-        gateways=tuple(each for each in gateways if each),
+        gateways=tuple(gateway for gateway in gateways if gateway),
         is_isolated=not network.icc,
         sysctls=endpoint_sysctls(settings.DriverOpts or {}, endpoint.name),
     )
 
 
-def _is_chosen(chosen: Gateways, family: int, endpoint: EndpointRecord) -> bool:
-    return family in chosen and chosen[family][1].network_id == endpoint.network_id
+def _has_default_route(
+    default_gateways: DefaultGateways, family: int, endpoint: EndpointRecord
+) -> bool:
+    return (
+        family in default_gateways and default_gateways[family][1].network_id == endpoint.network_id
+    )

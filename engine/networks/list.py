@@ -10,22 +10,22 @@ from engine.networks.inspect import summary
 from engine.networks.predefined import NAMES
 
 
-async def list_networks(env: NetworksEnv, wanted: Filters) -> list[Network]:
+async def list_networks(env: NetworksEnv, filters: Filters) -> list[Network]:
     """Return the networks that pass every filter, oldest first. Errors: InvalidFilter."""
-    wanted.check(KEYS)
-    dangling = wanted.flag("dangling")
-    kinds = set(wanted.get("type", ()))
+    filters.check(KEYS)
+    dangling = filters.flag("dangling")
+    kinds = set(filters.get("type", ()))
     if unknown := kinds - {"builtin", "custom"}:
         raise InvalidFilter(f"type={unknown.pop()}")
-    shown = []
+    networks = []
     for record in env.store.all():
         network = summary(record)
         kind = "builtin" if record.name in NAMES else "custom"
         is_dangling = kind == "custom" and not env.store.sandboxes_on(record.id)
         if (
-            matches(network, wanted)
+            matches(network, filters)
             and (not kinds or kind in kinds)
             and (dangling is None or dangling == is_dangling)
         ):
-            shown.append(network)
-    return shown
+            networks.append(network)
+    return networks

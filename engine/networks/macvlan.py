@@ -1,4 +1,4 @@
-"""Macvlan and ipvlan networks: containers' interfaces are children of a host interface."""
+"""Macvlan and ipvlan networks: containers get subinterfaces of a host interface."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from api.errors import Forbidden, SkepError
 from api.types.networks import EndpointSettings, NetworkCreateRequest
 from engine.core.networks.network_options import NetworkOptions, parse_options
 from engine.networks.addresses import claim_addresses, with_mac
-from engine.networks.default_gateway import Gateways
-from engine.networks.driver import FirewallPart, NetworkDriver
+from engine.networks.default_gateway import DefaultGateways
+from engine.networks.driver import DriverRules, NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.link import bridge_link
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
@@ -30,55 +30,60 @@ class ParentTaken(Forbidden):
 
 
 class SubinterfaceDriver(NetworkDriver):
-    """Serves the networks of one kind, "macvlan" or "ipvlan"."""
+    """The network driver `macvlan` or `ipvlan`, depending on `kind`."""
 
     def __init__(self, env: NetworksEnv, kind: str) -> None:
         self._env = env
         self._kind = kind
 
-    def options(self, wanted: NetworkCreateRequest, network_id: str) -> NetworkOptions:
+    def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
         """Return the complete options. Errors: InvalidArgument, OptionMissing, ParentTaken."""
-        found = parse_options(self._kind, wanted.Options or {}, network_id, 0)
+        options = parse_options(self._kind, request.Options or {}, network_id, 0)
         for other in self._env.store.all():
-            is_alone = "passthru" in {found.mode, other.mode} or other.driver != self._kind
-            if other.parent == found.parent and is_alone:
-                raise ParentTaken(other.name, found.parent)
-        return found
+            is_exclusive = "passthru" in {options.mode, other.mode} or other.driver != self._kind
+            if other.parent == options.parent and is_exclusive:
+                raise ParentTaken(other.name, options.parent)
+        return options
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
-        """Create a missing parent; return the record, which says who created it."""
-        is_fresh = await self._env.links.ensure_parent(network.parent)
+        """Create a missing parent; return the record, which notes if the engine created it."""
+        is_created = await self._env.links.ensure_parent(network.parent)
         # A parent created for another network is shared, and removed with the last one.
-        return replace(network, has_own_parent=is_fresh or self._has_ours(network))
+        return replace(network, has_own_parent=is_created or self._is_parent_managed(network))
 
     async def remove(self, network: NetworkRecord) -> None:
-        """Remove the parent with its last network, if it was created for networks."""
-        others = [each for each in self._env.store.all() if each.id != network.id]
-        if network.has_own_parent and not any(each.parent == network.parent for each in others):
+        """Remove the parent with its last network, if the engine created it."""
+        others = [other for other in self._env.store.all() if other.id != network.id]
+        if network.has_own_parent and not any(other.parent == network.parent for other in others):
             await self._env.links.detach(network.parent)
 
-    def address(self, network: NetworkRecord, asked: EndpointSettings) -> EndpointSettings:
+    def assign_addresses(
+        self, network: NetworkRecord, requested: EndpointSettings
+    ) -> EndpointSettings:
         """Return an endpoint with addresses; on ipvlan the MAC address is the parent's."""
-        settings = with_mac(claim_addresses(self._env.store, network, asked))
+        settings = with_mac(claim_addresses(self._env.store, network, requested))
         return replace(settings, MacAddress="") if self._kind == "ipvlan" else settings
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
-        """Return the order for a child of the parent interface."""
-        order = bridge_link(network, endpoint, chosen)
-        return dataclasses.replace(order, kind=self._kind, parent=network.parent, mode=network.mode)
+    def link_spec(
+        self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
+    ) -> LinkSpec:
+        """Return the spec of a subinterface of the parent."""
+        spec = bridge_link(network, endpoint, default_gateways)
+        return dataclasses.replace(spec, kind=self._kind, parent=network.parent, mode=network.mode)
 
-    async def restore(self, kept: Sequence[SandboxRecord]) -> FirewallPart:
-        """Create missing parents that were created for networks."""
-        del kept
+    async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
+        """Recreate missing parents that the engine had created."""
+        del sandboxes
         for network in self._env.store.all():
             if network.driver == self._kind and network.has_own_parent:
                 try:
                     await self._env.links.ensure_parent(network.parent)
                 except SkepError as error:
                     log.warning("network.parent_lost", network=network.name, error=error.message)
-        return FirewallPart()
+        return DriverRules()
 
-    def _has_ours(self, network: NetworkRecord) -> bool:
+    def _is_parent_managed(self, network: NetworkRecord) -> bool:
         return any(
-            each.has_own_parent and each.parent == network.parent for each in self._env.store.all()
+            other.has_own_parent and other.parent == network.parent
+            for other in self._env.store.all()
         )

@@ -16,7 +16,7 @@ from engine.core.networks.bindings import PortRequest, parse_port_requests
 from engine.core.networks.firewall import Publication
 from engine.core.networks.network_options import interface_names
 from engine.networks.close_sandbox import close_sandbox
-from engine.networks.default_gateway import Gateways, gateways, publishing
+from engine.networks.default_gateway import DefaultGateways, choose_gateways, publish_target
 from engine.networks.endpoint import EndpointOwner, create_endpoint, release_endpoint
 from engine.networks.env import NetworksEnv
 from engine.networks.events import publish_event
@@ -42,15 +42,17 @@ async def open_sandbox(env: NetworksEnv, request: SandboxRequest) -> Sandbox:
     A failure or cancellation leaves nothing.
     Errors:  NoSuchNetwork, InvalidArgument, PublishingFailed, Internal.
     """
-    wanted = parse_port_requests(
+    port_requests = parse_port_requests(
         request.port_bindings, request.exposed, publish_all=request.publish_all
     )
     names = request.container_name, request.hostname
-    async with env.drivers.reserve(request.container_id, names, request.endpoints) as asked:
-        return await _open(env, replace(request, endpoints=asked), wanted)
+    async with env.drivers.reserve(request.container_id, names, request.endpoints) as requested:
+        return await _open(env, replace(request, endpoints=requested), port_requests)
 
 
-async def _open(env: NetworksEnv, request: SandboxRequest, wanted: list[PortRequest]) -> Sandbox:
+async def _open(
+    env: NetworksEnv, request: SandboxRequest, port_requests: list[PortRequest]
+) -> Sandbox:
     networks = [env.store.get(ref) for ref in request.endpoints]
     if env.store.sandbox(request.container_id) is not None:
         await close_sandbox(env, request.container_id)
@@ -58,9 +60,11 @@ async def _open(env: NetworksEnv, request: SandboxRequest, wanted: list[PortRequ
         if request.needs_gwbridge or needs_gwbridge(env, networks):
             networks.append(await ensure_gwbridge(env))
         check_no_overlap(networks)
-        endpoints = await _endpoints(env, request, networks, undo)
-        chosen = gateways(list(zip(networks, endpoints, strict=True)))
-        publications = reserve_publications(env, request.container_name, wanted, chosen)
+        endpoints = await _create_endpoints(env, request, networks, undo)
+        default_gateways = choose_gateways(list(zip(networks, endpoints, strict=True)))
+        publications = reserve_publications(
+            env, request.container_name, port_requests, default_gateways
+        )
         undo.callback(release_ports, env, publications)
         record = SandboxRecord(
             container_id=request.container_id,
@@ -69,7 +73,7 @@ async def _open(env: NetworksEnv, request: SandboxRequest, wanted: list[PortRequ
             endpoints=endpoints,
             publications=publications,
             ports=port_map(request.exposed, publications) if endpoints else {},
-            port_requests=wanted,
+            port_requests=port_requests,
             exposed=sorted(request.exposed),
             nameservers=list(request.nameservers),
         )
@@ -79,7 +83,7 @@ async def _open(env: NetworksEnv, request: SandboxRequest, wanted: list[PortRequ
         undo.callback(env.store.unregister, request.container_id)
         for network in networks:
             await env.drivers.of(network).join(network)
-        await _make(env, networks, record, request.owner, undo)
+        await _set_up(env, networks, record, request.owner, undo)
         forward_ports(env, publications)
         undo.callback(env.drivers.leave, record)
         await env.drivers.sync_sandbox(record)
@@ -95,7 +99,9 @@ def sandbox_of(env: NetworksEnv, record: SandboxRecord) -> Sandbox:
     return Sandbox(
         netns_path=env.links.namespace_path(record.container_id),
         endpoints={
-            each.network_name: each.settings for each in record.endpoints if not each.is_hidden
+            endpoint.network_name: endpoint.settings
+            for endpoint in record.endpoints
+            if not endpoint.is_hidden
         },
         ports=record.ports,
         userns_path=env.links.user_namespace_path(record.container_id),
@@ -103,24 +109,27 @@ def sandbox_of(env: NetworksEnv, record: SandboxRecord) -> Sandbox:
 
 
 def reserve_publications(
-    env: NetworksEnv, container_name: str, wanted: list[PortRequest], chosen: Gateways
+    env: NetworksEnv,
+    container_name: str,
+    port_requests: list[PortRequest],
+    default_gateways: DefaultGateways,
 ) -> list[Publication]:
     """Reserve host ports for a container; none where no network can publish.
 
     Errors:  PublishingFailed.
     """
-    place = publishing(chosen)
-    endpoint_id = place.settings.EndpointID
-    if not wanted or not endpoint_id:
+    target = publish_target(default_gateways)
+    endpoint_id = target.settings.EndpointID
+    if not port_requests or not endpoint_id:
         return []
-    default_ip = place.host_ip or env.settings.current.default_host_ip
+    default_ip = target.host_ip or env.settings.current.default_host_ip
     try:
-        return reserve_ports(env, wanted, place, default_ip)
+        return reserve_ports(env, port_requests, target, default_ip)
     except SkepError as error:
         raise PublishingFailed(container_name, endpoint_id, error.message) from error
 
 
-async def _endpoints(
+async def _create_endpoints(
     env: NetworksEnv,
     request: SandboxRequest,
     networks: list[NetworkRecord],
@@ -128,14 +137,17 @@ async def _endpoints(
 ) -> list[EndpointRecord]:
     endpoints: list[EndpointRecord] = []
     owner = EndpointOwner(request.container_id, request.container_name, request.hostname)
-    # The last network may be the engine's own choice: the way to the outside.
+    # The last network may be `docker_gwbridge`, which the request does not name.
     pairs = list(zip_longest(networks, request.endpoints.values()))
     names = interface_names(
-        (network.prefix, (asked.DriverOpts if asked else None) or {}) for network, asked in pairs
+        (network.prefix, (requested.DriverOpts if requested else None) or {})
+        for network, requested in pairs
     )
-    for (network, asked), name in zip(pairs, names, strict=True):
-        if asked is not None:
-            endpoint = await create_endpoint(env, network, owner, name, without_state(asked))
+    for (network, requested), name in zip(pairs, names, strict=True):
+        if requested is not None:
+            endpoint = await create_endpoint(
+                env, network, owner, name, without_operational_data(requested)
+            )
         else:
             endpoint = await create_gwbridge_endpoint(env, network, owner, name)
         undo.callback(release_endpoint, env, endpoint)
@@ -143,41 +155,44 @@ async def _endpoints(
     return endpoints
 
 
-def without_state(asked: msgspec.Struct) -> Any:
+def without_operational_data(requested: msgspec.Struct) -> Any:
     """Return only the endpoint settings that a user requested."""
     return msgspec.structs.replace(
-        asked, Gateway="", IPAddress="", IPPrefixLen=0, IPv6Gateway="",
+        requested, Gateway="", IPAddress="", IPPrefixLen=0, IPv6Gateway="",
         GlobalIPv6Address="", GlobalIPv6PrefixLen=0,
     )  # fmt: skip
 
 
-async def _make(
+async def _set_up(
     env: NetworksEnv,
     networks: list[NetworkRecord],
     record: SandboxRecord,
     owner: UserNamespace | None,
     undo: AsyncExitStack,
 ) -> None:
-    """Write the record, set up the kernel and publish ports, all at the same time.
+    """Write the record, set up the kernel and publish ports, concurrently.
 
     After a crash in between, `restore` removes the namespace, links and table elements.
     """
     container_id = record.container_id
     pairs = list(zip(networks, record.endpoints, strict=True))
-    chosen = gateways(pairs)
-    links = [env.drivers.of(network).link(network, each, chosen) for network, each in pairs]
-    names = [each.link for each in record.endpoints if each.link]
+    default_gateways = choose_gateways(pairs)
+    links = [
+        env.drivers.of(network).link_spec(network, endpoint, default_gateways)
+        for network, endpoint in pairs
+    ]
+    names = [endpoint.link for endpoint in record.endpoints if endpoint.link]
     undo.push_async_callback(env.store.delete_record, container_id)
     undo.push_async_callback(env.links.close_namespace, container_id, names)
     undo.push_async_callback(env.firewall.unpublish, record.publications)
-    await _together(
+    await _run_concurrently(
         env.store.save(record),
         env.links.open_namespace(container_id, links, owner),
         env.firewall.publish(record.publications),
     )
 
 
-async def _together(*steps: Coroutine[Any, Any, None]) -> None:
+async def _run_concurrently(*steps: Coroutine[Any, Any, None]) -> None:
     """Run steps concurrently, wait for all, and raise the error that caused the others."""
     try:
         async with asyncio.TaskGroup() as group:

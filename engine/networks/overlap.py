@@ -1,7 +1,7 @@
 """Refuse to connect a container to two networks with overlapping subnets.
 
-The engine's own networks never overlap. But managers choose the subnets of cluster networks without
-knowing a node's own.
+Local networks never overlap. But managers choose the subnets of cluster networks without
+knowing a node's local subnets.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from engine.networks.record import LOCAL, NetworkRecord
 
 
 class SubnetsOverlap(Forbidden):
-    """Two networks of a container have common addresses."""
+    """Two networks of a container have overlapping subnets."""
 
     def __init__(self, network: str, subnet: str, other: str, other_subnet: str) -> None:
         super().__init__(
@@ -30,6 +30,8 @@ def check_no_overlap(networks: Iterable[NetworkRecord]) -> None:
         if other.scope == network.scope == LOCAL:
             continue
         for subnet in network.subnets:
-            for present in other.subnets:
-                if overlaps(subnet.subnet, [present.subnet]):
-                    raise SubnetsOverlap(network.name, subnet.subnet, other.name, present.subnet)
+            for other_subnet in other.subnets:
+                if overlaps(subnet.subnet, [other_subnet.subnet]):
+                    raise SubnetsOverlap(
+                        network.name, subnet.subnet, other.name, other_subnet.subnet
+                    )

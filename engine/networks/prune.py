@@ -1,4 +1,4 @@
-"""Remove the networks that nothing uses."""
+"""Remove unused networks."""
 
 from __future__ import annotations
 
@@ -16,19 +16,23 @@ _KEYS = frozenset({"label", "label!", "until"})
 
 
 async def prune(
-    env: NetworksEnv, wanted: Filters, in_use: Collection[str] = ()
+    env: NetworksEnv, filters: Filters, in_use: Collection[str] = ()
 ) -> NetworkPruneResponse:
     """Remove the networks without containers that pass the filters; return their names.
 
     `in_use` are names or ids of networks of containers that do not run.
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
-    wanted.check(_KEYS)
+    filters.check(_KEYS)
     now_ns = env.events.now_ns()
-    until_ns = min((parse_until(each, now_ns) for each in wanted.get("until", ())), default=None)
+    until_ns = min((parse_until(text, now_ns) for text in filters.get("until", ())), default=None)
     removed = []
     for record in env.store.all():
-        if record.name in in_use or record.id in in_use or not _is_wanted(record, wanted, until_ns):
+        if (
+            record.name in in_use
+            or record.id in in_use
+            or not _is_prunable(record, filters, until_ns)
+        ):
             continue
         try:
             await remove(env, record.id)
@@ -39,11 +43,11 @@ async def prune(
     return NetworkPruneResponse(removed or None)
 
 
-def _is_wanted(record: NetworkRecord, wanted: Filters, until_ns: int | None) -> bool:
+def _is_prunable(record: NetworkRecord, filters: Filters, until_ns: int | None) -> bool:
     return (
         record.name not in NAMES
         and record.scope == LOCAL
         and record.configuration is None
         and (until_ns is None or record.created_ns < until_ns)
-        and passes_label_filters(record.labels, wanted)
+        and passes_label_filters(record.labels, filters)
     )

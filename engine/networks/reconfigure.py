@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from api.types.networks import EndpointSettings
-from engine.core.networks.firewall import Publication, retargeted
-from engine.networks.default_gateway import Pair, gateways, publishing
+from engine.core.networks.firewall import Publication, retarget
+from engine.networks.default_gateway import NetworkEndpoint, choose_gateways, publish_target
 from engine.networks.env import NetworksEnv
 from engine.networks.open_sandbox import reserve_publications
 from engine.networks.publish import forward_ports, port_map
@@ -19,18 +19,18 @@ from engine.ports.network import DefaultRoute
 def with_endpoints(
     env: NetworksEnv, before: SandboxRecord, endpoints: list[EndpointRecord]
 ) -> SandboxRecord:
-    """Return a sandbox with other endpoints: its host ports stay, and lead to the gateway's.
+    """Return a sandbox with other endpoints; its host ports move to the new gateway endpoint.
 
-    A container without published ports that gets its first network able to publish gets them now,
-    and holds them; the caller lets go of those that `before` has and the result has not.
+    If the container gets its first network that can publish ports, they are reserved now. The
+    caller releases the ports that `before` has and the result lacks.
     Errors:  PublishingFailed.
     """
-    chosen = gateways(with_networks(env, endpoints))
+    default_gateways = choose_gateways(with_networks(env, endpoints))
     if before.publications:
-        publications = _retarget_all(before.publications, publishing(chosen).settings)
+        publications = _retarget_all(before.publications, publish_target(default_gateways).settings)
     else:
         publications = reserve_publications(
-            env, before.container_name, before.port_requests, chosen
+            env, before.container_name, before.port_requests, default_gateways
         )
     return replace(
         before,
@@ -40,20 +40,20 @@ def with_endpoints(
     )
 
 
-def with_networks(env: NetworksEnv, endpoints: Sequence[EndpointRecord]) -> list[Pair]:
+def with_networks(env: NetworksEnv, endpoints: Sequence[EndpointRecord]) -> list[NetworkEndpoint]:
     """Return endpoints with their networks. Errors: NoSuchNetwork."""
-    return [(env.store.get(each.network_id), each) for each in endpoints]
+    return [(env.store.get(endpoint.network_id), endpoint) for endpoint in endpoints]
 
 
 def default_routes(env: NetworksEnv, record: SandboxRecord) -> list[DefaultRoute]:
     """Return the default routes of a sandbox, IPv4 first."""
-    chosen = gateways(with_networks(env, record.endpoints))
+    default_gateways = choose_gateways(with_networks(env, record.endpoints))
     return [
         DefaultRoute(
             link=endpoint.name,
             gateway=endpoint.settings.Gateway if family == 4 else endpoint.settings.IPv6Gateway,
         )
-        for family, (_, endpoint) in sorted(chosen.items())
+        for family, (_, endpoint) in sorted(default_gateways.items())
     ]
 
 
@@ -73,6 +73,6 @@ async def apply_routes_and_ports(
 def _retarget_all(
     publications: Sequence[Publication], settings: EndpointSettings
 ) -> list[Publication]:
-    own = settings.IPAddress, settings.GlobalIPv6Address
-    moved = [retargeted(each, *own) for each in publications]
-    return [each for each in moved if each is not None]
+    addresses = settings.IPAddress, settings.GlobalIPv6Address
+    moved = [retarget(publication, *addresses) for publication in publications]
+    return [publication for publication in moved if publication is not None]

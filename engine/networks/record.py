@@ -1,4 +1,4 @@
-"""Networks, and the sandboxes on them, as the engine keeps them."""
+"""The stored records of networks, endpoints and sandboxes."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ LOCAL, SWARM = "local", "swarm"
 
 
 # Auxiliary addresses of these names are the default routes on a bridge network, as with Docker.
-ROUTERS = {4: "DefaultGatewayIPv4", 6: "DefaultGatewayIPv6"}
+GATEWAY_AUX_NAMES = {4: "DefaultGatewayIPv4", 6: "DefaultGatewayIPv6"}
 
 
 class SubnetRecord(Struct, frozen=True, kw_only=True):
-    """One subnet of a network, all in text; `gateway` is the host's address on the bridge."""
+    """One subnet of a network, as text; `gateway` is the host's address on the bridge."""
 
     subnet: str
     gateway: str = ""
@@ -27,10 +27,10 @@ class SubnetRecord(Struct, frozen=True, kw_only=True):
 
 
 class OverlayRecord(Struct, frozen=True, kw_only=True):
-    """The overlay part of a network: its tunnels, and the address this node sends from.
+    """The overlay part of a network: its VXLAN tunnels and their local endpoint.
 
-    `address` is the node's own that tunnels send from, `port` that of UDP on all nodes. Tasks and
-    peers come from the managers and are not on record.
+    `address` is this node's data path address, `port` the UDP port on all nodes. Tasks and peers
+    come from the managers and are not stored.
     """
 
     tunnels: list[VxlanTunnel]
@@ -42,13 +42,12 @@ class OverlayRecord(Struct, frozen=True, kw_only=True):
 class NetworkRecord(Struct, frozen=True, kw_only=True):
     """One network. `driver` is bridge, macvlan, ipvlan, overlay, host or null.
 
-    `bridge` is the interface of a bridge network, "" for others; `parent` that of the host on
-    which macvlan and ipvlan networks sit, `mode` how they do, `has_own_parent` whether it was
-    made for this network and goes with it. `mtu` 0 is the parent's. `prefix` begins the names of
-    the interfaces in containers; `routed`, `unprotected`, `isolated` (families) and `inhibit_ipv4`
-    are as in `NetworkOptions`. `configuration` is there on networks that are only one, and has the
-    addresses for those that are made of it; these name it in `config_from`. `created_ns` is since
-    the epoch.
+    `bridge` is the interface of a bridge network, "" for other drivers. `parent` and `mode` are the
+    host interface and the mode of a macvlan or ipvlan network; `has_own_parent` means that the
+    engine created the parent and removes it with the network. `mtu` 0 is the parent's. `prefix`
+    starts the interface names in containers. `routed`, `unprotected`, `isolated` (IP families) and
+    `inhibit_ipv4` are as in `NetworkOptions`. `configuration` is the IPAM template of a config-only
+    network; networks created from it name it in `config_from`. `created_ns` is since the epoch.
     """
 
     id: str
@@ -82,20 +81,20 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
 
     @property
     def scope(self) -> str:
-        """Whose network it is: this machine's ("local") or the cluster's ("swarm")."""
+        """The network's scope: "local" or "swarm"."""
         return LOCAL if self.overlay is None else SWARM
 
     @property
     def is_ingress(self) -> bool:
-        """Whether it exists for published ports of services alone, and has no names."""
+        """Whether this is the routing mesh's network, which has no DNS names."""
         return self.overlay is not None and self.overlay.is_ingress
 
 
 class EndpointRecord(Struct, frozen=True, kw_only=True):
-    """A container's place on one network; `link` is the host's end of the veth pair.
+    """A container's endpoint on one network; `link` is the host's end of the veth pair.
 
-    `settings` is what inspect shows. One that `is_hidden` is the container's way to the outside
-    past its overlay networks, and not shown as its own.
+    Inspect shows `settings`. `is_hidden` marks the endpoint on `docker_gwbridge`, which inspect
+    leaves out.
     """
 
     network_id: str
@@ -107,17 +106,17 @@ class EndpointRecord(Struct, frozen=True, kw_only=True):
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """Its bare addresses, IPv4 first."""
-        own = self.settings.IPAddress, self.settings.GlobalIPv6Address
-        return tuple(each for each in own if each)
+        """The IP addresses without prefix length, IPv4 first."""
+        candidates = self.settings.IPAddress, self.settings.GlobalIPv6Address
+        return tuple(address for address in candidates if address)
 
 
 class SandboxRecord(Struct, frozen=True, kw_only=True):
     """A network namespace with its endpoints and published ports.
 
-    `wanted` and `exposed` are what was asked of ports, `nameservers` whom the container's resolver
-    asks for the names of the outside. `is_left` is never on record: its container has ended, and
-    that it left its networks has been told.
+    `port_requests` and `exposed` come from the container's configuration. `nameservers` are the
+    upstream servers of its resolver. `is_left` is set in memory only: the container has exited, and
+    its disconnect events are published.
     """
 
     container_id: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 
 from api.errors import Forbidden
-from engine.networks.config_only import refuse_in_use
+from engine.networks.config_only import check_config_unused
 from engine.networks.env import NetworksEnv
 from engine.networks.predefined import NAMES
 from engine.networks.record import NetworkRecord
@@ -19,7 +19,7 @@ class PredefinedNetwork(Forbidden):
 
 
 class NetworkInUse(Forbidden):
-    """Containers are connected."""
+    """Containers are still connected to the network."""
 
     def __init__(self, name: str, network_id: str) -> None:
         super().__init__(
@@ -37,16 +37,16 @@ async def remove(env: NetworksEnv, ref: str) -> None:
         record = env.store.get(ref)
         if record.name in NAMES:
             raise PredefinedNetwork(record.name)
-        refuse_in_use(env, record)
+        check_config_unused(env, record)
         if env.store.sandboxes_on(record.id):
             raise NetworkInUse(record.name, record.id)
-        await _take_away(env, record)
+        await _delete(env, record)
     env.events.publish(
         "network", "destroy", record.id, {"name": record.name, "type": record.driver}
     )
 
 
-async def _take_away(env: NetworksEnv, record: NetworkRecord) -> None:
+async def _delete(env: NetworksEnv, record: NetworkRecord) -> None:
     async with AsyncExitStack() as steps:
         steps.push_async_callback(env.drivers.of(record).remove, record)
         # Drop the record first, so that no container can connect meanwhile.

@@ -17,12 +17,12 @@ async def rename(env: NetworksEnv, container_id: str, name: str) -> None:
         if before is None:
             return
         endpoints = []
-        for each in before.endpoints:
+        for endpoint in before.endpoints:
             names = [
-                name if known == before.container_name else known
-                for known in each.settings.DNSNames or []
+                name if dns_name == before.container_name else dns_name
+                for dns_name in endpoint.settings.DNSNames or []
             ]
-            settings = replace(each.settings, DNSNames=names or None)
-            endpoints.append(replace(each, settings=settings))
+            settings = replace(endpoint.settings, DNSNames=names or None)
+            endpoints.append(replace(endpoint, settings=settings))
         after = replace(before, container_name=name, endpoints=endpoints)
         await env.store.swap(before, after)

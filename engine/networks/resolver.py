@@ -1,4 +1,4 @@
-"""The resolver of a sandbox, for containers on user-defined networks."""
+"""Start the embedded DNS server of a sandbox on user-defined networks."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from engine.networks.sandbox import OWN_SANDBOXES
 
 
 def needs_resolver(record: SandboxRecord) -> bool:
-    """Tell whether a container can resolve other containers' names.
+    """Return whether a container can resolve other containers' names.
 
-    The default bridge has no names, and the node's own sandboxes ask for none.
+    The default bridge has no names, and the node's own sandboxes send no queries.
     """
-    has_names = any(each.network_name != DEFAULT_BRIDGE for each in record.endpoints)
+    has_names = any(endpoint.network_name != DEFAULT_BRIDGE for endpoint in record.endpoints)
     return has_names and record.container_id not in OWN_SANDBOXES
 
 
@@ -26,12 +26,12 @@ async def open_resolver(env: NetworksEnv, record: SandboxRecord) -> None:
     if not needs_resolver(record):
         return
     container_id = record.container_id
-    turns = count()
-    memory = AnswerCache()
+    rotation = count()
+    cache = AnswerCache()
 
-    def ask(packet: bytes, over_tcp: bool) -> bytes | Forward | None:
+    def handle_query(packet: bytes, over_tcp: bool) -> bytes | Forward | None:
         view = env.store.view(container_id)
-        return memory.answer(packet, env.store.dns, view, next(turns), over_tcp=over_tcp)
+        return cache.answer(packet, env.store.dns, view, next(rotation), over_tcp=over_tcp)
 
     path = env.links.namespace_path(container_id)
-    await env.name_servers.open(container_id, path, ask, lambda: record.nameservers)
+    await env.name_servers.open(container_id, path, handle_query, lambda: record.nameservers)

@@ -1,4 +1,4 @@
-"""Bring the kernel in line with the records when the daemon starts."""
+"""Reconcile the kernel with the network records when the daemon starts."""
 
 from __future__ import annotations
 
@@ -28,37 +28,40 @@ _PAUSE_S = 0.05
 async def restore(env: NetworksEnv, running: Collection[str]) -> None:
     """Set up bridges and the firewall; keep only the sandboxes of running containers.
 
-    Creates missing parts of these, and removes everything without a record from our bridges and our
+    Creates their missing parts, and removes everything without a record from our bridges and our
     directory. Other interfaces, tables and namespaces are not touched.
     Errors:  Internal if a bridge or the table cannot be set up.
     """
     sandboxes = await env.store.load()
-    alive = {*running}
+    live_ids = {*running}
     for key in OWN_SANDBOXES:
         if await env.links.has_namespace(key):
-            alive.add(key)
-    kept = [each for each in sandboxes if each.container_id in alive]
-    for record in kept:
+            live_ids.add(key)
+    live = [sandbox for sandbox in sandboxes if sandbox.container_id in live_ids]
+    # `ensure_predefined` must see the sandboxes: a default bridge in use keeps its subnet.
+    for record in live:
         env.store.register(record)
     await ensure_predefined(env)
-    kept = [_known_networks_only(env, record) for record in kept]
-    for record in kept:
+    # Only now is the set of networks final. Register again, without the endpoints on networks that
+    # no longer exist, and with DNS views that include the predefined networks.
+    live = [_without_unknown_networks(env, record) for record in live]
+    for record in live:
         env.store.register(record)
-    await _close_others(env, kept)
-    parts = [await driver.restore(kept) for driver in env.drivers.all()]
-    for record in kept:
-        await _readopt(env, record)
+    await _close_orphans(env, live)
+    driver_rules = [await driver.restore(live) for driver in env.drivers.all()]
+    for record in live:
+        await _restore_sandbox(env, record)
     for record in sandboxes:
-        if record.container_id not in alive:
-            await _forget(env, record.container_id)
+        if record.container_id not in live_ids:
+            await _delete_record(env, record.container_id)
     await env.firewall.rebuild(
-        [rules for part in parts for rules in part.networks],
-        [each for record in kept for each in record.publications],
-        {port for part in parts for port in part.tunnel_ports},
+        [rules for part in driver_rules for rules in part.networks],
+        [publication for record in live for publication in record.publications],
+        {port for part in driver_rules for port in part.tunnel_ports},
     )
 
 
-async def _forget(env: NetworksEnv, container_id: str) -> None:
+async def _delete_record(env: NetworksEnv, container_id: str) -> None:
     try:
         await env.store.delete_record(container_id)
     except Internal as error:
@@ -66,12 +69,12 @@ async def _forget(env: NetworksEnv, container_id: str) -> None:
         log.warning("network.record_kept", container_id=container_id, reason=error.message)
 
 
-def _known_networks_only(env: NetworksEnv, record: SandboxRecord) -> SandboxRecord:
-    known = [each for each in record.endpoints if env.store.find(each.network_id)]
-    return msgspec.structs.replace(record, endpoints=known)
+def _without_unknown_networks(env: NetworksEnv, record: SandboxRecord) -> SandboxRecord:
+    endpoints = [endpoint for endpoint in record.endpoints if env.store.find(endpoint.network_id)]
+    return msgspec.structs.replace(record, endpoints=endpoints)
 
 
-async def _readopt(env: NetworksEnv, record: SandboxRecord) -> None:
+async def _restore_sandbox(env: NetworksEnv, record: SandboxRecord) -> None:
     """Reserve a running container's addresses and ports again, and repair its links."""
     for endpoint in record.endpoints:
         network = env.store.get(endpoint.network_id)
@@ -92,19 +95,19 @@ async def _readopt(env: NetworksEnv, record: SandboxRecord) -> None:
         log.warning(
             "network.resolver_not_restored", container_id=record.container_id, error=error.message
         )
-    for each in record.publications:
-        if not each.host_port:
+    for publication in record.publications:
+        if not publication.host_port:
             continue
         try:
-            await _hold_again(env, each)
+            await _reserve_again(env, publication)
         except SkepError as error:
             log.warning(
                 "network.port_not_reserved",
-                container_id=record.container_id, port=each.host_port, error=error.message,
+                container_id=record.container_id, port=publication.host_port, error=error.message,
             )  # fmt: skip
 
 
-async def _hold_again(env: NetworksEnv, publication: Publication) -> None:
+async def _reserve_again(env: NetworksEnv, publication: Publication) -> None:
     """Reserve a port of a running container again. Errors: PortInUse, HostAddressMissing.
 
     Processes of a killed daemon release their ports shortly after it.
@@ -122,9 +125,9 @@ async def _hold_again(env: NetworksEnv, publication: Publication) -> None:
     forward_ports(env, [publication])
 
 
-async def _close_others(env: NetworksEnv, kept: Collection[SandboxRecord]) -> None:
-    """Remove namespaces without a kept sandbox."""
-    keys = {each.container_id for each in kept}
+async def _close_orphans(env: NetworksEnv, sandboxes: Collection[SandboxRecord]) -> None:
+    """Remove the namespaces that belong to none of these sandboxes."""
+    keys = {record.container_id for record in sandboxes}
     for key in await env.links.namespaces() - keys:
         await env.links.close_namespace(key, [])
         log.info("network.namespace_removed", container_id=key)

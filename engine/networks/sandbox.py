@@ -13,7 +13,7 @@ INGRESS_SANDBOX = "ingress-sbox"
 # The container id of the sandbox in which the node's HTTP proxy runs.
 GATEWAY_SANDBOX = "gateway-sbox"
 OWN_SANDBOXES = frozenset({INGRESS_SANDBOX, GATEWAY_SANDBOX})
-# The daemon's own namespace, for threads that enter no other.
+# The daemon's own namespace, as seen by a thread that has entered no other.
 HOST = "/proc/thread-self/ns/net"
 
 
@@ -22,9 +22,9 @@ class SandboxRequest:
     """A container's request for networks, except in the modes host and container:X.
 
     `endpoints` are by network name or id (none in mode `none`). `exposed` and the keys of
-    `port_bindings` have the form "80/tcp". `nameservers` resolve outside names. `owner` is the user
-    namespace for the network namespace, None for the host's. With `needs_gwbridge`, the sandbox is
-    on the bridge to the outside whatever its other networks.
+    `port_bindings` have the form "80/tcp". `nameservers` resolve external names. `owner` is the
+    user namespace of the network namespace, None for the host's. With `needs_gwbridge`, the sandbox
+    joins `docker_gwbridge` regardless of its other networks.
     """
 
     container_id: str
@@ -41,7 +41,7 @@ class SandboxRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sandbox:
-    """An open sandbox: the namespace's path, endpoints in the form for inspect, published ports.
+    """An open sandbox: its namespace's path, and its endpoints and ports as inspect shows them.
 
     `userns_path` is the path of its own user namespace.
     """

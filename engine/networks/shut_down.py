@@ -1,4 +1,4 @@
-"""Leave the host as it was, as far as no container needs the network."""
+"""Clean up the host's networking at daemon shutdown, unless containers still need it."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from engine.networks.sandbox import INGRESS_SANDBOX, OWN_SANDBOXES
 
 
 async def shut_down(env: NetworksEnv) -> None:
-    """Take the firewall's table, and our rules in others' chains, away if no sandbox is open.
+    """Remove our nftables table, and our rules in other tables, if no sandbox is open.
 
-    `restore` sets them up again. With live restore, the HTTP gateway serves on like a container.
+    `restore` sets them up again. With live restore, the HTTP gateway keeps running like a
+    container.
     Errors:  Internal.
     """
     closable = {INGRESS_SANDBOX} if env.settings.current.live_restore else OWN_SANDBOXES
-    if any(each.container_id not in closable for each in env.store.all_sandboxes()):
+    if any(sandbox.container_id not in closable for sandbox in env.store.all_sandboxes()):
         await widen_gwbridge_routes(env)
         return
     for driver in reversed(env.drivers.all()):

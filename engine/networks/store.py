@@ -14,7 +14,7 @@ from engine.networks.dns_names import entries_of, view_of
 from engine.networks.record import LOCAL, NetworkRecord, SandboxRecord
 from engine.ports.records import RecordChange, Records
 
-_NOTHING = DnsView(networks=(), may_forward=False)
+_EMPTY_VIEW = DnsView(networks=(), may_forward=False)
 
 
 class NetworkStore:
@@ -38,9 +38,9 @@ class NetworkStore:
         self._views: dict[str, DnsView] = {}
 
     async def load(self) -> list[SandboxRecord]:
-        """Read all networks; return the recorded sandboxes, which are not in memory yet."""
+        """Read all networks; return the stored sandboxes, which are not registered yet."""
         for document in (await self._records.load("network")).values():
-            self._keep(msgspec.json.decode(document, type=NetworkRecord))
+            self._index(msgspec.json.decode(document, type=NetworkRecord))
         sandboxes = (await self._records.load("endpoint")).values()
         return [msgspec.json.decode(document, type=SandboxRecord) for document in sandboxes]
 
@@ -53,7 +53,7 @@ class NetworkStore:
         return self._networks.get(ref) or self._networks.get(self._ids.get(ref, ""))
 
     def has_name(self, name: str) -> bool:
-        """Tell whether a network of this name exists."""
+        """Return whether a network of this name exists."""
         return name in self._ids
 
     def reference(self, record: NetworkRecord) -> str:
@@ -78,7 +78,7 @@ class NetworkStore:
     async def put(self, record: NetworkRecord) -> None:
         """Store a network."""
         await self._records.apply([RecordChange("network", record.id, msgspec.json.encode(record))])
-        self._keep(record)
+        self._index(record)
 
     async def drop(self, record: NetworkRecord) -> None:
         """Delete a network, if it exists."""
@@ -102,9 +102,9 @@ class NetworkStore:
     def sandboxes_on(self, network_id: str) -> list[SandboxRecord]:
         """Return the sandboxes with an endpoint on a network."""
         return [
-            box
-            for box in self._sandboxes.values()
-            if any(each.network_id == network_id for each in box.endpoints)
+            sandbox
+            for sandbox in self._sandboxes.values()
+            if any(endpoint.network_id == network_id for endpoint in sandbox.endpoints)
         ]
 
     def all_sandboxes(self) -> list[SandboxRecord]:
@@ -112,7 +112,7 @@ class NetworkStore:
         return list(self._sandboxes.values())
 
     def register(self, record: SandboxRecord) -> None:
-        """Add a sandbox in memory."""
+        """Add or replace a sandbox in memory, with its DNS entries."""
         container_id = record.container_id
         self._sandboxes[container_id] = record
         self.dns.put(container_id, entries_of(record))
@@ -129,7 +129,7 @@ class NetworkStore:
 
     def view(self, container_id: str) -> DnsView:
         """Return the names that a container can resolve; none without a sandbox."""
-        return self._views.get(container_id, _NOTHING)
+        return self._views.get(container_id, _EMPTY_VIEW)
 
     async def save(self, record: SandboxRecord) -> None:
         """Write a sandbox's record."""
@@ -158,39 +158,43 @@ class NetworkStore:
         return self._locks.setdefault(container_id, asyncio.Lock())
 
     def begin_close(self) -> None:
-        """Mark addresses as about to be released."""
+        """Record that a sandbox is closing, so that its addresses will be released soon."""
         self._closing += 1
 
     async def end_close(self) -> None:
-        """Mark addresses as released, or kept for good."""
+        """Record that a sandbox has closed, and wake the tasks that wait for addresses."""
         self._closing -= 1
         async with self._freed:
             self._freed.notify_all()
 
     async def wait_for_release(self) -> bool:
-        """Wait until a sandbox has closed. Returns False at once if none is closing, else True."""
+        """Wait until a sandbox has closed; return False immediately if none is closing."""
         if not self._closing:
             return False
         async with self._freed:
             await self._freed.wait()
         return True
 
-    def _keep(self, record: NetworkRecord) -> None:
+    def _index(self, record: NetworkRecord) -> None:
         self._networks[record.id] = record
-        if not self._is_name_of_this_machine(record):
+        if not self._is_name_taken_locally(record):
             self._ids[record.name] = record.id
         if record.id not in self._subnets or record.subnets:
             self._subnets[record.id] = [
                 Subnet(
-                    each.subnet,
-                    each.ip_range,
-                    [address for address in (each.gateway, *each.auxiliary.values()) if address],
+                    subnet.subnet,
+                    subnet.ip_range,
+                    [
+                        address
+                        for address in (subnet.gateway, *subnet.auxiliary.values())
+                        if address
+                    ],
                 )
-                for each in record.subnets
+                for subnet in record.subnets
             ]
 
-    def _is_name_of_this_machine(self, record: NetworkRecord) -> bool:
-        """Tell whether a local network has the name, which cluster networks then cannot take.
+    def _is_name_taken_locally(self, record: NetworkRecord) -> bool:
+        """Return whether a local network has the name, which cluster networks then cannot take.
 
         Among cluster networks, the newest one has the name: the older one is being removed.
         """

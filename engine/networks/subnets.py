@@ -1,4 +1,4 @@
-"""Subnets of a new network: the requested ones, or free ones."""
+"""Choose the subnets of a new network: requested ones, or free ones from the address pools."""
 
 from __future__ import annotations
 
@@ -18,72 +18,73 @@ _FAMILY = {4: "IPv4", 6: "IPv6"}
 
 
 class PoolOverlaps(Forbidden):
-    """A subnet that was asked for is in use by another network."""
+    """A requested subnet overlaps with a subnet of another network."""
 
     def __init__(self) -> None:
         super().__init__("invalid pool request: Pool overlaps with other one on this address space")
 
 
 class BadPool(InvalidArgument):
-    """A pool makes no sense."""
+    """An IPAM pool is invalid."""
 
-    def __init__(self, what: str, value: str, reason: str) -> None:
-        super().__init__(f"invalid network config:\ninvalid {what} {value}: {reason}")
+    def __init__(self, field: str, value: str, reason: str) -> None:
+        super().__init__(f"invalid network config:\ninvalid {field} {value}: {reason}")
 
 
-def check_pools(wanted: NetworkCreateRequest) -> None:
-    """Refuse pools that make no sense, whether they are free or not. Errors: BadPool."""
-    versions = _versions(wanted)
-    for pool in (wanted.IPAM or IPAM()).Config or []:
+def check_pools(request: NetworkCreateRequest) -> None:
+    """Reject invalid pools, without checking whether they are free. Errors: BadPool."""
+    versions = _enabled_versions(request)
+    for pool in (request.IPAM or IPAM()).Config or []:
         if pool.Subnet:
             _from_config(pool, versions)
 
 
 async def choose_subnets(
-    env: NetworksEnv, wanted: NetworkCreateRequest, without_gateway: Collection[int] = ()
+    env: NetworksEnv, request: NetworkCreateRequest, without_gateway: Collection[int] = ()
 ) -> list[SubnetRecord]:
     """Return the subnets of a network, IPv4 first.
 
-    Families `without_gateway` keep no address for the host, unless one was asked for.
+    Families `without_gateway` keep no address for the host, unless one was requested.
     Errors:  BadPool, PoolOverlaps, PoolsExhausted.
     """
-    versions = _versions(wanted)
-    used = [each.subnet for network in env.store.all() for each in network.subnets]
+    versions = _enabled_versions(request)
+    used = [subnet.subnet for network in env.store.all() for subnet in network.subnets]
     subnets = []
-    asked: set[str] = set()
-    for pool in (wanted.IPAM or IPAM()).Config or []:
+    with_gateway: set[str] = set()
+    for pool in (request.IPAM or IPAM()).Config or []:
         if not pool.Subnet:
             continue
-        each = _from_config(pool, versions)
-        if overlaps(each.subnet, used):
+        record = _from_config(pool, versions)
+        if overlaps(record.subnet, used):
             raise PoolOverlaps
-        used.append(each.subnet)
-        asked |= {each.subnet} if pool.Gateway else set()
-        subnets.append(each)
-    host = await env.links.host_subnets()
+        used.append(record.subnet)
+        with_gateway |= {record.subnet} if pool.Gateway else set()
+        subnets.append(record)
+    host_subnets = await env.links.host_subnets()
     for version in versions:
-        if not any(ip_network(each.subnet).version == version for each in subnets):
-            subnets.append(free(env, version, [*used, *host]))
+        if not any(ip_network(subnet.subnet).version == version for subnet in subnets):
+            subnets.append(allocate_subnet(env, version, [*used, *host_subnets]))
     subnets = [
-        replace(each, gateway="")
-        if ip_network(each.subnet).version in without_gateway and each.subnet not in asked
-        else each
-        for each in subnets
+        replace(subnet, gateway="")
+        if ip_network(subnet.subnet).version in without_gateway
+        and subnet.subnet not in with_gateway
+        else subnet
+        for subnet in subnets
     ]
-    return sorted(subnets, key=lambda each: ip_network(each.subnet).version)
+    return sorted(subnets, key=lambda subnet: ip_network(subnet.subnet).version)
 
 
-def _versions(wanted: NetworkCreateRequest) -> set[int]:
+def _enabled_versions(request: NetworkCreateRequest) -> set[int]:
     versions = {
-        *([4] if wanted.EnableIPv4 is not False else []),
-        *([6] if wanted.EnableIPv6 else []),
+        *([4] if request.EnableIPv4 is not False else []),
+        *([6] if request.EnableIPv6 else []),
     }
     if not versions:
         raise InvalidArgument("IPv4 or IPv6 must be enabled")
     return versions
 
 
-def free(env: NetworksEnv, version: int, used: list[str]) -> SubnetRecord:
+def allocate_subnet(env: NetworksEnv, version: int, used: list[str]) -> SubnetRecord:
     """Return a subnet that is not in use. Errors: PoolsExhausted."""
     pools = [
         (pool.base, pool.size)
@@ -91,20 +92,20 @@ def free(env: NetworksEnv, version: int, used: list[str]) -> SubnetRecord:
         if ip_network(pool.base).version == version
     ]
     if version == 6 and not pools:
-        # A unique local range of this machine's own (RFC 4193), as no pool was configured.
+        # No pool is configured: use a random unique local prefix (RFC 4193).
         pools = [(f"fd{new_id()[:2]}:{new_id()[:4]}:{new_id()[:4]}::/48", 64)]
     subnet = free_subnet(pools, used)
     return SubnetRecord(subnet=subnet, gateway=first_address(subnet))
 
 
 def _from_config(pool: IPAMConfig, versions: set[int]) -> SubnetRecord:
-    network = _block("subnet", str(pool.Subnet))
+    network = _parse_block("subnet", str(pool.Subnet))
     if network.version not in versions:
         family = _FAMILY[network.version]
         raise BadPool("subnet", str(network), f"{family} has not been enabled for this network")
     ip_range = ""
     if pool.IPRange:
-        block = _block("ip-range", pool.IPRange)
+        block = _parse_block("ip-range", pool.IPRange)
         if block.version != network.version:
             family = _FAMILY[network.version]
             raise BadPool("ip-range", str(block), f"parent subnet is an {family} block")
@@ -112,9 +113,9 @@ def _from_config(pool: IPAMConfig, versions: set[int]) -> SubnetRecord:
             reason = f"parent subnet {network} doesn't contain ip-range"
             raise BadPool("ip-range", str(block), reason)
         ip_range = str(block)
-    gateway = _address("gateway", pool.Gateway, network) if pool.Gateway else ""
+    gateway = _parse_address("gateway", pool.Gateway, network) if pool.Gateway else ""
     auxiliary = {
-        key: _address("auxiliary address", value, network)
+        key: _parse_address("auxiliary address", value, network)
         for key, value in (pool.AuxiliaryAddresses or {}).items()
     }
     return SubnetRecord(
@@ -132,28 +133,28 @@ def _first_free(network: IPv4Network | IPv6Network, taken: set[str]) -> str:
         str(network.network_address + (number - int(network.network_address)))
         for number in range(first, first + len(taken) + 1)
     )
-    return next(each for each in candidates if each not in taken)
+    return next(candidate for candidate in candidates if candidate not in taken)
 
 
-def _block(what: str, text: str) -> IPv4Network | IPv6Network:
+def _parse_block(field: str, text: str) -> IPv4Network | IPv6Network:
     try:
         network = parse_cidr(text)
     except ValueError as error:
-        raise BadPool(what, text, "invalid CIDR block notation") from error
+        raise BadPool(field, text, "invalid CIDR block notation") from error
     if "/" not in text:
-        raise BadPool(what, text, "invalid CIDR block notation")
+        raise BadPool(field, text, "invalid CIDR block notation")
     if str(ip_address(text.split("/", maxsplit=1)[0])) != str(network.network_address):
-        raise BadPool(what, text, f"it should be {network}")
+        raise BadPool(field, text, f"it should be {network}")
     return network
 
 
-def _address(what: str, text: str, network: IPv4Network | IPv6Network) -> str:
+def _parse_address(field: str, text: str, network: IPv4Network | IPv6Network) -> str:
     try:
         address = parse_ip(text)
     except ValueError as error:
-        raise BadPool(what, text, "invalid address") from error
+        raise BadPool(field, text, "invalid address") from error
     if address.version != network.version:
-        raise BadPool(what, text, f"parent subnet is an {_FAMILY[network.version]} block")
+        raise BadPool(field, text, f"parent subnet is an {_FAMILY[network.version]} block")
     if address not in network:
-        raise BadPool(what, text, f"parent subnet {network} doesn't contain this address")
+        raise BadPool(field, text, f"parent subnet {network} doesn't contain this address")
     return str(address)

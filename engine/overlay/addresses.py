@@ -26,7 +26,7 @@ class AddressMissing(Unavailable):
         )
 
 
-class MacFollowsAddress(Unsupported):
+class StaticMacUnsupported(Unsupported):
     """A container on an overlay network must have the MAC address that other nodes derive."""
 
     def __init__(self, network: str) -> None:
@@ -38,38 +38,41 @@ class MacFollowsAddress(Unsupported):
 
 @asynccontextmanager
 async def reserve_addresses(
-    env: OverlayEnv, container_id: str, names: Sequence[str], asked: Mapping[str, EndpointSettings]
+    env: OverlayEnv,
+    container_id: str,
+    names: Sequence[str],
+    requested: Mapping[str, EndpointSettings],
 ) -> AsyncIterator[Mapping[str, EndpointSettings]]:
     """Reserve addresses on overlay networks for a container; yield its endpoint settings.
 
-    Settings for other networks, and those of tasks, pass unchanged. At the end of the block,
+    Settings for other networks, and tasks' settings, pass unchanged. At the end of the block,
     addresses that the container's sandbox does not use are released.
     Errors:  those of `Attachments.attach`.
     """
     state = env.state
-    if container_id in state.placed or not any(_may_be_overlay(env, each) for each in asked):
-        yield asked
+    if container_id in state.placed or not any(_may_be_overlay(env, ref) for ref in requested):
+        yield requested
         return
-    given: set[tuple[str, str]] = set()
+    grants: set[tuple[str, str]] = set()
     try:
-        found: dict[str, EndpointSettings] = {}
-        for ref, settings in asked.items():
-            granted = await _attach(env, container_id, names, ref, settings)
-            if granted is None:
-                found[ref] = settings
+        reserved: dict[str, EndpointSettings] = {}
+        for ref, settings in requested.items():
+            grant = await _attach(env, container_id, names, ref, settings)
+            if grant is None:
+                reserved[ref] = settings
                 continue
-            given.add((container_id, granted.network_id))
-            state.granted |= given
-            found[granted.network_id] = replace(settings, IPAMConfig=_ipam_config(granted))
-        yield found
+            grants.add((container_id, grant.network_id))
+            state.granted |= grants
+            reserved[grant.network_id] = replace(settings, IPAMConfig=_ipam_config(grant))
+        yield reserved
     except BaseException:
         state.attachments.detached()
         raise
     else:
-        if not given <= _places_of(env, container_id):
+        if not grants <= _attachments_of(env, container_id):
             state.attachments.detached()
     finally:
-        state.granted -= given
+        state.granted -= grants
 
 
 def release_addresses(
@@ -78,16 +81,20 @@ def release_addresses(
     """Release a container's overlay addresses among these endpoints. Tasks keep theirs."""
     if container_id in env.state.placed:
         return
-    networks = [env.store.find(each.network_id) for each in endpoints]
-    overlays = {each.id for each in networks if each is not None and each.overlay is not None}
+    networks = [env.store.find(endpoint.network_id) for endpoint in endpoints]
+    overlays = {
+        network.id for network in networks if network is not None and network.overlay is not None
+    }
     # `reserve_addresses` releases addresses that it has not handed over yet.
-    if any((container_id, each) not in env.state.granted for each in overlays):
+    if any((container_id, network_id) not in env.state.granted for network_id in overlays):
         env.state.attachments.detached()
 
 
-def _places_of(env: OverlayEnv, container_id: str) -> set[tuple[str, str]]:
+def _attachments_of(env: OverlayEnv, container_id: str) -> set[tuple[str, str]]:
     sandbox = env.store.sandbox(container_id)
-    return {(container_id, each.network_id) for each in (sandbox.endpoints if sandbox else ())}
+    return {
+        (container_id, endpoint.network_id) for endpoint in (sandbox.endpoints if sandbox else ())
+    }
 
 
 async def _attach(
@@ -96,32 +103,32 @@ async def _attach(
     if not _may_be_overlay(env, ref):
         return None
     network = _find_network(env, ref)
-    every = [*names[:1], *(settings.Aliases or []), short_id(container_id), *names[1:]]
-    known_as = [name for name in dict.fromkeys(every) if name]
-    addresses = _asked_addresses(settings)
+    all_names = [*names[:1], *(settings.Aliases or []), short_id(container_id), *names[1:]]
+    dns_names = [name for name in dict.fromkeys(all_names) if name]
+    addresses = _static_addresses(settings)
     # The cluster may have replaced a network by one of the same name, unknown to this node so far.
-    for wanted in dict.fromkeys([network.id if network is not None else ref, ref]):
-        granted = await env.state.attachments.attach(container_id, wanted, known_as, addresses)
-        if granted is not None:
-            return granted
+    for id_or_name in dict.fromkeys([network.id if network is not None else ref, ref]):
+        grant = await env.state.attachments.attach(container_id, id_or_name, dns_names, addresses)
+        if grant is not None:
+            return grant
     return None
 
 
-def _asked_addresses(settings: EndpointSettings) -> list[str]:
-    """Return the addresses that a user asked for, in short form. Errors: InvalidArgument."""
-    wishes = settings.IPAMConfig or EndpointIPAMConfig()
-    asked = []
-    for version, wish in ((4, wishes.IPv4Address), (6, wishes.IPv6Address)):
-        if not wish:
+def _static_addresses(settings: EndpointSettings) -> list[str]:
+    """Return the addresses that a user requested, in canonical form. Errors: InvalidArgument."""
+    ipam = settings.IPAMConfig or EndpointIPAMConfig()
+    addresses = []
+    for version, static_ip in ((4, ipam.IPv4Address), (6, ipam.IPv6Address)):
+        if not static_ip:
             continue
         try:
-            address = parse_ip(wish)
+            address = parse_ip(static_ip)
         except ValueError as error:
-            raise InvalidArgument(f"invalid IPv{version} address: {wish}") from error
+            raise InvalidArgument(f"invalid IPv{version} address: {static_ip}") from error
         if address.version != version:
-            raise InvalidArgument(f"invalid IPv{version} address: {wish}")
-        asked.append(str(address))
-    return asked
+            raise InvalidArgument(f"invalid IPv{version} address: {static_ip}")
+        addresses.append(str(address))
+    return addresses
 
 
 def _may_be_overlay(env: OverlayEnv, ref: str) -> bool:
@@ -136,8 +143,8 @@ def _find_network(env: OverlayEnv, ref: str) -> NetworkRecord | None:
         return None
 
 
-def _ipam_config(granted: AddressGrant) -> EndpointIPAMConfig:
+def _ipam_config(grant: AddressGrant) -> EndpointIPAMConfig:
     return EndpointIPAMConfig(
-        IPv4Address=next((each for each in granted.addresses if ":" not in each), UNSET),
-        IPv6Address=next((each for each in granted.addresses if ":" in each), UNSET),
+        IPv4Address=next((address for address in grant.addresses if ":" not in address), UNSET),
+        IPv6Address=next((address for address in grant.addresses if ":" in address), UNSET),
     )

@@ -1,4 +1,4 @@
-"""Balance the services of overlay networks in the sandboxes of their clients."""
+"""Load-balance the virtual IPs of overlay services in their clients' sandboxes."""
 
 from __future__ import annotations
 
@@ -25,19 +25,19 @@ async def balance_sandbox(env: OverlayEnv, record: SandboxRecord) -> None:
     if container_id == GATEWAY_SANDBOX:
         return  # it connects to tasks only
     networks = overlay_networks(env, record)
-    if not networks and container_id not in env.state.balances:
+    if not networks and container_id not in env.state.balancers:
         return
     services: dict[str, Mapping[str, int]] = {}
     for network in networks:
         services |= network_state(env, network).targets_by_address()
-    balance = env.state.balances.setdefault(container_id, BalancerTable())
-    text = balance.rebuild(services)
+    table = env.state.balancers.setdefault(container_id, BalancerTable())
+    text = table.rebuild(services)
     await env.nft.run(container_id, env.links.namespace_path(container_id), text)
 
 
 def stop_balancing(env: OverlayEnv, container_id: str) -> None:
     """Drop the state of a sandbox that is being removed."""
-    env.state.balances.pop(container_id, None)
+    env.state.balancers.pop(container_id, None)
     env.nft.close(container_id)
 
 
@@ -52,18 +52,18 @@ async def change_services(
 
     `weights` updates single targets of existing services, by virtual address.
     """
-    lost = tuple(gone)
-    orders = []
+    removed = tuple(gone)
+    transactions = []
     restored = []
     for record in records:
         container_id = record.container_id
-        balance = env.state.balances.get(container_id)
-        if balance is None:
+        table = env.state.balancers.get(container_id)
+        if table is None:
             restored.append(record)
-        elif text := balance.change(services, lost, weights):
+        elif text := table.change(services, removed, weights):
             path = env.links.namespace_path(container_id)
-            orders.append(NftTransaction(container_id, path, text))
-    failed = await env.nft.run_all(orders) if orders else {}
+            transactions.append(NftTransaction(container_id, path, text))
+    failed = await env.nft.run_all(transactions) if transactions else {}
     for container_id, error in failed.items():
         log.warning("network.balance_change_failed", container_id=container_id, error=error.message)
         await _rebuild(env, container_id)
@@ -78,7 +78,7 @@ async def _rebuild_restored(env: OverlayEnv, record: SandboxRecord) -> None:
     """
     networks = overlay_networks(env, record)
     is_restored = record.container_id in env.state.restored
-    if is_restored and all(network_state(env, each).is_synced for each in networks):
+    if is_restored and all(network_state(env, network).is_synced for network in networks):
         await _rebuild(env, record.container_id)
         env.state.restored.discard(record.container_id)
 

@@ -1,4 +1,4 @@
-"""Count connections to the targets of chosen services, on the node where they begin."""
+"""Count connections to the targets of selected services, on the client's node."""
 
 from __future__ import annotations
 
@@ -38,30 +38,30 @@ class CountingState(Struct):
 async def count_connections(
     env: OverlayEnv, counting: CountingState, services: Collection[str]
 ) -> dict[Key, ConnectionCount] | None:
-    """Return the connections that began on this node, by target and port, since counting began.
+    """Return the connections opened from this node, by target and port, since counting started.
 
     Counts only these services, by id, and stops counting others; returns None if the kernel cannot
     count. Call it every few seconds.
     """
     if not counting.is_clean:
-        await _clean(env)
+        await _remove_stale_tables(env)
         counting.is_clean = True
-    wanted = _targets(env, services) if services else {}
-    for key in counting.tables.keys() - wanted.keys():
+    targets_by_key = _targets_by_table(env, services) if services else {}
+    for key in counting.tables.keys() - targets_by_key.keys():
         await _remove(env, key, counting.tables.pop(key))
     total: dict[Key, ConnectionCount] = {}
-    for key, targets in wanted.items():
+    for key, targets in targets_by_key.items():
         try:
-            found = await _count(env, counting, key, targets)
+            counts = await _read_counts(env, counting, key, targets)
         except SkepError as error:
             if key not in counting.failed:
                 log.warning("network.connections_not_counted", place=key, error=error.message)
                 counting.failed.add(key)
             continue
         counting.failed.discard(key)
-        for target, count in found.items():
+        for target, count in counts.items():
             total[target] = total.get(target, ConnectionCount()) + count
-    return None if wanted.keys() & counting.failed else total
+    return None if targets_by_key.keys() & counting.failed else total
 
 
 async def stop_counting_host(env: OverlayEnv) -> None:
@@ -69,7 +69,7 @@ async def stop_counting_host(env: OverlayEnv) -> None:
     await _remove(env, _HOST_KEY, _new_table(env, _HOST_KEY))
 
 
-async def _count(
+async def _read_counts(
     env: OverlayEnv, counting: CountingState, key: str, targets: Mapping[str, str]
 ) -> dict[Key, ConnectionCount]:
     """Update the table of a network or the host, and read it. Errors: Internal."""
@@ -94,45 +94,47 @@ async def _count(
         return table.read(counters)
 
 
-def _targets(env: OverlayEnv, services: Collection[str]) -> dict[str, dict[str, str]]:
+def _targets_by_table(env: OverlayEnv, services: Collection[str]) -> dict[str, dict[str, str]]:
     """Return the targets' ids by address, for each network and for the host."""
-    found: dict[str, dict[str, str]] = {}
+    targets_by_key: dict[str, dict[str, str]] = {}
     for network in overlay_networks(env):
-        known = env.state.find(network.id)
-        if known is None or not known.is_open:
+        net_state = env.state.find(network.id)
+        if net_state is None or not net_state.is_open:
             continue
-        targets = _on_network(known, services)
+        targets = _network_targets(net_state, services)
         if targets:
-            found[network.id] = targets
-        if network.is_ingress and (own := _own(env, network, targets)):
-            found[_HOST_KEY] = own
-    return found
+            targets_by_key[network.id] = targets
+        if network.is_ingress and (local := _local_targets(env, network, targets)):
+            targets_by_key[_HOST_KEY] = local
+    return targets_by_key
 
 
-def _on_network(known: NetworkState, services: Collection[str]) -> dict[str, str]:
+def _network_targets(net_state: NetworkState, services: Collection[str]) -> dict[str, str]:
     return {
         address: member_id
         for service_id in services
-        if service_id in known.services
-        for member_id in known.services[service_id].targets
-        if member_id in known.members
-        for address in known.members[member_id].addresses
+        if service_id in net_state.services
+        for member_id in net_state.services[service_id].targets
+        if member_id in net_state.members
+        for address in net_state.members[member_id].addresses
     }
 
 
-def _own(env: OverlayEnv, ingress: NetworkRecord, targets: Mapping[str, str]) -> dict[str, str]:
+def _local_targets(
+    env: OverlayEnv, ingress: NetworkRecord, targets: Mapping[str, str]
+) -> dict[str, str]:
     """Return the targets on this node, by the addresses at which the host reaches them."""
-    outside = gwbridge_addresses(env, ingress.id)
-    return {outside[each]: member for each, member in targets.items() if each in outside}
+    gwbridge = gwbridge_addresses(env, ingress.id)
+    return {gwbridge[address]: member for address, member in targets.items() if address in gwbridge}
 
 
 def _is_open(env: OverlayEnv, network_id: str) -> bool:
-    known = env.state.find(network_id)
-    return known is not None and known.is_open
+    net_state = env.state.find(network_id)
+    return net_state is not None and net_state.is_open
 
 
-async def _clean(env: OverlayEnv) -> None:
-    keys = [each.id for each in overlay_networks(env) if _is_open(env, each.id)]
+async def _remove_stale_tables(env: OverlayEnv) -> None:
+    keys = [network.id for network in overlay_networks(env) if _is_open(env, network.id)]
     for key in (_HOST_KEY, *keys):
         await _remove(env, key, _new_table(env, key))
 
@@ -151,7 +153,7 @@ def _new_table(env: OverlayEnv, key: str) -> ConnectionTable:
     """Return a table. The host's has the firewall's prefix, since daemons may share a host."""
     is_host = key == _HOST_KEY
     name = f"{env.settings.current.firewall_table}-connections" if is_host else TABLE
-    # The gateway reuses good connections and repeats failed ones, so its counts would mislead.
+    # The gateway reuses good connections and retries failed ones, so its counts would mislead.
     gateway_link = host_link_name(GATEWAY_SANDBOX, key)
     return ConnectionTable(name, is_host=is_host, ignored_link=gateway_link)
 

@@ -15,14 +15,14 @@ from api.errors import SkepError
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from engine.core.networks.link_names import OVERLAY_BRIDGE, mac_of_endpoint, parse_mac
 from engine.networks.addresses import claim_addresses
-from engine.networks.default_gateway import Gateways
-from engine.networks.driver import FirewallPart, NetworkDriver
+from engine.networks.default_gateway import DefaultGateways
+from engine.networks.driver import DriverRules, NetworkDriver
 from engine.networks.link import bridge_link
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.addresses import (
     AddressMissing,
-    MacFollowsAddress,
+    StaticMacUnsupported,
     release_addresses,
     reserve_addresses,
 )
@@ -54,39 +54,43 @@ class OverlayDriver(NetworkDriver):
         self._env = env
 
     def reserve(
-        self, container_id: str, names: Sequence[str], asked: Mapping[str, EndpointSettings]
+        self, container_id: str, names: Sequence[str], requested: Mapping[str, EndpointSettings]
     ) -> AbstractAsyncContextManager[Mapping[str, EndpointSettings]]:
         """Reserve addresses with the managers; tasks already have theirs."""
-        return reserve_addresses(self._env, container_id, names, asked)
+        return reserve_addresses(self._env, container_id, names, requested)
 
-    def address(self, network: NetworkRecord, asked: EndpointSettings) -> EndpointSettings:
+    def assign_addresses(
+        self, network: NetworkRecord, requested: EndpointSettings
+    ) -> EndpointSettings:
         """Return the endpoint's settings with its reserved addresses and the MAC derived from them.
 
         Errors:  AddressMissing, MacFollowsAddress, AddressTaken.
         """
         store = self._env.store
-        wishes = asked.IPAMConfig or EndpointIPAMConfig()
+        ipam = requested.IPAMConfig or EndpointIPAMConfig()
         if network.is_ingress and not self._env.links.has_ipv6():
             # Managers assign addresses of both families on the ingress network.
-            wishes = replace(wishes, IPv6Address=UNSET)
-        own = [each for each in (wishes.IPv4Address, wishes.IPv6Address) if each]
-        if not own:
+            ipam = replace(ipam, IPv6Address=UNSET)
+        addresses = [address for address in (ipam.IPv4Address, ipam.IPv6Address) if address]
+        if not addresses:
             raise AddressMissing(network.name)
-        mac = mac_of_endpoint(own)
-        if asked.MacAddress and parse_mac(asked.MacAddress) != mac:
-            raise MacFollowsAddress(network.name)
+        mac = mac_of_endpoint(addresses)
+        if requested.MacAddress and parse_mac(requested.MacAddress) != mac:
+            raise StaticMacUnsupported(network.name)
         settings = claim_addresses(
-            store, network, replace(asked, IPAMConfig=wishes), only_asked=True
+            store, network, replace(requested, IPAMConfig=ipam), only_static=True
         )
-        # An overlay network has no way out, so its gateway address is unused.
+        # An overlay network has no external route, so its gateway address is unused.
         return replace(
-            settings, IPAMConfig=asked.IPAMConfig, MacAddress=mac, Gateway="", IPv6Gateway=""
+            settings, IPAMConfig=requested.IPAMConfig, MacAddress=mac, Gateway="", IPv6Gateway=""
         )
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
+    def link_spec(
+        self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
+    ) -> LinkSpec:
         """Return the link from the container to the bridge in the network's namespace."""
         return dataclasses.replace(
-            bridge_link(network, endpoint, chosen),
+            bridge_link(network, endpoint, default_gateways),
             bridge=OVERLAY_BRIDGE,
             bridge_namespace=self._env.namespaces.path(network.id),
             onlink_subnets=_other_subnets(network, endpoint),
@@ -120,10 +124,10 @@ class OverlayDriver(NetworkDriver):
             steps.push_async_callback(close_unused_namespaces, self._env, endpoints)
             await delete_flows_to_endpoints(self._env, endpoints)
 
-    async def restore(self, kept: Sequence[SandboxRecord]) -> FirewallPart:
+    async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
         """Adopt the networks' existing namespaces, create missing ones, remove unused ones."""
-        self._env.state.restored |= {each.container_id for each in kept}
-        used = {endpoint.network_id for record in kept for endpoint in record.endpoints}
+        self._env.state.restored |= {sandbox.container_id for sandbox in sandboxes}
+        used = {endpoint.network_id for record in sandboxes for endpoint in record.endpoints}
         for network in self._env.store.all():
             if network.overlay is None or network.id not in used:
                 continue
@@ -133,7 +137,7 @@ class OverlayDriver(NetworkDriver):
             except SkepError as error:
                 log.warning("network.overlay_lost", network=network.name, error=error.message)
         await sweep_namespaces(self._env)
-        return FirewallPart(tunnel_ports=frozenset(tunnel_ports(self._env)))
+        return DriverRules(tunnel_ports=frozenset(tunnel_ports(self._env)))
 
     async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
@@ -141,9 +145,9 @@ class OverlayDriver(NetworkDriver):
         """Recreate the link if the network's namespace lacks it; return whether it did."""
         if endpoint.link in await self._env.namespaces.ports(network.id):
             return False
-        order = self.link(network, endpoint, {})
-        await self._env.links.unplug(sandbox.container_id, order)
-        await self._env.links.attach(sandbox.container_id, order)
+        spec = self.link_spec(network, endpoint, {})
+        await self._env.links.unplug(sandbox.container_id, spec)
+        await self._env.links.attach(sandbox.container_id, spec)
         return True
 
     async def shut_down(self) -> None:
@@ -156,11 +160,11 @@ class OverlayDriver(NetworkDriver):
 
 def _other_subnets(network: NetworkRecord, endpoint: EndpointRecord) -> tuple[str, ...]:
     """Return the network's subnets without an address of the endpoint; its link reaches them."""
-    own = [ip_address(each) for each in endpoint.addresses]
-    subnets = [ip_network(each.subnet) for each in network.subnets]
+    addresses = [ip_address(address) for address in endpoint.addresses]
+    subnets = [ip_network(subnet.subnet) for subnet in network.subnets]
     return tuple(
         str(subnet)
         for subnet in subnets
-        if any(each.version == subnet.version for each in own)
-        and not any(each in subnet for each in own)
+        if any(address.version == subnet.version for address in addresses)
+        and not any(address in subnet for address in addresses)
     )

@@ -9,7 +9,12 @@ import structlog
 
 from api.addresses import version_of
 from api.types.overlay import OverlayKey
-from engine.core.overlay.esp import REKEY_PACKETS, AssociationsChange, associations, difference
+from engine.core.overlay.esp import (
+    REKEY_PACKETS,
+    AssociationsChange,
+    derive_associations,
+    difference,
+)
 from engine.core.overlay.overlay import ENCRYPTED, EncryptionUnavailable
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption_state import EncryptionSpec
@@ -19,12 +24,12 @@ log = structlog.get_logger(__name__)
 
 
 def is_encrypted(network: NetworkRecord) -> bool:
-    """Tell whether traffic between nodes on this network is encrypted."""
+    """Return whether traffic between nodes on this network is encrypted."""
     return network.overlay is not None and ENCRYPTED in network.options
 
 
 async def guard_network(env: OverlayEnv, network: NetworkRecord) -> None:
-    """Drop unencrypted packets of an encrypted network; fine if that is in place.
+    """Drop unencrypted packets of an encrypted network. Idempotent.
 
     Call it before creating or changing tunnels. Does nothing for other networks.
     Errors:  EncryptionUnavailable, Internal.
@@ -33,9 +38,9 @@ async def guard_network(env: OverlayEnv, network: NetworkRecord) -> None:
     if overlay is None or not is_encrypted(network):
         return
     if network.id not in encryption.guarded:
-        lack = await env.encryption.missing_support(version_of(overlay.address))
-        if lack:
-            raise EncryptionUnavailable(network.name, lack)
+        missing = await env.encryption.missing_support(version_of(overlay.address))
+        if missing:
+            raise EncryptionUnavailable(network.name, missing)
     before = encryption.guarded.get(network.id)
     encryption.guarded[network.id] = overlay
     try:
@@ -47,7 +52,7 @@ async def guard_network(env: OverlayEnv, network: NetworkRecord) -> None:
 
 
 async def unguard_network(env: OverlayEnv, network_id: str) -> None:
-    """Remove the encryption of a network whose tunnels are closed; fine if it had none.
+    """Remove the encryption of a network whose tunnels are closed, if it had any.
 
     Errors:  Internal.
     """
@@ -56,13 +61,13 @@ async def unguard_network(env: OverlayEnv, network_id: str) -> None:
 
 
 async def set_keys(env: OverlayEnv, keys: Sequence[OverlayKey]) -> None:
-    """Replace the keys by the managers' present ones. Errors: Internal."""
+    """Replace the keys with the managers' current keys. Errors: Internal."""
     env.state.encryption.keys = tuple(keys)
     await sync_encryption(env)
 
 
 async def is_rekeying_due(env: OverlayEnv) -> bool:
-    """Tell whether this node's key has encrypted too many packets. Errors: Internal."""
+    """Return whether this node's key has encrypted too many packets. Errors: Internal."""
     if not env.state.encryption.guarded:
         return False
     return await env.encryption.max_packets_sent() >= REKEY_PACKETS
@@ -71,7 +76,7 @@ async def is_rekeying_due(env: OverlayEnv) -> bool:
 async def sweep_encryption(env: OverlayEnv) -> None:
     """After a daemon start, remove encryption that no network uses.
 
-    Without any encrypted network, the kernel is not asked. Errors: Internal.
+    Without any encrypted network, the kernel is not queried. Errors: Internal.
     """
     if any(map(is_encrypted, env.store.all())) and not env.state.encryption.guarded:
         env.state.encryption.applied = None
@@ -86,25 +91,25 @@ async def sync_encryption(env: OverlayEnv) -> None:
     """
     encryption = env.state.encryption
     async with encryption.lock:
-        wanted, before = desired_encryption(env), encryption.applied
-        if wanted == before:
+        desired, before = desired_encryption(env), encryption.applied
+        if desired == before:
             return
         encryption.applied = None
-        if before is None or wanted.tunnels != before.tunnels:
-            await env.encryption.guard(wanted.vnis, wanted.ports)
-        if wanted.keys is not None or not wanted.tunnels:
-            change = await encryption_change(env, wanted)
+        if before is None or desired.tunnels != before.tunnels:
+            await env.encryption.guard(desired.vnis, desired.ports)
+        if desired.keys is not None or not desired.tunnels:
+            change = await encryption_change(env, desired)
             await env.encryption.change(change)
             if change:
-                log.info("network.encryption_changed", peers=len(wanted.paths))
-        encryption.applied = wanted
+                log.info("network.encryption_changed", peers=len(desired.paths))
+        encryption.applied = desired
 
 
-async def encryption_change(env: OverlayEnv, wanted: EncryptionSpec) -> AssociationsChange:
-    """Return what the kernel lacks and what it should not have. Errors: Internal."""
+async def encryption_change(env: OverlayEnv, desired: EncryptionSpec) -> AssociationsChange:
+    """Return the change that gives the kernel the desired associations. Errors: Internal."""
     present = await env.encryption.read_associations()
     # Deriving the keys for a thousand peers takes 0.1 s.
-    target = await asyncio.to_thread(associations, wanted.paths, wanted.keys or ())
+    target = await asyncio.to_thread(derive_associations, desired.paths, desired.keys or ())
     return difference(present, target)
 
 
@@ -114,9 +119,9 @@ def desired_encryption(env: OverlayEnv) -> EncryptionSpec:
     tunnels: set[tuple[int, int]] = set()
     paths: set[tuple[str, str, int]] = set()
     for network_id, overlay in state.encryption.guarded.items():
-        tunnels.update((each.vni, overlay.port) for each in overlay.tunnels)
-        known = state.find(network_id)
-        peers = known.peers.nodes if known is not None else ()
+        tunnels.update((tunnel.vni, overlay.port) for tunnel in overlay.tunnels)
+        net_state = state.find(network_id)
+        peers = net_state.peers.nodes if net_state is not None else ()
         paths.update((overlay.address, peer, overlay.port) for peer in peers)
     keys = state.encryption.keys if tunnels else None
     return EncryptionSpec(frozenset(tunnels), frozenset(paths), keys)

@@ -12,7 +12,7 @@ from engine.networks.record import OverlayRecord
 
 @dataclass(frozen=True, slots=True)
 class EncryptionSpec:
-    """The extent of encryption: tunnels (VNI, port), paths to peers, and keys (None: unknown)."""
+    """Encrypted tunnels (VNI, port), paths to peers, and keys (None while unknown)."""
 
     tunnels: frozenset[tuple[int, int]]
     paths: frozenset[Path]
@@ -31,7 +31,7 @@ class EncryptionSpec:
 
 @dataclass(slots=True)
 class EncryptionState:
-    """Encrypted networks by id, their keys, and the extent that the kernel has."""
+    """Encrypted networks by id, their keys, and the spec last applied to the kernel."""
 
     guarded: dict[str, OverlayRecord] = field(default_factory=dict)
     keys: tuple[OverlayKey, ...] | None = None

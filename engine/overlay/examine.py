@@ -26,73 +26,75 @@ async def examine(env: OverlayEnv) -> list[str]:
     """Return a line for each difference, [] if there is none.
 
     Covers namespaces, tunnels, forwarding and neighbour tables, balanced addresses, published
-    ports, DNS answers, encryption, and the HTTP gateway. A second look, with all networks locked,
+    ports, DNS answers, encryption, and the HTTP gateway. A second pass, with all networks locked,
     rules out changes that were in progress.
     Errors:  Internal.
     """
-    of_gateway = [] if env.state.gateway is None else await env.state.gateway.examine()
-    found = await _differences(env)
-    if not found:
-        return of_gateway
+    gateway_lines = [] if env.state.gateway is None else await env.state.gateway.examine()
+    lines = await _find_differences(env)
+    if not lines:
+        return gateway_lines
     async with AsyncExitStack() as stack:
-        for network_id in sorted(each.id for each in overlay_networks(env)):
+        for network_id in sorted(network.id for network in overlay_networks(env)):
             await stack.enter_async_context(env.state.lock(network_id))
-        lasting = set(await _differences(env))
-    return [each for each in found if each in lasting] + of_gateway
+        confirmed = set(await _find_differences(env))
+    return [line for line in lines if line in confirmed] + gateway_lines
 
 
-async def _differences(env: OverlayEnv) -> list[str]:
-    found: list[str] = []
-    spaces = await env.namespaces.keys()
+async def _find_differences(env: OverlayEnv) -> list[str]:
+    lines: list[str] = []
+    namespaces = await env.namespaces.keys()
     networks = overlay_networks(env)
     for network in networks:
-        found += await _space(env, network, has_space=network.id in spaces)
-        found += _names(env, network, network_state(env, network))
+        lines += await _examine_namespace(env, network, has_namespace=network.id in namespaces)
+        lines += _examine_dns_entries(env, network, network_state(env, network))
         if network.is_ingress:
-            found += await examine_ingress(env, network)
-    found += await examine_guard(env)
-    strays = spaces - {each.id for each in networks}
-    found += [f"namespace {each}: belongs to no known network" for each in sorted(strays)]
-    for box in env.store.all_sandboxes():
-        found += await _balance(env, box)
-        found += await _resolver(env, box)
+            lines += await examine_ingress(env, network)
+    lines += await examine_guard(env)
+    strays = namespaces - {network.id for network in networks}
+    lines += [f"namespace {key}: belongs to no known network" for key in sorted(strays)]
+    for sandbox in env.store.all_sandboxes():
+        lines += await _examine_balancer(env, sandbox)
+        lines += await _examine_resolver(env, sandbox)
     if any(map(is_encrypted, networks)):
-        found += await _encryption(env)
-    return found
+        lines += await _examine_encryption(env)
+    return lines
 
 
-async def _space(env: OverlayEnv, network: NetworkRecord, *, has_space: bool) -> list[str]:
-    known = network_state(env, network)
+async def _examine_namespace(
+    env: OverlayEnv, network: NetworkRecord, *, has_namespace: bool
+) -> list[str]:
+    net_state = network_state(env, network)
     is_used = bool(env.store.sandboxes_on(network.id))
-    if is_used and not has_space:
+    if is_used and not has_namespace:
         return [f"network {network.name}: its namespace is missing"]
-    if has_space and not is_used:
+    if has_namespace and not is_used:
         return [f"network {network.name}: its namespace exists without a container on it"]
-    if not has_space:
+    if not has_namespace:
         return []
     assert network.overlay is not None
     vnis = await env.namespaces.tunnels(network.id)
-    wanted = {each.vni for each in network.overlay.tunnels}
-    lines = difference_lines(wanted, vnis, "tunnel ")
+    desired = {tunnel.vni for tunnel in network.overlay.tunnels}
+    lines = difference_lines(desired, vnis, "tunnel ")
     ports = await env.namespaces.ports(network.id)
     lines += [
-        f"the link of container {box.container_name} is missing"
-        for box in env.store.sandboxes_on(network.id)
-        for endpoint in box.endpoints
+        f"the link of container {sandbox.container_name} is missing"
+        for sandbox in env.store.sandboxes_on(network.id)
+        for endpoint in sandbox.endpoints
         if endpoint.network_id == network.id and endpoint.link not in ports
     ]
     present = await env.namespaces.tables(network.id)
-    if _is_untold(known):
+    if _awaits_first_update(net_state):
         lines.append("no update from the managers since the daemon's start")
     else:
-        lines += _change_lines(difference(present, known.peers.tables()))
-    lines += await examine_sources(env, network, known)
+        lines += _change_lines(difference(present, net_state.peers.tables()))
+    lines += await examine_sources(env, network, net_state)
     return [f"network {network.name}: {line}" for line in lines]
 
 
-def _is_untold(known: NetworkState) -> bool:
-    """Tell whether the kernel's tables still date from the previous daemon run."""
-    return not (known.is_synced or known.members or known.services)
+def _awaits_first_update(net_state: NetworkState) -> bool:
+    """Return whether the kernel's tables still date from the previous daemon run."""
+    return not (net_state.is_synced or net_state.members or net_state.services)
 
 
 def _change_lines(change: TablesChange) -> Iterator[str]:
@@ -106,15 +108,15 @@ def _change_lines(change: TablesChange) -> Iterator[str]:
         yield f"unexpected neighbour {address} on VNI {vni}"
 
 
-async def _encryption(env: OverlayEnv) -> list[str]:
-    wanted = desired_encryption(env)
+async def _examine_encryption(env: OverlayEnv) -> list[str]:
+    desired = desired_encryption(env)
     guarded = await env.encryption.guarded_vnis()
-    lines = [f"tunnel {vni} is not guarded" for vni in sorted(wanted.vnis - guarded)]
-    lines += [f"unexpected guard of tunnel {vni}" for vni in sorted(guarded - wanted.vnis)]
-    if wanted.tunnels and wanted.keys is None:
+    lines = [f"tunnel {vni} is not guarded" for vni in sorted(desired.vnis - guarded)]
+    lines += [f"unexpected guard of tunnel {vni}" for vni in sorted(guarded - desired.vnis)]
+    if desired.tunnels and desired.keys is None:
         lines.append("the managers have sent no keys")
-    change = await encryption_change(env, wanted)
-    lines += _state_lines(change) if wanted.keys is not None or not wanted.tunnels else []
+    change = await encryption_change(env, desired)
+    lines += _state_lines(change) if desired.keys is not None or not desired.tunnels else []
     return [f"encryption: {line}" for line in lines]
 
 
@@ -129,33 +131,36 @@ def _state_lines(change: esp.AssociationsChange) -> Iterator[str]:
         yield f"unexpected policy from {source} to {target} port {port}"
 
 
-async def _balance(env: OverlayEnv, box: SandboxRecord) -> list[str]:
-    known = [network_state(env, each) for each in overlay_networks(env, box)]
-    if not known or box.container_id == GATEWAY_SANDBOX:
+async def _examine_balancer(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
+    net_states = [network_state(env, network) for network in overlay_networks(env, sandbox)]
+    if not net_states or sandbox.container_id == GATEWAY_SANDBOX:
         return []
-    if any(map(_is_untold, known)):
+    if any(map(_awaits_first_update, net_states)):
         return []
-    wanted: dict[str, Mapping[str, int]] = {}
-    for each in known:
-        wanted |= each.targets_by_address()
-    path = env.links.namespace_path(box.container_id)
+    desired: dict[str, Mapping[str, int]] = {}
+    for net_state in net_states:
+        desired |= net_state.targets_by_address()
+    path = env.links.namespace_path(sandbox.container_id)
     present = await env.nft.slots(path, TABLE)
-    return [*slot_lines(f"container {box.container_name}", wanted, present)]
+    return [*slot_lines(f"container {sandbox.container_name}", desired, present)]
 
 
-async def _resolver(env: OverlayEnv, box: SandboxRecord) -> list[str]:
+async def _examine_resolver(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
     """Query the container's resolver from inside its sandbox, if it has one."""
-    if box.is_left or not needs_resolver(box):
+    if sandbox.is_left or not needs_resolver(sandbox):
         return []
-    path = env.links.namespace_path(box.container_id)
-    ways = await env.name_servers.probe(path)
+    path = env.links.namespace_path(sandbox.container_id)
+    protocols = await env.name_servers.probe(path)
     return [
-        f"container {box.container_name}: the resolver does not answer over {way}" for way in ways
+        f"container {sandbox.container_name}: the resolver does not answer over {protocol}"
+        for protocol in protocols
     ]
 
 
-def _names(env: OverlayEnv, network: NetworkRecord, known: NetworkState) -> Iterable[str]:
-    for service_id, service in known.services.items():
-        for owner, entry in service_entries(service_id, service, known.members).items():
+def _examine_dns_entries(
+    env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
+) -> Iterable[str]:
+    for service_id, service in net_state.services.items():
+        for owner, entry in service_entries(service_id, service, net_state.members).items():
             if not env.store.dns.has(f"{network.id}/{owner}", network.id, entry):
                 yield f"network {network.name}: no DNS entry for {', '.join(entry.names)}"

@@ -19,7 +19,7 @@ from api.types.cluster_networks import PortConfig
 from api.types.networks import EndpointIPAMConfig, EndpointSettings
 from api.types.overlay import Member, OverlayService
 from engine.core.networks.bindings import HostAddressMissing
-from engine.core.networks.firewall import FORWARDED, Publication
+from engine.core.networks.firewall import PROXIED_PROTOCOLS, Publication
 from engine.core.overlay.mesh import MeshTable, Port, Published
 from engine.core.overlay.mesh_switch import interim_targets
 from engine.networks.close_sandbox import close_sandbox
@@ -43,24 +43,24 @@ async def open_ingress(env: OverlayEnv, network_id: str, addresses: Iterable[str
     Errors:  NoSuchNetwork, AddressMissing, Internal.
     """
     network = env.store.get(network_id)
-    given: dict[int, str] = {version_of(each): each for each in addresses}
+    by_version: dict[int, str] = {version_of(address): address for address in addresses}
     if not env.links.has_ipv6():
-        given.pop(6, None)
-    if 4 not in given:
+        by_version.pop(6, None)
+    if 4 not in by_version:
         raise AddressMissing(network.name)
-    box = env.store.sandbox(INGRESS_SANDBOX)
-    if box is not None:
-        if _addresses_on(box, network_id) == given:
+    sandbox = env.store.sandbox(INGRESS_SANDBOX)
+    if sandbox is not None:
+        if _addresses_on(sandbox, network_id) == by_version:
             return
         await close_sandbox(env.networks, INGRESS_SANDBOX)
-    wishes = EndpointIPAMConfig(IPv4Address=given[4], IPv6Address=given.get(6, UNSET))
+    ipam = EndpointIPAMConfig(IPv4Address=by_version[4], IPv6Address=by_version.get(6, UNSET))
     await open_sandbox(
         env.networks,
         SandboxRequest(
             container_id=INGRESS_SANDBOX,
             container_name="ingress-endpoint",
             hostname=INGRESS_SANDBOX,
-            endpoints={network_id: EndpointSettings(IPAMConfig=wishes)},
+            endpoints={network_id: EndpointSettings(IPAMConfig=ipam)},
         ),
     )
     await env.links.enable_forwarding(ipv6=True, key=INGRESS_SANDBOX)
@@ -107,66 +107,76 @@ async def set_published(
             state.published.pop(service_id, None)
         else:
             state.published[service_id] = service
-    touched = [each for each in changes.values() if each is not None]
-    after = {port for each in touched for port in _ports(each)}
-    _hold_ports(env)
-    await _enforce(env, network, touched, before - after)
-    await env.health.set_counts(_own_targets(env, network))
+    changed = [service for service in changes.values() if service is not None]
+    after = {port for service in changed for port in _ports(service)}
+    _sync_reservations(env)
+    await _apply_tables(env, network, changed, before - after)
+    await env.health.set_counts(_local_target_counts(env, network))
 
 
-def _own_targets(env: OverlayEnv, network: NetworkRecord) -> dict[int, tuple[str, int]]:
+def _local_target_counts(env: OverlayEnv, network: NetworkRecord) -> dict[int, tuple[str, int]]:
     """Return each service's name and number of targets on this node, by health port."""
     members = network_state(env, network).members
-    found = {}
+    counts = {}
     for service in env.state.published.values():
         if service.health_port:
-            targets = [members[each] for each in service.targets if each in members]
-            count = sum(each.node_id == env.state.node_id for each in targets)
-            found[service.health_port] = service.names[0], count
-    return found
+            targets = [members[member_id] for member_id in service.targets if member_id in members]
+            count = sum(member.node_id == env.state.node_id for member in targets)
+            counts[service.health_port] = service.names[0], count
+    return counts
 
 
-async def _enforce(
+async def _apply_tables(
     env: OverlayEnv,
     network: NetworkRecord,
-    touched: Iterable[OverlayService],
+    changed: Iterable[OverlayService],
     gone: Collection[Port],
 ) -> None:
     """Apply a change to both tables; rebuild a table if this fails or its state is unknown."""
     state = env.state
-    here, there = published_targets(env, network, touched)
+    host_targets, sandbox_targets = published_targets(env, network, changed)
 
     def all_published() -> tuple[Published, Published]:
         # The cost grows with all services, so compute it only for a rebuild.
         return published_targets(env, network, state.published.values())
 
-    host, box = state.host_mesh, env.store.sandbox(INGRESS_SANDBOX)
-    before = {port: host.targets(port) for port in (*here, *gone)} if host else {}
-    if host and state.sandbox_mesh and box:
-        interim = interim_targets(host, state.sandbox_mesh, here, there, _outside(box).values())
-        await _run(env, "host", HOST, host.change(interim), host, lambda: all_published()[0])
+    host, sandbox = state.host_mesh, env.store.sandbox(INGRESS_SANDBOX)
+    before = {port: host.targets(port) for port in (*host_targets, *gone)} if host else {}
+    if host and state.sandbox_mesh and sandbox:
+        interim = interim_targets(
+            host,
+            state.sandbox_mesh,
+            host_targets,
+            sandbox_targets,
+            _gwbridge_ips(sandbox).values(),
+        )
+        await _run_or_rebuild(
+            env, "host", HOST, host.change(interim), host, lambda: all_published()[0]
+        )
     path = env.links.namespace_path(INGRESS_SANDBOX)
     if state.sandbox_mesh is None:
-        if box is not None:
+        if sandbox is not None:
             state.sandbox_mesh = MeshTable(SANDBOX_TABLE, is_host=False)
             text = state.sandbox_mesh.rebuild(all_published()[1])
             await env.nft.run(INGRESS_SANDBOX, path, text)
     else:
-        text = state.sandbox_mesh.change(there, gone)
-        await _run(env, INGRESS_SANDBOX, path, text, state.sandbox_mesh, lambda: all_published()[1])
+        text = state.sandbox_mesh.change(sandbox_targets, gone)
+        await _run_or_rebuild(
+            env, INGRESS_SANDBOX, path, text, state.sandbox_mesh, lambda: all_published()[1]
+        )
     if not env.settings.current.iptables:
         return  # Without rules on the host, this node publishes no services.
     if state.host_mesh is None:
         state.host_mesh = host_mesh(env)
         await env.nft.run("host", HOST, state.host_mesh.rebuild(all_published()[0]))
     else:
-        text = state.host_mesh.change(here, gone)
-        await _run(env, "host", HOST, text, state.host_mesh, lambda: all_published()[0])
+        text = state.host_mesh.change(host_targets, gone)
+        await _run_or_rebuild(env, "host", HOST, text, state.host_mesh, lambda: all_published()[0])
         for port, targets in before.items():
             await retire_published(env, port, targets, state.host_mesh.targets(port))
 
 
-async def _run(
+async def _run_or_rebuild(
     env: OverlayEnv,
     key: str,
     path: str,
@@ -188,30 +198,30 @@ def published_targets(
 ) -> tuple[dict[Port, dict[str, int]], dict[Port, dict[str, int]]]:
     """Return the targets for the host's table and for the sandbox's, by published port."""
     members = network_state(env, network).members
-    outside = gwbridge_addresses(env, network.id)
-    box = env.store.sandbox(INGRESS_SANDBOX)
-    sandbox = _outside(box) if box is not None else {}
-    here: dict[Port, dict[str, int]] = {}
-    there: dict[Port, dict[str, int]] = {}
+    gwbridge = gwbridge_addresses(env, network.id)
+    sandbox = env.store.sandbox(INGRESS_SANDBOX)
+    sandbox_ips = _gwbridge_ips(sandbox) if sandbox is not None else {}
+    host_targets: dict[Port, dict[str, int]] = {}
+    sandbox_targets: dict[Port, dict[str, int]] = {}
     for service in services:
-        for each in service.ports:
-            port, target = _port(each), each.TargetPort
-            own, others = here.setdefault(port, {}), there.setdefault(port, {})
+        for config in service.ports:
+            port, target = _port(config), config.TargetPort
+            local, remote = host_targets.setdefault(port, {}), sandbox_targets.setdefault(port, {})
             totals: dict[int, int] = {}
-            for address, weight in _members_of(env, service, members):
-                if address in outside:
-                    own[f"{outside[address]} . {target}"] = weight
+            for address, weight in _eligible_targets(env, service, members):
+                if address in gwbridge:
+                    local[f"{gwbridge[address]} . {target}"] = weight
                 else:
-                    others[f"{address} . {target}"] = weight
+                    remote[f"{address} . {target}"] = weight
                     family = version_of(address)
                     totals[family] = totals.get(family, 0) + weight
             for version, total in totals.items():
-                if version in sandbox:
-                    own[f"{sandbox[version]} . {port[1]}"] = total
-    return here, there
+                if version in sandbox_ips:
+                    local[f"{sandbox_ips[version]} . {port[1]}"] = total
+    return host_targets, sandbox_targets
 
 
-def _members_of(
+def _eligible_targets(
     env: OverlayEnv, service: OverlayService, members: Mapping[str, Member]
 ) -> Iterator[tuple[str, int]]:
     """Yield the addresses and weights of the targets that this node may send clients to."""
@@ -223,34 +233,36 @@ def _members_of(
 
 
 def gwbridge_addresses(env: OverlayEnv, network_id: str) -> dict[str, str]:
-    """Return addresses on the bridge to the outside, by address on the network.
+    """Map containers' addresses on a network to their addresses on `docker_gwbridge`.
 
     Covers this node's containers; both addresses belong to the same IP family.
     """
     return {
-        address: outside[version]
-        for box in env.store.sandboxes_on(network_id)
-        if box.container_id != INGRESS_SANDBOX
-        for outside in [_outside(box)]
-        for version, address in _addresses_on(box, network_id).items()
-        if version in outside
+        address: gwbridge[version]
+        for sandbox in env.store.sandboxes_on(network_id)
+        if sandbox.container_id != INGRESS_SANDBOX
+        for gwbridge in [_gwbridge_ips(sandbox)]
+        for version, address in _addresses_on(sandbox, network_id).items()
+        if version in gwbridge
     }
 
 
-def _addresses_on(box: SandboxRecord, network_id: str) -> dict[int, str]:
-    found = (each for each in box.endpoints if each.network_id == network_id)
-    return _by_family(next(found, None))
+def _addresses_on(sandbox: SandboxRecord, network_id: str) -> dict[int, str]:
+    endpoints = (endpoint for endpoint in sandbox.endpoints if endpoint.network_id == network_id)
+    return _by_family(next(endpoints, None))
 
 
-def _outside(box: SandboxRecord) -> dict[int, str]:
-    return _by_family(next((each for each in box.endpoints if each.is_hidden), None))
+def _gwbridge_ips(sandbox: SandboxRecord) -> dict[int, str]:
+    return _by_family(
+        next((endpoint for endpoint in sandbox.endpoints if endpoint.is_hidden), None)
+    )
 
 
 def _by_family(endpoint: EndpointRecord | None) -> dict[int, str]:
     if endpoint is None:
         return {}
-    own = {4: endpoint.settings.IPAddress, 6: endpoint.settings.GlobalIPv6Address}
-    return {version: address for version, address in own.items() if address}
+    addresses = {4: endpoint.settings.IPAddress, 6: endpoint.settings.GlobalIPv6Address}
+    return {version: address for version, address in addresses.items() if address}
 
 
 def _ports(service: OverlayService | None) -> Iterable[Port]:
@@ -266,14 +278,14 @@ def host_mesh(env: OverlayEnv) -> MeshTable:
     return MeshTable(f"{env.settings.current.firewall_table}-ingress", is_host=True)
 
 
-def _hold_ports(env: OverlayEnv) -> None:
+def _sync_reservations(env: OverlayEnv) -> None:
     """Reserve the published ports, so that no other program or container here can bind them."""
     state = env.state
-    wanted = {port for service in state.published.values() for port in _ports(service)}
-    for port in state.published_ports - wanted:
+    desired = {port for service in state.published.values() for port in _ports(service)}
+    for port in state.published_ports - desired:
         release_port(env, port)
         state.published_ports.discard(port)
-    for port in wanted - state.published_ports:
+    for port in desired - state.published_ports:
         try:
             reserve_port(env, port)
         except SkepError as error:
@@ -289,12 +301,12 @@ def reserve_port(env: OverlayEnv, port: Port) -> None:
             with suppress(HostAddressMissing):
                 env.reservations.reserve(port[0], address, port[1])
                 undo.callback(env.reservations.release, port[0], address, port[1])
-        if port[0] in FORWARDED:
-            # No rule can translate connections from ::1, so a process forwards them. It listens on
-            # loopback only: for all others, such as load balancers, the port must be closed while
-            # no task answers.
-            near = Publication(port[0], "::", port[1], "127.0.0.1", port[1])
-            env.reservations.forward(near, link="lo")
+        if port[0] in PROXIED_PROTOCOLS:
+            # No rule can translate connections from ::1, so the userland proxy forwards them. It
+            # listens on loopback only: for other clients, such as load balancers, the port must be
+            # closed while no task serves it.
+            loopback = Publication(port[0], "::", port[1], "127.0.0.1", port[1])
+            env.reservations.forward(loopback, link="lo")
         undo.pop_all()
 
 

@@ -12,7 +12,7 @@ from engine.overlay.env import OverlayEnv
 from engine.overlay.ingress import SANDBOX_TABLE, host_mesh, published_targets
 from engine.overlay.namespace import network_state
 
-Slots = Mapping[str, Mapping[str, int]]
+SlotWeights = Mapping[str, Mapping[str, int]]
 """Targets and their weights, by virtual address or published port."""
 
 
@@ -22,47 +22,55 @@ async def examine_ingress(env: OverlayEnv, network: NetworkRecord) -> list[str]:
         return []
     if env.store.sandbox(INGRESS_SANDBOX) is None:
         return [f"network {network.name}: the node's sandbox on it is missing"]
-    here, there = published_targets(env, network, env.state.published.values())
+    host_targets, sandbox_targets = published_targets(env, network, env.state.published.values())
     slots = env.nft.slots
-    present_here = await slots(HOST, host_mesh(env).table)
+    on_host = await slots(HOST, host_mesh(env).table)
     path = env.links.namespace_path(INGRESS_SANDBOX)
-    present_there = await slots(path, SANDBOX_TABLE)
+    in_sandbox = await slots(path, SANDBOX_TABLE)
     return [
-        *slot_lines("published on the host", _spelled(here), present_here),
-        *await _refusals(env, "on the host", HOST, host_mesh(env).table, here),
-        *slot_lines("published in the ingress sandbox", _spelled(there), present_there),
-        *await _refusals(env, "in the ingress sandbox", path, SANDBOX_TABLE, there),
+        *slot_lines("published on the host", _with_nft_keys(host_targets), on_host),
+        *await _examine_known_ports(env, "on the host", HOST, host_mesh(env).table, host_targets),
+        *slot_lines(
+            "published in the ingress sandbox", _with_nft_keys(sandbox_targets), in_sandbox
+        ),
+        *await _examine_known_ports(
+            env, "in the ingress sandbox", path, SANDBOX_TABLE, sandbox_targets
+        ),
     ]
 
 
-async def _refusals(
-    env: OverlayEnv, place: str, path: str, table: str, ports: Iterable[Port]
+async def _examine_known_ports(
+    env: OverlayEnv, location: str, path: str, table: str, ports: Iterable[Port]
 ) -> list[str]:
     """Return a line for each port that the set `known` lacks or should not have.
 
     The set makes the kernel refuse connections that no target takes.
     """
     elements = await env.nft.elements(path, table)
-    present = {each for each in elements if each.startswith("known ")}
-    wanted = {f"known {protocol} . {port}" for protocol, port in ports}
-    lines = difference_lines(wanted, present)
-    return [f"published ports {place}: {each.removeprefix('known ')}" for each in lines]
+    present = {element for element in elements if element.startswith("known ")}
+    desired = {f"known {protocol} . {port}" for protocol, port in ports}
+    lines = difference_lines(desired, present)
+    return [f"published ports {location}: {line.removeprefix('known ')}" for line in lines]
 
 
-def slot_lines(place: str, wanted: Slots, present: Slots) -> Iterator[str]:
+def slot_lines(location: str, desired: SlotWeights, present: SlotWeights) -> Iterator[str]:
     """Yield a line for each address or port with wrong targets."""
-    for key in sorted(wanted.keys() | present.keys()):
-        should = {target: weight for target, weight in wanted.get(key, {}).items() if weight}
-        does = present.get(key, {})
-        if should != does:
-            yield f"{place}: {key} leads to {_describe(does)}, should lead to {_describe(should)}"
+    for key in sorted(desired.keys() | present.keys()):
+        expected = {target: weight for target, weight in desired.get(key, {}).items() if weight}
+        actual = present.get(key, {})
+        if expected != actual:
+            yield (
+                f"{location}: {key} leads to {_describe(actual)}, "
+                f"should lead to {_describe(expected)}"
+            )
 
 
-def _spelled(targets: Mapping[Port, Mapping[str, int]]) -> Slots:
-    return {f"{protocol} . {port}": each for (protocol, port), each in targets.items()}
+def _with_nft_keys(targets: Mapping[Port, Mapping[str, int]]) -> SlotWeights:
+    return {f"{protocol} . {port}": weights for (protocol, port), weights in targets.items()}
 
 
 def _describe(targets: Mapping[str, int]) -> str:
     return (
-        ", ".join(f"{each} ({weight})" for each, weight in sorted(targets.items())) or "no target"
+        ", ".join(f"{target} ({weight})" for target, weight in sorted(targets.items()))
+        or "no target"
     )

@@ -25,15 +25,15 @@ log = structlog.get_logger(__name__)
 async def open_namespace(env: OverlayEnv, network: NetworkRecord) -> None:
     """Create the network's namespace with all known peers, unless it exists.
 
-    Record the container's sandbox first: this keeps the namespace from being closed meanwhile, and
-    permits the addresses of the links that will be plugged in.
+    Register the container's sandbox first: this keeps the namespace from being closed meanwhile,
+    and permits the addresses of the links that will be plugged in.
     Errors:  EncryptionUnavailable, Internal.
     """
     async with env.state.lock(network.id):
-        known = network_state(env, network)
-        if not known.is_open:
-            await _open(env, network, known)
-        await guard_sources(env, network, known)
+        net_state = network_state(env, network)
+        if not net_state.is_open:
+            await _open(env, network, net_state)
+        await guard_sources(env, network, net_state)
 
 
 async def close_unused_namespaces(env: OverlayEnv, endpoints: Iterable[EndpointRecord]) -> None:
@@ -41,7 +41,7 @@ async def close_unused_namespaces(env: OverlayEnv, endpoints: Iterable[EndpointR
 
     Errors:  Internal.
     """
-    for network_id in {each.network_id for each in endpoints}:
+    for network_id in {endpoint.network_id for endpoint in endpoints}:
         await close_unused_namespace(env, network_id)
 
 
@@ -51,19 +51,19 @@ async def close_unused_namespace(env: OverlayEnv, network_id: str) -> None:
     Errors:  Internal.
     """
     async with env.state.lock(network_id):
-        known = env.state.find(network_id)
-        if known is None or not known.is_open:
+        net_state = env.state.find(network_id)
+        if net_state is None or not net_state.is_open:
             return
         if env.store.sandboxes_on(network_id):
             if (network := env.store.find(network_id)) is not None:
-                await guard_sources(env, network, known)
+                await guard_sources(env, network, net_state)
             return
         env.nft.close(network_id)
-        known.sources = None
+        net_state.sources = None
         await env.namespaces.close(network_id)
         await unguard_network(env, network_id)
         await unguard_tunnels(env, network_id)
-        known.is_open = False
+        net_state.is_open = False
 
 
 async def sweep_namespaces(env: OverlayEnv) -> None:
@@ -84,60 +84,64 @@ async def adopt_namespace(env: OverlayEnv, network: NetworkRecord) -> bool:
     if not await env.namespaces.exists(network.id):
         return False
     async with env.state.lock(network.id):
-        known = network_state(env, network)
-        if not known.is_open:
+        net_state = network_state(env, network)
+        if not net_state.is_open:
             await guard_network(env, network)
             await env.namespaces.open(_namespace_spec(network))
             present = await env.namespaces.tables(network.id)
             await guard_tunnels(env, network, set(present.forwarding.values()))
-            known.is_open = True
-            await guard_sources(env, network, known)
+            net_state.is_open = True
+            await guard_sources(env, network, net_state)
     return True
 
 
 def network_state(env: OverlayEnv, network: NetworkRecord) -> NetworkState:
     """Return the state of an overlay network."""
     assert network.overlay is not None
-    return env.state.of(network.id, tuple(network.overlay.tunnels))
+    return env.state.get_or_create(network.id, tuple(network.overlay.tunnels))
 
 
-def overlay_networks(env: OverlayEnv, box: SandboxRecord | None = None) -> list[NetworkRecord]:
-    """Return the node's overlay networks, or only those that a sandbox is on."""
-    ids = None if box is None else {each.network_id for each in box.endpoints}
+def overlay_networks(env: OverlayEnv, sandbox: SandboxRecord | None = None) -> list[NetworkRecord]:
+    """Return the node's overlay networks, or only the networks of one sandbox."""
+    ids = None if sandbox is None else {endpoint.network_id for endpoint in sandbox.endpoints}
     return [
-        each
-        for each in env.store.all()
-        if each.overlay is not None and (ids is None or each.id in ids)
+        network
+        for network in env.store.all()
+        if network.overlay is not None and (ids is None or network.id in ids)
     ]
 
 
-async def reconcile_tables(env: OverlayEnv, network: NetworkRecord, known: NetworkState) -> None:
-    """Bring the kernel's tables in line with the known peers. Errors: Internal."""
+async def reconcile_tables(
+    env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
+) -> None:
+    """Reconcile the kernel's tables with the known peers. Errors: Internal."""
     present = await env.namespaces.tables(network.id)
-    await env.namespaces.change(network.id, difference(present, known.peers.tables()))
+    await env.namespaces.change(network.id, difference(present, net_state.peers.tables()))
 
 
-async def update_namespace(env: OverlayEnv, network: NetworkRecord, known: NetworkState) -> None:
+async def update_namespace(
+    env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
+) -> None:
     """Update an existing namespace to the network's record. Errors: Internal."""
-    await guard_tunnels(env, network, known.peers.nodes)
+    await guard_tunnels(env, network, net_state.peers.nodes)
     await guard_network(env, network)
     await env.namespaces.open(_namespace_spec(network))
-    await reconcile_tables(env, network, known)
+    await reconcile_tables(env, network, net_state)
 
 
-async def _open(env: OverlayEnv, network: NetworkRecord, known: NetworkState) -> None:
+async def _open(env: OverlayEnv, network: NetworkRecord, net_state: NetworkState) -> None:
     try:
         await guard_network(env, network)
-        await guard_tunnels(env, network, known.peers.nodes)
+        await guard_tunnels(env, network, net_state.peers.nodes)
         await env.namespaces.open(_namespace_spec(network))
-        await reconcile_tables(env, network, known)
+        await reconcile_tables(env, network, net_state)
     except BaseException:
         env.nft.close(network.id)
         await env.namespaces.close(network.id)
         await unguard_network(env, network.id)
         await unguard_tunnels(env, network.id)
         raise
-    known.is_open = True
+    net_state.is_open = True
 
 
 def _namespace_spec(network: NetworkRecord) -> OverlayNamespaceSpec:

@@ -1,7 +1,7 @@
 """Apply the managers' description of overlay networks: networks, members and services.
 
-Calls for one network are made in sequence. Without a local container on the network, its state is
-kept in memory only; the first container brings it into the kernel.
+Calls for one network run in sequence. Without a local container on the network, its state is
+kept in memory only; the first container causes it to be set up in the kernel.
 """
 
 from __future__ import annotations
@@ -44,9 +44,9 @@ async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:
             await env.firewall.guard_tunnels(ports | {record.overlay.port})
         await env.store.put(record)
     async with env.state.lock(record.id):
-        known = network_state(env, record)
-        if known.is_open:
-            await update_namespace(env, record, known)
+        net_state = network_state(env, record)
+        if net_state.is_open:
+            await update_namespace(env, record, net_state)
 
 
 async def drop_overlay(env: OverlayEnv, network_id: str) -> bool:
@@ -60,11 +60,11 @@ async def drop_overlay(env: OverlayEnv, network_id: str) -> bool:
             return False
         if env.store.lock(GATEWAY_SANDBOX).locked():
             return False  # the gateway may still be leaving it
-        known = network_state(env, network)
-        for service_id in list(known.services):
-            _name_service(env, network_id, known, service_id, None)
-        for member_id in known.members:
-            env.store.dns.drop(_owner(network_id, member_id))
+        net_state = network_state(env, network)
+        for service_id in list(net_state.services):
+            _store_service(env, network_id, net_state, service_id, None)
+        for member_id in net_state.members:
+            env.store.dns.drop(_dns_key(network_id, member_id))
         await env.store.drop(network)
         if network.overlay.port not in (ports := tunnel_ports(env)):
             await env.firewall.guard_tunnels(ports)
@@ -88,36 +88,40 @@ async def set_members(
     """
     network = env.store.get(network_id)
     async with env.state.lock(network.id):
-        known = network_state(env, network)
+        net_state = network_state(env, network)
         if is_complete:
-            changes = {**dict.fromkeys(known.members), **changes}
+            changes = {**dict.fromkeys(net_state.members), **changes}
         gone = [
             address
             for member_id, member in changes.items()
-            if member is None and member_id in known.members
-            for address in known.members[member_id].addresses
+            if member is None and member_id in net_state.members
+            for address in net_state.members[member_id].addresses
         ]
         for member_id, member in changes.items():
-            _name_member(env, network_id, known, member_id, member)
+            _store_member(env, network_id, net_state, member_id, member)
             if member is not None:
                 env.state.reuse_addresses(network_id, member.addresses)
-        nodes = known.peers.nodes
-        change = known.peers.change(
-            {id_: peer_of(each, env.state.node_id) for id_, each in changes.items()}
+        nodes = net_state.peers.nodes
+        change = net_state.peers.change(
+            {id_: peer_of(member, env.state.node_id) for id_, member in changes.items()}
         )
-        if not known.is_open:
+        if not net_state.is_open:
             return
-        if is_complete or nodes != known.peers.nodes:
-            await guard_tunnels(env, network, known.peers.nodes)
+        if is_complete or nodes != net_state.peers.nodes:
+            await guard_tunnels(env, network, net_state.peers.nodes)
             if is_encrypted(network):
                 await sync_encryption(env)
         if is_complete:
-            await reconcile_tables(env, network, known)
+            await reconcile_tables(env, network, net_state)
         else:
             await env.namespaces.change(network.id, change)
         if gone:
-            held = {each for member in known.members.values() for each in member.addresses}
-            await delete_flows(env, network.id, [each for each in gone if each not in held])
+            in_use = {
+                address for member in net_state.members.values() for address in member.addresses
+            }
+            await delete_flows(
+                env, network.id, [address for address in gone if address not in in_use]
+            )
 
 
 async def set_services(
@@ -134,19 +138,19 @@ async def set_services(
     """
     network = env.store.get(network_id)
     async with env.state.lock(network.id):
-        known = network_state(env, network)
+        net_state = network_state(env, network)
         if is_complete:
-            changes = {**dict.fromkeys(known.services), **changes}
+            changes = {**dict.fromkeys(net_state.services), **changes}
         before: dict[str, Mapping[str, int]] = {}
         after: dict[str, Mapping[str, int]] = {}
         for service_id, service in changes.items():
-            if (present := known.services.get(service_id)) is not None:
-                before |= targets_by_address(present, known.members)
-            _name_service(env, network_id, known, service_id, service)
+            if (present := net_state.services.get(service_id)) is not None:
+                before |= targets_by_address(present, net_state.members)
+            _store_service(env, network_id, net_state, service_id, service)
             if service is not None:
-                after |= targets_by_address(service, known.members)
+                after |= targets_by_address(service, net_state.members)
         retire_targets(env, network_id, before, after)
-        known.is_synced = known.is_synced or is_complete
+        net_state.is_synced = net_state.is_synced or is_complete
         sandboxes = env.store.sandboxes_on(network_id)
         await change_services(env, sandboxes, after, before.keys() - after.keys())
 
@@ -155,88 +159,92 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
     """Add and remove targets of known services.
 
     The cost depends on the change, not on the services' size. Added targets must be known members;
-    removed ones usually still are.
+    removed targets usually still are.
     Errors:  NoSuchNetwork.
     """
     network = env.store.get(network_id)
     async with env.state.lock(network.id):
-        known = network_state(env, network)
+        net_state = network_state(env, network)
         gone: dict[str, Mapping[str, int]] = {}
-        fresh: dict[str, Mapping[str, int]] = {}
+        new_targets: dict[str, Mapping[str, int]] = {}
         # If a removed target is no longer a member, its slots are unknown: set all targets of the
         # service.
-        whole: dict[str, Mapping[str, int]] = {}
+        full_targets: dict[str, Mapping[str, int]] = {}
         for change in changes:
-            service = known.services.get(change.service_id)
+            service = net_state.services.get(change.service_id)
             if service is None:
                 continue
             removed = replace(service, targets=dict.fromkeys(change.removed, 0))
-            gone |= targets_by_address(removed, known.members)
+            gone |= targets_by_address(removed, net_state.members)
             added = replace(service, targets=change.targets)
-            fresh |= targets_by_address(added, known.members)
+            new_targets |= targets_by_address(added, net_state.members)
             after = replace(service, targets=change.applied(service.targets))
-            if not known.members.keys() >= set(change.removed):
-                whole |= targets_by_address(after, known.members)
-            known.services[change.service_id] = after
-            _name_targets(env, network_id, known, change)
-        retire_targets(env, network_id, gone, fresh)
-        weights = {each: {**gone.get(each, {}), **fresh.get(each, {})} for each in gone | fresh}
-        await change_services(env, env.store.sandboxes_on(network_id), whole, weights=weights)
+            if not net_state.members.keys() >= set(change.removed):
+                full_targets |= targets_by_address(after, net_state.members)
+            net_state.services[change.service_id] = after
+            _update_target_entries(env, network_id, net_state, change)
+        retire_targets(env, network_id, gone, new_targets)
+        weights = {
+            vip: {**gone.get(vip, {}), **new_targets.get(vip, {})} for vip in gone | new_targets
+        }
+        await change_services(
+            env, env.store.sandboxes_on(network_id), full_targets, weights=weights
+        )
 
 
-def _name_targets(
-    env: OverlayEnv, network_id: str, known: NetworkState, change: TargetsChange
+def _update_target_entries(
+    env: OverlayEnv, network_id: str, net_state: NetworkState, change: TargetsChange
 ) -> None:
     """Update the DNS entries of a service's changed targets."""
     service_id = change.service_id
-    named = known.named.setdefault(service_id, {})
+    dns_entries = net_state.dns_entries.setdefault(service_id, {})
     for member_id in change.removed:
         owner = service_owner(service_id, member_id)
-        if named.pop(owner, None) is not None:
-            env.store.dns.drop(_owner(network_id, owner))
-    touched = replace(known.services[service_id], targets=change.targets)
-    for owner, entry in service_entries(service_id, touched, known.members).items():
-        if named.get(owner) != entry:
-            named[owner] = entry
-            env.store.dns.put(_owner(network_id, owner), {network_id: entry})
+        if dns_entries.pop(owner, None) is not None:
+            env.store.dns.drop(_dns_key(network_id, owner))
+    changed = replace(net_state.services[service_id], targets=change.targets)
+    for owner, entry in service_entries(service_id, changed, net_state.members).items():
+        if dns_entries.get(owner) != entry:
+            dns_entries[owner] = entry
+            env.store.dns.put(_dns_key(network_id, owner), {network_id: entry})
 
 
-def _name_member(
-    env: OverlayEnv, network_id: str, known: NetworkState, member_id: str, member: Member | None
+def _store_member(
+    env: OverlayEnv, network_id: str, net_state: NetworkState, member_id: str, member: Member | None
 ) -> None:
-    owner = _owner(network_id, member_id)
+    owner = _dns_key(network_id, member_id)
     if member is None:
-        known.members.pop(member_id, None)
+        net_state.members.pop(member_id, None)
         env.store.dns.drop(owner)
         return
-    known.members[member_id] = member
+    net_state.members[member_id] = member
     if member.names:
         env.store.dns.put(owner, {network_id: entry_of(member.names, member.addresses)})
 
 
-def _name_service(
+def _store_service(
     env: OverlayEnv,
     network_id: str,
-    known: NetworkState,
+    net_state: NetworkState,
     service_id: str,
     service: OverlayService | None,
 ) -> None:
-    """Replace the DNS entries of a service."""
-    prefix = _owner(network_id, "")
-    had = known.named.get(service_id, {})
-    has = service_entries(service_id, service, known.members)
-    for owner in had.keys() - has.keys():
+    """Set or remove a service, and replace its DNS entries."""
+    prefix = _dns_key(network_id, "")
+    old_entries = net_state.dns_entries.get(service_id, {})
+    new_entries = service_entries(service_id, service, net_state.members)
+    for owner in old_entries.keys() - new_entries.keys():
         env.store.dns.drop(prefix + owner)
-    for owner, entry in has.items():
-        if had.get(owner) != entry:
+    for owner, entry in new_entries.items():
+        if old_entries.get(owner) != entry:
             env.store.dns.put(prefix + owner, {network_id: entry})
     if service is None:
-        known.named.pop(service_id, None)
-        known.services.pop(service_id, None)
+        net_state.dns_entries.pop(service_id, None)
+        net_state.services.pop(service_id, None)
     else:
-        known.named[service_id] = has
-        known.services[service_id] = service
+        net_state.dns_entries[service_id] = new_entries
+        net_state.services[service_id] = service
 
 
-def _owner(network_id: str, name: str) -> str:
+def _dns_key(network_id: str, name: str) -> str:
     return f"{network_id}/{name}"

@@ -23,13 +23,13 @@ class BadNetwork(InvalidArgument):
 
 
 def overlay_record(network: ClusterNetwork, node_address: str) -> NetworkRecord:
-    """Return the record of an overlay network. `node_address` is where this node's tunnels start.
+    """Return the record of an overlay network. `node_address` is the data path address.
 
     Errors:  BadNetwork.
     """
     spec, options = network.Spec, network.DriverState.Options
     configs = network.IPAMOptions.Configs if network.IPAMOptions is not None else []
-    vnis = [int(each) for each in options.get(_VNIS, "").split(",") if each.isdecimal()]
+    vnis = [int(text) for text in options.get(_VNIS, "").split(",") if text.isdecimal()]
     if not configs or len(configs) != len(vnis):
         raise BadNetwork(spec.Name)
     is_encrypted = _is_encrypted(network)
@@ -39,21 +39,21 @@ def overlay_record(network: ClusterNetwork, node_address: str) -> NetworkRecord:
         driver="overlay",
         created_ns=0,
         subnets=[
-            SubnetRecord(subnet=each.Subnet, gateway=each.Gateway, is_chosen_by_user=True)
-            for each in configs
+            SubnetRecord(subnet=config.Subnet, gateway=config.Gateway, is_chosen_by_user=True)
+            for config in configs
         ],
         ipv6=spec.IPv6Enabled,
         internal=spec.Internal,
         attachable=spec.Attachable,
-        mtu=_number(options, _MTU, default_mtu(node_address, is_encrypted=is_encrypted)),
+        mtu=_int_option(options, _MTU, default_mtu(node_address, is_encrypted=is_encrypted)),
         options={**options, ENCRYPTED: ""} if is_encrypted else dict(options),
         labels=dict(spec.Labels),
         overlay=OverlayRecord(
             tunnels=[
-                VxlanTunnel(each.Subnet, vni) for each, vni in zip(configs, vnis, strict=True)
+                VxlanTunnel(config.Subnet, vni) for config, vni in zip(configs, vnis, strict=True)
             ],
             address=node_address,
-            port=_number(options, _PORT, _DEFAULT_PORT),
+            port=_int_option(options, _PORT, _DEFAULT_PORT),
             is_ingress=spec.Ingress,
         ),
     )
@@ -61,10 +61,10 @@ def overlay_record(network: ClusterNetwork, node_address: str) -> NetworkRecord:
 
 def _is_encrypted(network: ClusterNetwork) -> bool:
     driver = network.Spec.DriverConfiguration
-    wanted: Iterable[str] = driver.Options if driver is not None else ()
-    return ENCRYPTED in wanted or ENCRYPTED in network.DriverState.Options
+    requested: Iterable[str] = driver.Options if driver is not None else ()
+    return ENCRYPTED in requested or ENCRYPTED in network.DriverState.Options
 
 
-def _number(options: Mapping[str, str], name: str, default: int) -> int:
+def _int_option(options: Mapping[str, str], name: str, default: int) -> int:
     text = options.get(name, "")
     return int(text) if text.isdecimal() else default

@@ -14,58 +14,58 @@ from engine.overlay.state import NetworkState
 log = structlog.get_logger(__name__)
 
 
-async def guard_sources(env: OverlayEnv, network: NetworkRecord, known: NetworkState) -> None:
+async def guard_sources(env: OverlayEnv, network: NetworkRecord, net_state: NetworkState) -> None:
     """Let this node's containers on a network send only from their own addresses.
 
-    The network's namespace must exist, and the sandbox must be recorded before its link is plugged
-    in: an unknown source is blocked. If the kernel cannot filter bridges, log a warning and let
-    containers send from any address, as Docker does.
+    The network's namespace must exist, and the sandbox must be registered before its link is
+    attached: an unknown source is blocked. If the kernel cannot filter bridges, log a warning and
+    let containers send from any address, as Docker does.
     """
     sources = _sources(env, network)
     try:
-        if known.sources is not None:
+        if net_state.sources is not None:
             try:
-                await _run(env, network, known.sources.change(sources))
+                await _run(env, network, net_state.sources.change(sources))
             except SkepError as error:
                 log.warning("network.source_guard_rebuilt", error=error.message)
-                known.sources = None
-        if known.sources is None:
-            known.sources = SourceGuard(each.subnet for each in known.tunnels)
-            await _run(env, network, known.sources.rebuild(sources))
+                net_state.sources = None
+        if net_state.sources is None:
+            net_state.sources = SourceGuard(tunnel.subnet for tunnel in net_state.tunnels)
+            await _run(env, network, net_state.sources.rebuild(sources))
     except SkepError as error:
-        known.sources = None
+        net_state.sources = None
         log.warning("network.source_guard_failed", network=network.name, error=error.message)
     except BaseException:
-        known.sources = None
+        net_state.sources = None
         raise
 
 
 async def examine_sources(
-    env: OverlayEnv, network: NetworkRecord, known: NetworkState
+    env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> list[str]:
-    """Return a line for each difference between the kernel's table and the wanted one.
+    """Return a line for each difference between the kernel's table and the desired one.
 
     Errors:  Internal.
     """
-    guard = known.sources
+    guard = net_state.sources
     if guard is None:
         return ["containers can forge their source addresses"]
     path = env.namespaces.path(network.id)
     present = await env.nft.elements(path, TABLE, BRIDGE)
-    return [f"permitted sources: {each}" for each in guard.differences(present)]
+    return [f"permitted sources: {line}" for line in guard.differences(present)]
 
 
 def _sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, PermittedSource]:
-    found = {}
-    for box in env.store.sandboxes_on(network.id):
-        for endpoint in box.endpoints:
+    sources = {}
+    for sandbox in env.store.sandboxes_on(network.id):
+        for endpoint in sandbox.endpoints:
             if endpoint.network_id == network.id:
                 settings = endpoint.settings
-                own = settings.IPAddress, settings.GlobalIPv6Address
-                found[endpoint.link] = PermittedSource(
-                    settings.MacAddress, tuple(filter(None, own))
+                addresses = settings.IPAddress, settings.GlobalIPv6Address
+                sources[endpoint.link] = PermittedSource(
+                    settings.MacAddress, tuple(filter(None, addresses))
                 )
-    return found
+    return sources
 
 
 async def _run(env: OverlayEnv, network: NetworkRecord, text: str) -> None:

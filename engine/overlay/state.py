@@ -40,7 +40,7 @@ class NetworkState:
         self.peers = PeerTable(tunnels)
         self.members: dict[str, Member] = {}
         self.services: dict[str, OverlayService] = {}
-        self.named: dict[str, dict[str, DnsEntry]] = {}
+        self.dns_entries: dict[str, dict[str, DnsEntry]] = {}
         self.sources: SourceGuard | None = None
         self.is_open = False
         self.is_synced = False
@@ -58,12 +58,12 @@ class OverlayState:
     """State that the managers send again after each daemon start. For the event loop only."""
 
     def __init__(self) -> None:
-        # Tells this node's members from other nodes'.
+        # Distinguishes this node's members from other nodes'.
         self.node_id = ""
-        self._known: dict[str, NetworkState] = {}
+        self._networks: dict[str, NetworkState] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self.encryption = EncryptionState()
-        self.balances: dict[str, BalancerTable] = {}
+        self.balancers: dict[str, BalancerTable] = {}
         self.restored: set[str] = set()
         # Containers with addresses from the managers' updates: tasks and the node's own sandboxes.
         self.placed: set[str] = set(OWN_SANDBOXES)
@@ -82,44 +82,45 @@ class OverlayState:
         # `age_flows` calls since then.
         self.retired: dict[Flow, int] = {}
         self.gone: dict[Flow, int] = {}
-        # Targets with weight 0, each with the number of `reset_unweighted` calls since then.
+        # Addresses of targets with weight 0, each with the number of `reset_unweighted` calls since
+        # then.
         self.unweighted: dict[Flow, int] = {}
 
-    def of(self, network_id: str, tunnels: tuple[VxlanTunnel, ...]) -> NetworkState:
+    def get_or_create(self, network_id: str, tunnels: tuple[VxlanTunnel, ...]) -> NetworkState:
         """Return the state of a network; create it if it is unknown or its tunnels changed."""
-        known = self._known.get(network_id)
-        if known is None or known.tunnels != tunnels:
-            known = self._known[network_id] = NetworkState(tunnels)
-        return known
+        net_state = self._networks.get(network_id)
+        if net_state is None or net_state.tunnels != tunnels:
+            net_state = self._networks[network_id] = NetworkState(tunnels)
+        return net_state
 
     def find(self, network_id: str) -> NetworkState | None:
         """Return the state of a network, None if it is unknown."""
-        return self._known.get(network_id)
+        return self._networks.get(network_id)
 
     def has_route(self, service_id: str) -> bool:
         """Return whether a service has an HTTP route on any network of this node."""
-        services = (known.services.get(service_id) for known in self._known.values())
+        services = (net_state.services.get(service_id) for net_state in self._networks.values())
         return any(service is not None and service.http is not None for service in services)
 
     def reinstate(self, flows: Iterable[Flow]) -> None:
         """Stop ageing the flows to targets that serve again."""
-        for each in flows:
-            self.retired.pop(each, None)
-            self.gone.pop(each, None)
+        for flow in flows:
+            self.retired.pop(flow, None)
+            self.gone.pop(flow, None)
 
     def reuse_addresses(self, network_id: str, addresses: Iterable[str]) -> None:
         """Stop ageing the flows to addresses that a new member has."""
-        for each in addresses:
-            self.gone.pop(Flow(network_id, each), None)
+        for address in addresses:
+            self.gone.pop(Flow(network_id, address), None)
 
     def forget(self, network_id: str) -> None:
         """Drop the state of a network, if any."""
-        self._known.pop(network_id, None)
+        self._networks.pop(network_id, None)
         self.unweighted = {
             flow: age for flow, age in self.unweighted.items() if flow.network_id != network_id
         }
         flows = *self.retired, *self.gone
-        self.reinstate([each for each in flows if each.network_id == network_id])
+        self.reinstate([flow for flow in flows if flow.network_id == network_id])
 
     def lock(self, network_id: str) -> asyncio.Lock:
         """Return the lock for changes of one network in the kernel."""

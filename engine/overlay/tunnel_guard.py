@@ -20,14 +20,14 @@ async def guard_tunnels(env: OverlayEnv, network: NetworkRecord, nodes: Collecti
     """Let exactly these nodes send into a network's tunnels. Errors: Internal."""
     assert network.overlay is not None
     guard = env.state.guard
-    vnis = [each.vni for each in network.overlay.tunnels]
+    vnis = [tunnel.vni for tunnel in network.overlay.tunnels]
     if guard is not None:
         text = guard.change(network.id, network.overlay.port, vnis, nodes)
-        await _run(env, guard, text)
+        await _run_or_rebuild(env, guard, text)
         return
     guard = env.state.guard = _new_guard(env)
     guard.change(network.id, network.overlay.port, vnis, nodes)
-    await _run(env, guard, guard.rebuild())
+    await _run_or_rebuild(env, guard, guard.rebuild())
 
 
 async def unguard_tunnels(env: OverlayEnv, network_id: str) -> None:
@@ -39,7 +39,7 @@ async def unguard_tunnels(env: OverlayEnv, network_id: str) -> None:
     if guard.is_empty:
         env.state.guard = None
         text = guard.removal()
-    await _run(env, guard, text)
+    await _run_or_rebuild(env, guard, text)
 
 
 async def sweep_guard(env: OverlayEnv) -> None:
@@ -49,26 +49,29 @@ async def sweep_guard(env: OverlayEnv) -> None:
 
 
 async def examine_guard(env: OverlayEnv) -> list[str]:
-    """Return a line for each difference between the kernel's table and the wanted one.
+    """Return a line for each difference between the kernel's table and the desired one.
 
     Errors:  Internal.
     """
     guard = env.state.guard or _new_guard(env)
     present = await env.nft.elements(HOST, guard.table)
     lines = difference_lines(guard.elements, present)
-    found = [f"permitted tunnel senders: {line}" for line in lines]
-    held = await env.nft.elements(HOST, env.settings.current.firewall_table)
-    closed = {f"tunnel_ports {each}" for each in tunnel_ports(env)}
-    missing = sorted(closed - held)
-    return [*found, *(f"containers can reach tunnels: {each} is missing" for each in missing)]
+    sender_lines = [f"permitted tunnel senders: {line}" for line in lines]
+    firewall_elements = await env.nft.elements(HOST, env.settings.current.firewall_table)
+    expected = {f"tunnel_ports {port}" for port in tunnel_ports(env)}
+    missing = sorted(expected - firewall_elements)
+    return [
+        *sender_lines,
+        *(f"containers can reach tunnels: {element} is missing" for element in missing),
+    ]
 
 
 def tunnel_ports(env: OverlayEnv) -> set[int]:
     """Return the UDP ports of all known networks' tunnels."""
-    return {each.overlay.port for each in env.store.all() if each.overlay is not None}
+    return {network.overlay.port for network in env.store.all() if network.overlay is not None}
 
 
-async def _run(env: OverlayEnv, guard: TunnelGuard, text: str) -> None:
+async def _run_or_rebuild(env: OverlayEnv, guard: TunnelGuard, text: str) -> None:
     if not text:
         return
     try:

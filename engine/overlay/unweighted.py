@@ -2,7 +2,7 @@
 
 Clients that keep a connection would otherwise stay on a failed canary, or on the old version, for
 as long as its tasks are kept. Only connections by a virtual address or a published port are reset.
-Whoever connects to a task's own address has chosen it: a preview, Prometheus, the gateway.
+A client of a task's own address chose that task: a preview, Prometheus, the gateway.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ GRACE_CALLS: Final = 5
 """Requests in progress have this many calls of `reset_unweighted`, one a second, to finish."""
 
 
-def note_weights(
+def record_weights(
     env: OverlayEnv, network_id: str, removed: Iterable[str], weights: Iterable[Mapping[str, int]]
 ) -> None:
     """Record the addresses of targets that left their services, and new weights by address."""
@@ -49,24 +49,24 @@ async def reset_unweighted(env: OverlayEnv) -> None:
 
 
 async def _reset_on_network(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
-    boxes = env.store.sandboxes_on(network_id)
-    paths = [env.links.namespace_path(box.container_id) for box in boxes]
-    # The host sends clients of published ports to its own tasks over the bridge to the outside.
-    outside = [
+    sandboxes = env.store.sandboxes_on(network_id)
+    paths = [env.links.namespace_path(sandbox.container_id) for sandbox in sandboxes]
+    # The host sends clients of published ports to its own tasks over `docker_gwbridge`.
+    gwbridge_addresses = [
         address
-        for box in boxes
+        for sandbox in sandboxes
         if any(
-            endpoint.network_id == network_id and own in addresses
-            for endpoint in box.endpoints
-            for own in endpoint.addresses
+            endpoint.network_id == network_id and overlay_address in addresses
+            for endpoint in sandbox.endpoints
+            for overlay_address in endpoint.addresses
         )
-        for endpoint in box.endpoints
+        for endpoint in sandbox.endpoints
         if endpoint.is_hidden
         for address in endpoint.addresses
     ]
     failed = await env.flows.reset(paths, addresses) if paths else {}
     ports = {port for _, port in env.state.published_ports}
-    if outside and ports:
-        failed |= await env.flows.reset([HOST], outside, ports)
+    if gwbridge_addresses and ports:
+        failed |= await env.flows.reset([HOST], gwbridge_addresses, ports)
     for path, error in failed.items():
         log.warning("network.flows_remain", place=path, error=error.message)

@@ -18,9 +18,9 @@ async def apply_update(env: OverlayEnv, update: NetworkUpdate, node_id: str) -> 
     env.state.node_id = node_id
     network = env.store.get(update.network_id)
     is_complete = update.network is not None
-    members: dict[str, Member | None] = {each.id: each for each in update.members}
+    members: dict[str, Member | None] = {member.id: member for member in update.members}
     services: dict[str, OverlayService | None] = dict.fromkeys(update.removed_services)
-    services |= {each.id: each for each in update.services}
+    services |= {service.id: service for service in update.services}
     if members or is_complete:
         await set_members(env, network.id, members)
     if services or is_complete:
@@ -36,16 +36,18 @@ async def apply_update(env: OverlayEnv, update: NetworkUpdate, node_id: str) -> 
 
 
 async def _publish(env: OverlayEnv, update: NetworkUpdate, *, is_complete: bool) -> None:
-    """Publish the ports of changed services, from their present state."""
-    own = next((each.addresses for each in update.members if each.id == env.state.node_id), ())
-    if own:
-        await open_ingress(env, update.network_id, own)
+    """Publish the ports of changed services, from their current state."""
+    ingress_addresses = next(
+        (member.addresses for member in update.members if member.id == env.state.node_id), ()
+    )
+    if ingress_addresses:
+        await open_ingress(env, update.network_id, ingress_addresses)
     services = network_state(env, env.store.get(update.network_id)).services
     changed = [
         *update.removed_services,
-        *(each.id for each in update.services),
-        *(each.service_id for each in update.targets),
+        *(service.id for service in update.services),
+        *(change.service_id for change in update.targets),
     ]
-    if changed or own or is_complete:
-        changes = {each: services.get(each) for each in changed}
+    if changed or ingress_addresses or is_complete:
+        changes = {service_id: services.get(service_id) for service_id in changed}
         await set_published(env, update.network_id, changes, is_complete=is_complete)

@@ -1,4 +1,4 @@
-"""Addresses on the cluster's networks for containers other than tasks, assigned by managers."""
+"""Network attachments: addresses that the managers assign to standalone containers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class AddressGrant:
 
 
 class Attachments(Protocol):
-    """Provided by the program that runs the engine as part of a cluster."""
+    """Requests addresses from the managers. The agent provides it when the node is in a swarm."""
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]
@@ -25,16 +25,16 @@ class Attachments(Protocol):
 
         The caller may request bare addresses, one per family.
 
-        Errors:  the reason: the network is not attachable or full, or no manager answers.
+        Errors:  SkepError if the network is not attachable or full, or no manager answers.
         """
         ...
 
     def detached(self) -> None:
-        """Release a container's addresses."""
+        """Report that a container left a network, so that its addresses are released."""
 
 
 class NoAttachments:
-    """Fulfils `Attachments` without a cluster."""
+    """Implements `Attachments` without a cluster."""
 
     async def attach(
         self, container_id: str, network: str, names: Sequence[str], addresses: Sequence[str]

@@ -12,8 +12,8 @@ from api.errors import SkepError
 class FlowKind(Flag):
     """Kinds of flows to delete. Streams are included only if their address was translated.
 
-    BEGUN are streams without any answer so far. STUCK are streams without an answer for a while, to
-    their first packet or to repeated data.
+    UNANSWERED streams have had no reply so far. STUCK streams have had no reply for a while, to
+    their SYN or to retransmitted data.
     """
 
     DATAGRAMS = auto()
@@ -38,8 +38,8 @@ class TrackedFlows(Protocol):
         """Delete flows to these addresses; their next packets are balanced again or refused.
 
         A port other than 0 limits this to flows to that port. `by_sockets` skips namespaces without
-        a socket that could send datagrams or repeats data, which is much cheaper than listing
-        flows. A deleted namespace has no flows. Returns the errors by namespace.
+        a socket that could send datagrams or is retransmitting, which is much cheaper than
+        listing flows. A deleted namespace has no flows. Returns the errors by namespace.
         """
         ...
 
@@ -48,6 +48,7 @@ class TrackedFlows(Protocol):
     ) -> dict[str, SkepError]:
         """Delete the translated flows to these addresses, and reset their clients' connections.
 
-        `ports` limits this to flows whose clients asked for one of them. Returns as `delete`.
+        `ports` limits this to flows with one of these original destination ports. Returns the
+        errors by namespace.
         """
         ...

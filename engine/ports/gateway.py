@@ -12,7 +12,7 @@ class NodeGateway(Protocol):
     """Serves the HTTP routes of overlay networks. Failures become the report's problem."""
 
     async def adopt(self) -> None:
-        """Supervise the proxy that an earlier daemon left, with its routes as they are."""
+        """Supervise the proxy that an earlier daemon left running, and keep its routes."""
 
     async def prepare(self, update: OverlayUpdate) -> None:
         """Apply the urgent part of an update, before the networks get it."""
@@ -21,10 +21,10 @@ class NodeGateway(Protocol):
         """Apply an update, after the networks got it."""
 
     async def repair(self) -> None:
-        """Repeat failed steps that are due. Call it every few seconds."""
+        """Retry failed steps that are due. Call it every few seconds."""
 
     async def steer(self, container_id: str) -> None:
-        """Steer a sandbox's HTTP connections on its present networks. Errors: Internal."""
+        """Redirect a sandbox's HTTP connections to the gateway. Errors: Internal."""
 
     def forget(self, container_id: str) -> None:
         """Drop the state of a sandbox that is being removed."""

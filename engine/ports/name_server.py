@@ -1,4 +1,4 @@
-"""The containers' resolver at 127.0.0.11."""
+"""The embedded DNS server of containers, at 127.0.0.11."""
 
 from __future__ import annotations
 
@@ -15,19 +15,23 @@ class NameServers(Protocol):
     """One resolver for each network namespace that needs one."""
 
     async def open(
-        self, key: str, namespace_path: str, ask: QueryHandler, outside: Callable[[], Sequence[str]]
+        self,
+        key: str,
+        namespace_path: str,
+        handler: QueryHandler,
+        upstreams: Callable[[], Sequence[str]],
     ) -> None:
-        """Serve names in a namespace, in place of an earlier server; `outside`: upstream servers.
+        """Serve DNS in a namespace, replacing an earlier server there.
 
         Atomic, cancelled calls included. Errors: Internal.
         """
 
     def close(self, key: str) -> None:
-        """Stop serving names there. Idempotent."""
+        """Stop serving DNS in a namespace. Idempotent."""
 
     async def probe(self, namespace_path: str) -> list[str]:
-        """Return the protocols, of UDP and TCP, without an answer in a namespace.
+        """Query a namespace's resolver over UDP and TCP; return the protocols that got no reply.
 
-        The query takes the container's way, but does not leave the host. Errors: Internal.
+        The query takes the same path as a container's, but stays on the host. Errors: Internal.
         """
         ...

@@ -1,6 +1,6 @@
-"""Links (netlink, network namespaces), the firewall (nftables) and the host's own ports.
+"""Links (netlink, network namespaces), the firewall (nftables) and host port reservations.
 
-Every call is atomic: when it raises, cancelled calls included, it has ended and left nothing.
+Every call is atomic: if it raises or is cancelled, it has stopped and left nothing behind.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class UserNamespace:
 
 
 class Links(Protocol):
-    """Network namespaces, by the container's id, and their links."""
+    """Network namespaces, keyed by container id, and their links."""
 
     def namespace_path(self, key: str) -> str:
         """Return the path of a namespace's mount, whether it exists or not."""
@@ -117,21 +117,21 @@ class Links(Protocol):
     async def detach(self, host_name: str) -> None:
         """Remove a link, both ends, if it exists. Errors: Internal."""
 
-    async def ensure_bridge(self, order: BridgeSpec) -> None:
+    async def ensure_bridge(self, spec: BridgeSpec) -> None:
         """Create the bridge, or configure the existing one.
 
-        A bridge whose MAC differs from the order's belongs to another program: it gets missing
+        A bridge whose MAC differs from the spec's belongs to another program: it gets missing
         addresses, and keeps all of its own.
         Errors:  Internal; InvalidArgument if an interface of another kind has the name.
         """
 
-    async def remove_bridge(self, order: BridgeSpec) -> None:
-        """Remove the bridge that was created for an order, if it exists. Errors: Internal."""
+    async def remove_bridge(self, spec: BridgeSpec) -> None:
+        """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
 
-    async def narrow_routes(self, order: BridgeSpec, addresses: Collection[str]) -> None:
+    async def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these IPv4 addresses to a bridge of ours; without any, its whole subnets.
 
-        Calls take effect in their order. Errors: Internal.
+        Calls apply in order. Errors: Internal.
         """
 
     def has_ipv6(self) -> bool:
@@ -143,7 +143,7 @@ class Links(Protocol):
         ...
 
     async def virtual_uplinks(self) -> set[str]:
-        """Return bridges and veths that lead to the host's own networks. Errors: Internal."""
+        """Return bridges and veths that connect the host to its own networks. Errors: Internal."""
         ...
 
     async def enable_forwarding(self, *, ipv6: bool, key: str = "") -> None:
@@ -158,7 +158,7 @@ class Links(Protocol):
         """Add an existing host end to its bridge again; return False if there is none."""
 
     async def host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
-        """Return the subnets of the host's interfaces and routes, except those `exclude`."""
+        """Return the subnets of the host's interfaces and routes, except of links in `exclude`."""
 
     async def bridge_addresses(self, name: str) -> list[str]:
         """Return the addresses of an interface in CIDR form; [] when there is none."""
@@ -167,14 +167,14 @@ class Links(Protocol):
         """Return the keys of the namespaces on disk."""
 
     async def has_namespace(self, key: str) -> bool:
-        """Return whether a namespace is mounted; after a boot only its file is left."""
+        """Return whether a namespace is mounted; after a reboot only its file is left."""
 
     async def bridge_ports(self, bridge: str) -> set[str]:
         """Return the names of the bridge's ports; empty when there is no bridge."""
 
 
 class Firewall(Protocol):
-    """Our one table. Changes take effect in the order of the calls, each as one transaction."""
+    """The engine's nftables table. Changes apply in call order, each as one transaction."""
 
     async def rebuild(
         self,
@@ -227,22 +227,22 @@ class Firewall(Protocol):
 
 
 class PortReservations(Protocol):
-    """The host's ports, held by bound sockets so that no other program takes a published one."""
+    """Host ports, reserved by bound sockets so that no other process takes a published port."""
 
     def reserve(self, protocol: str, host_ip: str, port: int) -> None:
-        """Hold a port. Errors: PortInUse, HostAddressMissing."""
+        """Reserve a port. Errors: PortInUse, HostAddressMissing."""
 
     def forward(self, publication: Publication, *, link: str = "") -> None:
-        """Forward traffic of a held port that the firewall does not translate to the container.
+        """Proxy the traffic of a reserved port that the firewall does not translate.
 
-        With `link`, an interface of the host, only traffic over that; the rest is refused.
+        With `link`, only traffic over that host interface is accepted; the rest is refused.
 
         Idempotent. A new target replaces the earlier one, and closes its connections.
         Errors:  PortInUse.
         """
 
     def release(self, protocol: str, host_ip: str, port: int) -> None:
-        """Release the port, if held."""
+        """Release the port, if it is reserved."""
 
     def ephemeral_range(self) -> tuple[int, int]:
         """Return the first and the last port of the kernel's ephemeral range."""

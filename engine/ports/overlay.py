@@ -1,7 +1,7 @@
-"""Ports to the kernel's part of overlay networks and to nftables in sandboxes.
+"""Ports for overlay networks in the kernel, and for nftables in sandboxes.
 
-Every call is atomic: after an error or a cancellation, no work goes on, and the kernel is as it was
-before the call.
+Every call is atomic: after an error or a cancellation, no work continues, and the kernel is as it
+was before the call.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ class OverlayNamespaces(Protocol):
         """Return the namespace's mount path, whether it exists or not."""
         ...
 
-    async def open(self, order: OverlayNamespaceSpec) -> None:
-        """Create the namespace with bridge and tunnels, or update an existing one to the order.
+    async def open(self, spec: OverlayNamespaceSpec) -> None:
+        """Create the namespace with bridge and tunnels, or update an existing one to the spec.
 
         Errors:  Internal; TunnelTaken and TunnelPortTaken if another program has the id or port.
         """
@@ -51,7 +51,7 @@ class OverlayNamespaces(Protocol):
         ...
 
     async def exists(self, key: str) -> bool:
-        """Tell whether the namespace is mounted; after a boot only its file is left."""
+        """Return whether the namespace is mounted; after a reboot only its file is left."""
         ...
 
     async def tunnels(self, key: str) -> set[int]:
@@ -74,7 +74,7 @@ class Encryption(Protocol):
     """Encryption of tunnel packets between nodes, by the kernel."""
 
     async def missing_support(self, version: int) -> str:
-        """Return what the kernel lacks to encrypt over IPv4 or IPv6, "" if it can."""
+        """Return the kernel feature that encryption over IPv4 or IPv6 lacks, "" for none."""
         ...
 
     async def guard(self, vnis: Collection[int], ports: Collection[int]) -> None:
@@ -106,20 +106,20 @@ class NftTransaction:
 
 
 class NftRunner(Protocol):
-    """nftables in sandboxes. Transactions of one sandbox run in the order of the calls."""
+    """Runs nftables commands in namespaces. Transactions of one sandbox run in call order."""
 
     async def run(self, key: str, namespace_path: str, text: str) -> None:
         """Run a transaction in the namespace. Errors: Internal; nothing has changed then."""
 
-    async def run_all(self, orders: Sequence[NftTransaction]) -> dict[str, SkepError]:
+    async def run_all(self, transactions: Sequence[NftTransaction]) -> dict[str, SkepError]:
         """Run a transaction in each of several sandboxes; return the errors by key."""
         ...
 
     async def slots(self, namespace_path: str, table: str) -> dict[str, dict[str, int]]:
         """Return the targets and their numbers of slots, by virtual address or published port.
 
-        A published port is spelled "tcp . 80", and its targets "10.0.0.2 . 80". Returns {} if there
-        is no such table. Errors: Internal.
+        A published port has the form "tcp . 80", and its targets "10.0.0.2 . 80". Returns {} if
+        there is no such table. Errors: Internal.
         """
         ...
 
@@ -128,8 +128,8 @@ class NftRunner(Protocol):
     ) -> set[str]:
         """Return the elements of the table's sets, such as "senders4 4789 . 4097 . 10.0.0.1".
 
-        Skips interval sets. `with_maps` adds those of maps: "routes4 80 : 10.0.0.1 . 81".
-        Returns nothing if there is no such table. Errors: Internal.
+        Skips interval sets. `with_maps` adds map elements: "routes4 80 : 10.0.0.1 . 81".
+        Returns an empty set if there is no such table. Errors: Internal.
         """
         ...
 
@@ -143,7 +143,7 @@ class NftRunner(Protocol):
         ...
 
     def close(self, key: str) -> None:
-        """Release what is cached for a sandbox, if anything."""
+        """Release a sandbox's cached nftables context, if any."""
 
 
 class HealthPorts(Protocol):

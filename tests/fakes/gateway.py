@@ -18,7 +18,7 @@ _COMMAND = re.compile(
 
 
 class FakeProxy:
-    """Fulfils `Proxy`. `error` fails `start` and `apply`; `refused` services get no port."""
+    """Implements `Proxy`. `error` fails `start` and `apply`; `refused` services get no port."""
 
     def __init__(self) -> None:
         self.is_running = False
@@ -96,9 +96,9 @@ class FakeTables(FakeNftRunner):
                     assert tables[place].setdefault(key_, element) == element
         self.tables = tables
 
-    async def run_all(self, orders: Sequence[NftTransaction]) -> dict[str, SkepError]:
+    async def run_all(self, transactions: Sequence[NftTransaction]) -> dict[str, SkepError]:
         failed: dict[str, SkepError] = {}
-        for order in orders:
+        for order in transactions:
             try:
                 await self.run(order.key, order.namespace_path, order.text)
             except SkepError as error:

@@ -36,7 +36,7 @@ def overlay_network(
         ],
         mtu=mtu,
         overlay=OverlayRecord(
-            tunnels=[VxlanTunnel(*each) for each in tunnels],
+            tunnels=[VxlanTunnel(*tunnel) for tunnel in tunnels],
             address=address,
             port=4789,
             is_ingress=is_ingress,
@@ -46,20 +46,20 @@ def overlay_network(
 
 
 class FakeOverlayNamespaces:
-    """Fulfils `Overlays`; `spaces` are those in the kernel."""
+    """Implements `Overlays`; `spaces` are those in the kernel."""
 
     def __init__(self) -> None:
         self.spaces: dict[str, KernelTables] = {}
-        self.orders: dict[str, OverlayNamespaceSpec] = {}
+        self.transactions: dict[str, OverlayNamespaceSpec] = {}
 
     def path(self, key: str) -> str:
         """Return a path that does not exist."""
         return f"/run/overlay/{key}"
 
-    async def open(self, order: OverlayNamespaceSpec) -> None:
+    async def open(self, spec: OverlayNamespaceSpec) -> None:
         """Make a namespace, or keep it."""
-        self.orders[order.key] = order
-        self.spaces.setdefault(order.key, KernelTables())
+        self.transactions[spec.key] = spec
+        self.spaces.setdefault(spec.key, KernelTables())
 
     async def close(self, key: str) -> None:
         """Forget it."""
@@ -70,12 +70,12 @@ class FakeOverlayNamespaces:
         return set(self.spaces)
 
     async def exists(self, key: str) -> bool:
-        """Tell whether it is there."""
+        """Return whether it is there."""
         return key in self.spaces
 
     async def tunnels(self, key: str) -> set[int]:
         """Return those of the order."""
-        return {each.vni for each in self.orders[key].tunnels}
+        return {tunnel.vni for tunnel in self.transactions[key].tunnels}
 
     async def ports(self, key: str) -> set[str]:
         """Return none."""
@@ -106,7 +106,7 @@ class FakeOverlayNamespaces:
 
 
 class FakeEncryption:
-    """Fulfils `Encryption`; `lack` is what its kernel lacks, `calls` are what it was asked."""
+    """Implements `Encryption`; `lack` is what its kernel lacks, `calls` are what it was asked."""
 
     def __init__(self) -> None:
         self.lack = ""
@@ -157,7 +157,7 @@ class FakeEncryption:
 
 
 class FakeNftRunner:
-    """Fulfils `Balancers`; `texts` are transactions by sandbox."""
+    """Implements `Balancers`; `texts` are transactions by sandbox."""
 
     def __init__(self) -> None:
         self.texts: dict[str, list[str]] = {}
@@ -167,10 +167,10 @@ class FakeNftRunner:
         del namespace_path
         self.texts.setdefault(key, []).append(text)
 
-    async def run_all(self, orders: Sequence[NftTransaction]) -> dict[str, SkepError]:
+    async def run_all(self, transactions: Sequence[NftTransaction]) -> dict[str, SkepError]:
         """Note transactions."""
-        for each in orders:
-            await self.run(each.key, each.namespace_path, each.text)
+        for transaction in transactions:
+            await self.run(transaction.key, transaction.namespace_path, transaction.text)
         return {}
 
     async def slots(self, namespace_path: str, table: str) -> dict[str, dict[str, int]]:
@@ -198,7 +198,7 @@ class FakeNftRunner:
 
 
 class FakeFlows:
-    """Fulfils `TrackedFlows`; `deleted` is what was to be: where, to whom, to which port."""
+    """Implements `TrackedFlows`; `deleted` is what was to be: where, to whom, to which port."""
 
     def __init__(self) -> None:
         self.deleted: list[tuple[str, str, int, FlowKind]] = []
@@ -223,12 +223,14 @@ class FakeFlows:
     ) -> dict[str, SkepError]:
         """Note what was to be deleted."""
         del by_sockets
-        self.deleted += [(path, each, port, kinds) for path in namespace_paths for each in targets]
+        self.deleted += [
+            (path, target, port, kinds) for path in namespace_paths for target in targets
+        ]
         return {}
 
 
 class FakeHealthPorts:
-    """Fulfils `HealthPorts`; `told` is what was told last."""
+    """Implements `HealthPorts`; `told` is what was told last."""
 
     def __init__(self) -> None:
         self.told: dict[int, tuple[str, int]] = {}

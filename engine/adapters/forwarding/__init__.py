@@ -1,1 +1,1 @@
-"""The process that forwards connections that no firewall rule can translate."""
+"""The userland proxy: a process that forwards connections that NAT cannot translate."""

@@ -1,6 +1,6 @@
-"""Forward UDP datagrams of one published port to the container, and its answers back.
+"""Forward UDP datagrams of one published port to the container, and its replies back.
 
-Each client has its own socket to the container, so that answers can be assigned. Idle sockets are
+Each client has its own socket to the container, so that replies can be matched. Idle sockets are
 closed after a while, as the kernel drops idle flows.
 """
 
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
     from engine.adapters.forwarding.fd_budget import FdBudget
 
-MOST_OF_A_PORT = 1024
-_QUIET_S = 90.0
-_AT_ONCE = 64
+MAX_CLIENTS = 1024
+_IDLE_TIMEOUT_S = 90.0
+_READ_BATCH = 64
 _BUFFER = memoryview(bytearray(64 << 10))
 # Source: ip(7) and ipv6(7), IP_PKTINFO and IPV6_PKTINFO; the former has no name in `socket`.
 _IP_PKTINFO = 8
@@ -33,106 +33,112 @@ _INFO = {
 }
 
 
-class Client:
-    """A client: its socket to the container, and its address for answers."""
+class DatagramClient:
+    """A client's socket to the container, and the source address for replies to it."""
 
-    def __init__(self, server: socket.socket, answer_from: list[Any]) -> None:
+    def __init__(self, server: socket.socket, reply_source: list[Any]) -> None:
         self.server = server
-        self.answer_from = answer_from
+        self.reply_source = reply_source
         self.last_s = time.monotonic()
 
 
 class DatagramPort:
-    """A bound socket, and its clients, the longest inactive ones first."""
+    """A bound socket and its clients, least recently active first."""
 
     def __init__(
-        self, selector: BaseSelector, room: FdBudget, door: socket.socket, target: tuple[str, int]
+        self,
+        selector: BaseSelector,
+        budget: FdBudget,
+        listener: socket.socket,
+        target: tuple[str, int],
     ) -> None:
         self._selector = selector
-        self._room = room
-        self._door = door
+        self._budget = budget
+        self._listener = listener
         self._target = target
-        self._clients: dict[Any, Client] = {}
-        self._level, option, self._kind = _INFO[door.family]
-        door.setsockopt(self._level, option, 1)
-        selector.register(door, EVENT_READ, self._take)
+        self._clients: dict[Any, DatagramClient] = {}
+        self._level, option, self._kind = _INFO[listener.family]
+        listener.setsockopt(self._level, option, 1)
+        selector.register(listener, EVENT_READ, self._on_datagram)
 
     def is_busy(self) -> bool:
-        """Return False: after `close_door` there is nothing to wait for."""
+        """Return False: after `close_listener` there is nothing to wait for."""
         return False
 
     def sweep(self) -> None:
         """Close the sockets of clients that have been inactive for long."""
-        before_s = time.monotonic() - _QUIET_S
+        before_s = time.monotonic() - _IDLE_TIMEOUT_S
         while self._clients:
             address, client = next(iter(self._clients.items()))
             if client.last_s > before_s:
                 return
-            self._forget(address)
+            self._close_client(address)
 
-    def close_door(self) -> None:
-        """Stop forwarding datagrams and answers."""
+    def close_listener(self) -> None:
+        """Stop forwarding datagrams and replies."""
         self.close()
 
     def close(self) -> None:
         """Close the sockets of all clients, and the port."""
         for address in list(self._clients):
-            self._forget(address)
-        self._selector.unregister(self._door)
-        self._door.close()
+            self._close_client(address)
+        self._selector.unregister(self._listener)
+        self._listener.close()
 
-    def _take(self, _: int) -> None:
-        for _ in range(_AT_ONCE):
+    def _on_datagram(self, _: int) -> None:
+        for _ in range(_READ_BATCH):
             try:
-                count, notes, _flags, address = self._door.recvmsg_into([_BUFFER], 256)
+                count, ancillary, _flags, address = self._listener.recvmsg_into([_BUFFER], 256)
             except OSError:
                 return
             with contextlib.suppress(OSError):
                 # Otherwise the datagram is lost, for example if too many are queued.
                 if address not in self._clients:
-                    self._clients[address] = self._new_client(address, notes)
-                self._heard(address).server.send(_BUFFER[:count])
+                    self._clients[address] = self._new_client(address, ancillary)
+                self._touch(address).server.send(_BUFFER[:count])
 
-    def _heard(self, address: Any) -> Client:
+    def _touch(self, address: Any) -> DatagramClient:
         """Return a client, and mark it as the most recently active."""
         client = self._clients[address] = self._clients.pop(address)
         client.last_s = time.monotonic()
         return client
 
-    def _new_client(self, address: Any, notes: list[Any]) -> Client:
-        if len(self._clients) >= MOST_OF_A_PORT:
-            self._forget(next(iter(self._clients)))
-        if not self._room.take(1):
+    def _new_client(self, address: Any, ancillary: list[Any]) -> DatagramClient:
+        if len(self._clients) >= MAX_CLIENTS:
+            self._close_client(next(iter(self._clients)))
+        if not self._budget.acquire(1):
             raise OSError(errno.EMFILE, "too many clients")
         family = socket.AF_INET6 if ":" in self._target[0] else socket.AF_INET
         server = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
             server.connect(self._target)
-            self._selector.register(server, EVENT_READ, partial(self._answer, address))
+            self._selector.register(server, EVENT_READ, partial(self._on_reply, address))
         except OSError:
-            self._room.give_back(1)
+            self._budget.release(1)
             server.close()
             raise
-        return Client(server, [self._source(note[2]) for note in notes if note[1] == self._kind])
+        return DatagramClient(
+            server, [self._source(item[2]) for item in ancillary if item[1] == self._kind]
+        )
 
     def _source(self, info: bytes) -> tuple[int, int, bytes]:
-        """Return the ancillary data that sends answers from the address that the client used."""
-        if self._door.family == socket.AF_INET:
+        """Return the ancillary data that sends replies from the address that the client used."""
+        if self._listener.family == socket.AF_INET:
             return self._level, self._kind, struct.pack("=i4s4x", 0, info[8:12])
         is_link_local = info[0] == 0xFE and info[1] & 0xC0 == 0x80
         return self._level, self._kind, info if is_link_local else info[:16] + bytes(4)
 
-    def _answer(self, address: Any, _: int) -> None:
-        client = self._heard(address)
-        for _ in range(_AT_ONCE):
+    def _on_reply(self, address: Any, _: int) -> None:
+        client = self._touch(address)
+        for _ in range(_READ_BATCH):
             try:
                 count = client.server.recv_into(_BUFFER)
-                self._door.sendmsg([_BUFFER[:count]], client.answer_from, 0, address)
+                self._listener.sendmsg([_BUFFER[:count]], client.reply_source, 0, address)
             except OSError:
                 return
 
-    def _forget(self, address: Any) -> None:
+    def _close_client(self, address: Any) -> None:
         client = self._clients.pop(address)
-        self._room.give_back(1)
+        self._budget.release(1)
         self._selector.unregister(client.server)
         client.server.close()

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-_OWN = 64
+_RESERVED = 64
 
 
 class FdBudget:
-    """Descriptors of the process; a quarter is reserved for ports, which the daemon sends."""
+    """The process's file descriptors; a quarter is reserved for listeners from the daemon."""
 
     def __init__(self, descriptors: int) -> None:
-        self._left = (descriptors - _OWN) * 3 // 4
+        self._left = (descriptors - _RESERVED) * 3 // 4
 
-    def take(self, count: int) -> bool:
+    def acquire(self, count: int) -> bool:
         """Reserve descriptors; return False if too few are left."""
         if self._left < count:
             return False
         self._left -= count
         return True
 
-    def give_back(self, count: int) -> None:
+    def release(self, count: int) -> None:
         """Release reserved descriptors."""
         self._left += count

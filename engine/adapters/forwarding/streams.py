@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
     from engine.adapters.forwarding.fd_budget import FdBudget
 
-MOST_OF_A_PORT = 4096
+MAX_CONNECTIONS = 4096
 _ENDS = 2
-_AT_ONCE = 64
+_ACCEPT_BATCH = 64
 _BUFFER = memoryview(bytearray(128 << 10))
 _RESET = struct.pack("ii", 1, 0)
 _PAUSE_S = 0.01
@@ -34,22 +34,26 @@ _OPTIONS = (
     (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 5),
     (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1),
 )
-# Repetitions of a lost connection request to the container, about seven seconds in total.
-_MORE_ATTEMPTS = 2
+# Retransmits of a lost SYN to the container, about seven seconds in total.
+_SYN_RETRIES = 2
 
 
 class StreamPort:
     """A listening socket, and the connections accepted from it."""
 
     def __init__(
-        self, selector: BaseSelector, room: FdBudget, door: socket.socket, target: tuple[str, int]
+        self,
+        selector: BaseSelector,
+        budget: FdBudget,
+        listener: socket.socket,
+        target: tuple[str, int],
     ) -> None:
         self.selector = selector
-        self._room = room
-        self.streams: set[Stream] = set()
-        self._door: socket.socket | None = door
+        self._budget = budget
+        self.streams: set[ProxiedConnection] = set()
+        self._listener: socket.socket | None = listener
         self._target = target
-        selector.register(door, EVENT_READ, self._accept)
+        selector.register(listener, EVENT_READ, self._accept)
 
     def is_busy(self) -> bool:
         """Return whether connections are open."""
@@ -58,24 +62,24 @@ class StreamPort:
     def sweep(self) -> None:
         """Do nothing: the kernel detects dead peers."""
 
-    def close_door(self) -> None:
+    def close_listener(self) -> None:
         """Stop accepting connections."""
-        if self._door is not None:
-            self.selector.unregister(self._door)
-            self._door.close()
-            self._door = None
+        if self._listener is not None:
+            self.selector.unregister(self._listener)
+            self._listener.close()
+            self._listener = None
 
     def close(self) -> None:
         """Stop accepting connections, and reset the open ones."""
-        self.close_door()
+        self.close_listener()
         for stream in list(self.streams):
             stream.reset()
 
     def _accept(self, _: int) -> None:
-        assert self._door is not None
-        for _ in range(_AT_ONCE):
+        assert self._listener is not None
+        for _ in range(_ACCEPT_BATCH):
             try:
-                client = self._door.accept()[0]
+                client = self._listener.accept()[0]
             except BlockingIOError:
                 return
             except ConnectionError:
@@ -84,22 +88,22 @@ class StreamPort:
                 # No descriptor or memory is left, and the client still waits: do not spin.
                 time.sleep(_PAUSE_S)
                 return
-            if len(self.streams) >= MOST_OF_A_PORT or not self._room.take(_ENDS):
+            if len(self.streams) >= MAX_CONNECTIONS or not self._budget.acquire(_ENDS):
                 _close_by_reset(client)
                 continue
             try:
-                self.streams.add(Stream(self, client, self._target))
+                self.streams.add(ProxiedConnection(self, client, self._target))
             except OSError:
-                self._room.give_back(_ENDS)
+                self._budget.release(_ENDS)
                 _close_by_reset(client)
 
-    def forget(self, stream: Stream) -> None:
-        """Remove a connection that ends."""
+    def forget(self, stream: ProxiedConnection) -> None:
+        """Remove a closing connection."""
         self.streams.discard(stream)
-        self._room.give_back(_ENDS)
+        self._budget.release(_ENDS)
 
 
-class Stream:
+class ProxiedConnection:
     """A client's connection (end 0), and the corresponding one to the container (end 1)."""
 
     def __init__(self, port: StreamPort, client: socket.socket, target: tuple[str, int]) -> None:
@@ -110,13 +114,13 @@ class Stream:
         # For each end as a sender: whether the other end is blocked, and whether the data has
         # ended.
         self._is_blocked = [False, False]
-        self._is_over = [False, False]
+        self._is_eof = [False, False]
         try:
             client.settimeout(0)
             for option in _OPTIONS:
                 client.setsockopt(*option)
                 server.setsockopt(*option)
-            server.setsockopt(socket.IPPROTO_TCP, socket.TCP_SYNCNT, _MORE_ATTEMPTS)
+            server.setsockopt(socket.IPPROTO_TCP, socket.TCP_SYNCNT, _SYN_RETRIES)
             with contextlib.suppress(BlockingIOError):
                 server.connect(target)
             port.selector.register(server, EVENT_WRITE, self._connected)
@@ -126,9 +130,9 @@ class Stream:
 
     def reset(self) -> None:
         """Reset both connections."""
-        self._leave()
-        for each in self._ends:
-            _close_by_reset(each)
+        self._unregister()
+        for sock in self._ends:
+            _close_by_reset(sock)
 
     def _connected(self, _: int) -> None:
         self._port.selector.unregister(self._ends[1])
@@ -139,17 +143,17 @@ class Stream:
 
     def _serve(self, end: int, events: int) -> None:
         try:
-            if events & EVENT_READ and not self._is_over[end]:
+            if events & EVENT_READ and not self._is_eof[end]:
                 self._forward(end)
             if events & EVENT_WRITE and self._is_blocked[1 - end]:
                 self._forward(1 - end)
         except OSError:
             self.reset()
             return
-        if all(self._is_over):
-            self._leave()
-            for each in self._ends:
-                each.close()
+        if all(self._is_eof):
+            self._unregister()
+            for sock in self._ends:
+                sock.close()
         else:
             self._watch()
 
@@ -162,7 +166,7 @@ class Stream:
         except BlockingIOError:
             return
         if not count:
-            self._is_over[end] = True
+            self._is_eof[end] = True
             sink.shutdown(socket.SHUT_WR)
             return
         try:
@@ -176,24 +180,24 @@ class Stream:
     def _watch(self) -> None:
         """Register for the next event: bytes to read, or room to write."""
         selector = self._port.selector
-        known = selector.get_map()
-        for end, each in enumerate(self._ends):
-            may_read = not self._is_over[end] and not self._is_blocked[end]
+        registered = selector.get_map()
+        for end, sock in enumerate(self._ends):
+            may_read = not self._is_eof[end] and not self._is_blocked[end]
             events = EVENT_READ * may_read | EVENT_WRITE * self._is_blocked[1 - end]
-            if each not in known:
+            if sock not in registered:
                 if events:
-                    selector.register(each, events, partial(self._serve, end))
+                    selector.register(sock, events, partial(self._serve, end))
             elif not events:
-                selector.unregister(each)
-            elif selector.get_key(each).events != events:
-                selector.modify(each, events, partial(self._serve, end))
+                selector.unregister(sock)
+            elif selector.get_key(sock).events != events:
+                selector.modify(sock, events, partial(self._serve, end))
 
-    def _leave(self) -> None:
+    def _unregister(self) -> None:
         self._port.forget(self)
-        known = self._port.selector.get_map()
-        for each in self._ends:
-            if each in known:
-                self._port.selector.unregister(each)
+        registered = self._port.selector.get_map()
+        for sock in self._ends:
+            if sock in registered:
+                self._port.selector.unregister(sock)
 
 
 def _close_by_reset(connection: socket.socket) -> None:

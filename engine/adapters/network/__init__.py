@@ -1,1 +1,1 @@
-"""Links, namespaces, nftables and names on this host."""
+"""Links, namespaces, nftables and DNS on this host."""

@@ -12,39 +12,39 @@ from engine.ports.network import BridgeSpec
 
 
 class BridgeRoutes:
-    """Sets the routes of bridges. It reads the routing table once for each: that may be large."""
+    """Sets the routes to bridges. The routing table may be large, so it is read once per bridge."""
 
     def __init__(self, host: NetlinkSocket) -> None:
         self._host = host
         # None for a bridge of another program, whose routes stay as they are.
         self._present: dict[BridgeSpec, set[str] | None] = {}
 
-    def forget(self, order: BridgeSpec) -> None:
-        """Drop what is known of a bridge's routes."""
-        self._present.pop(order, None)
+    def forget(self, spec: BridgeSpec) -> None:
+        """Drop the cached routes of a bridge."""
+        self._present.pop(spec, None)
 
-    def narrow(self, order: BridgeSpec, addresses: Collection[str]) -> None:
+    def narrow(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these addresses to the bridge; without any, its subnets. Errors: OSError."""
-        own = map(ip_interface, order.addresses)
-        subnets = [address.network for address in own if isinstance(address, IPv4Interface)]
+        interfaces = map(ip_interface, spec.addresses)
+        subnets = [address.network for address in interfaces if isinstance(address, IPv4Interface)]
         if not subnets:
             return  # the host has no IPv4 address on the bridge, and so no routes to it
-        index = self._host.index_of(order.name)
-        is_known = order in self._present
-        present = self._present.pop(order) if is_known else self._read(order, index, subnets)
+        index = self._host.index_of(spec.name)
+        is_known = spec in self._present
+        present = self._present.pop(spec) if is_known else self._read(spec, index, subnets)
         if present is not None:
-            wanted = {f"{address}/32" for address in addresses} or set(map(str, subnets))
+            desired = {f"{address}/32" for address in addresses} or set(map(str, subnets))
             # Add first, so that no container is without a route at any time.
-            for route in wanted - present:
+            for route in desired - present:
                 self._host.send(netlink.add_onlink_route(index, route), ignore={errno.EEXIST})
-            for route in present - wanted:
+            for route in present - desired:
                 self._host.send(netlink.delete_route(index, route), ignore={errno.ESRCH})
-            present = wanted
-        self._present[order] = present
+            present = desired
+        self._present[spec] = present
 
-    def _read(self, order: BridgeSpec, index: int, subnets: list[IPv4Network]) -> set[str] | None:
+    def _read(self, spec: BridgeSpec, index: int, subnets: list[IPv4Network]) -> set[str] | None:
         links = netlink.links(self._host)
-        if not any((link.index, link.mac) == (index, order.mac) for link in links):
+        if not any((link.index, link.mac) == (index, spec.mac) for link in links):
             return None
         routes = (ip_network(route) for link, route in netlink.routes(self._host) if link == index)
         return {

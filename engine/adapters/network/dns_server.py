@@ -19,7 +19,7 @@ import structlog
 
 from api.errors import Internal
 from engine.adapters.network.dns_forwarder import DnsForwarder
-from engine.adapters.network.dns_probe import unanswered
+from engine.adapters.network.dns_probe import probe_resolver
 from engine.adapters.network.netns import enter_network
 from engine.adapters.network.nftables import run_in_current_namespace
 from engine.adapters.own_thread import in_own_thread
@@ -30,11 +30,11 @@ from process.streams import send
 
 log = structlog.get_logger(__name__)
 
-_AT_ONCE = 32
-_LONGEST_UDP = 4096
-_CONNECTIONS = 64
-_IDLE_S = 10.0
-_FORWARDED = 256
+_READ_BATCH = 32
+_MAX_UDP_BYTES = 4096
+_MAX_CONNECTIONS = 64
+_IDLE_TIMEOUT_S = 10.0
+_MAX_FORWARDED = 256
 _FIRST_PORT, _PORTS = 33000, 27000
 
 _TABLE = """
@@ -61,44 +61,48 @@ class NameServerFailed(Internal):
 class _Resolver:
     datagrams: socket.socket
     stream: socket.socket
-    ask: QueryHandler
-    outside: Callable[[], Sequence[str]]
+    handler: QueryHandler
+    upstreams: Callable[[], Sequence[str]]
     tasks: set[asyncio.Task[None]]
     server: asyncio.Server | None = None
 
 
 class DnsServers:
-    """Fulfils `NameServers` on the running event loop."""
+    """Implements `NameServers` on the running event loop."""
 
     def __init__(self) -> None:
         self._resolvers: dict[str, _Resolver] = {}
         self._forwarder = DnsForwarder()
 
     async def open(
-        self, key: str, namespace_path: str, ask: QueryHandler, outside: Callable[[], Sequence[str]]
+        self,
+        key: str,
+        namespace_path: str,
+        handler: QueryHandler,
+        upstreams: Callable[[], Sequence[str]],
     ) -> None:
-        """Serve names in a namespace, in place of an earlier server. Errors: Internal."""
+        """Serve DNS in a namespace, replacing an earlier server there. Errors: Internal."""
         self.close(key)
-        made: list[socket.socket] = []
+        sockets: list[socket.socket] = []
         try:
-            await in_own_thread(lambda: _listen(Path(namespace_path), made))
-            resolver = _Resolver(made[0], made[1], ask, outside, set())
+            await in_own_thread(lambda: _listen(Path(namespace_path), sockets))
+            resolver = _Resolver(sockets[0], sockets[1], handler, upstreams, set())
             resolver.server = await asyncio.start_server(
-                lambda reader, writer: self._converse(resolver, reader, writer),
+                lambda reader, writer: self._serve_connection(resolver, reader, writer),
                 sock=resolver.stream,
             )
         except OSError as error:
-            _close_all(made)
+            _close_all(sockets)
             raise NameServerFailed(error) from error
         except BaseException:
-            _close_all(made)
+            _close_all(sockets)
             raise
         self._resolvers[key] = resolver
         loop = asyncio.get_running_loop()
         loop.add_reader(resolver.datagrams, self._receive, resolver, loop)
 
     def close(self, key: str) -> None:
-        """Stop serving names there. Idempotent."""
+        """Stop serving DNS in a namespace. Idempotent."""
         resolver = self._resolvers.pop(key, None)
         if resolver is None:
             return
@@ -110,22 +114,22 @@ class DnsServers:
             task.cancel()
 
     async def probe(self, namespace_path: str) -> list[str]:
-        """Return the protocols, of UDP and TCP, without an answer there. Errors: Internal."""
-        return await in_own_thread(lambda: unanswered(Path(namespace_path)))
+        """Return the protocols on which a namespace's resolver is silent. Errors: Internal."""
+        return await in_own_thread(lambda: probe_resolver(Path(namespace_path)))
 
     def close_all(self) -> None:
-        """Stop serving names everywhere."""
+        """Stop serving DNS in all namespaces."""
         for key in list(self._resolvers):
             self.close(key)
 
     def _receive(self, resolver: _Resolver, loop: asyncio.AbstractEventLoop) -> None:
-        for _ in range(_AT_ONCE):
+        for _ in range(_READ_BATCH):
             try:
-                packet, sender = resolver.datagrams.recvfrom(_LONGEST_UDP)
+                packet, sender = resolver.datagrams.recvfrom(_MAX_UDP_BYTES)
             except OSError:
                 # No more datagrams, or the ICMP error of an earlier answer to a closed port.
                 return
-            reply = resolver.ask(packet, False)  # noqa: FBT003  (a callback's position)
+            reply = resolver.handler(packet, False)  # noqa: FBT003  (a callback takes no keywords)
             if isinstance(reply, Forward):
                 self._forward(resolver, packet, sender, loop)
             elif reply is not None:
@@ -134,7 +138,7 @@ class DnsServers:
     def _forward(
         self, resolver: _Resolver, packet: bytes, sender: Any, loop: asyncio.AbstractEventLoop
     ) -> None:
-        if len(resolver.tasks) >= _FORWARDED:
+        if len(resolver.tasks) >= _MAX_FORWARDED:
             _send(resolver, error_response(packet, REFUSED), sender)
             return
         task = loop.create_task(self._relay(resolver, packet, sender))
@@ -142,28 +146,30 @@ class DnsServers:
         task.add_done_callback(resolver.tasks.discard)
 
     async def _relay(self, resolver: _Resolver, packet: bytes, sender: Any) -> None:
-        reply = await self._forwarder.ask(packet, resolver.outside(), over_tcp=False)
+        reply = await self._forwarder.forward(packet, resolver.upstreams(), over_tcp=False)
         _send(resolver, reply, sender)
 
-    async def _converse(
+    async def _serve_connection(
         self, resolver: _Resolver, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         """Answer the queries of one TCP connection in order."""
         task = asyncio.current_task()
         assert task is not None
-        is_one_too_many = len(resolver.tasks) >= _FORWARDED + _CONNECTIONS
+        is_over_limit = len(resolver.tasks) >= _MAX_FORWARDED + _MAX_CONNECTIONS
         resolver.tasks.add(task)
         try:
-            while not is_one_too_many:
-                async with asyncio.timeout(_IDLE_S):
+            while not is_over_limit:
+                async with asyncio.timeout(_IDLE_TIMEOUT_S):
                     length = int.from_bytes(await reader.readexactly(2))
                     packet = await reader.readexactly(length)
-                reply = resolver.ask(packet, True)  # noqa: FBT003  (a callback's position)
+                reply = resolver.handler(packet, True)  # noqa: FBT003  (a callback takes no keywords)
                 if isinstance(reply, Forward):
-                    reply = await self._forwarder.ask(packet, resolver.outside(), over_tcp=True)
+                    reply = await self._forwarder.forward(
+                        packet, resolver.upstreams(), over_tcp=True
+                    )
                 if reply is None:
                     break
-                async with asyncio.timeout(_IDLE_S):
+                async with asyncio.timeout(_IDLE_TIMEOUT_S):
                     await send(writer, len(reply).to_bytes(2) + reply)
         except (OSError, EOFError, TimeoutError) as error:
             log.debug("dns.conversation_ended", reason=str(error))
@@ -176,29 +182,29 @@ def _send(resolver: _Resolver, reply: bytes, sender: Any) -> None:
     try:
         resolver.datagrams.sendto(reply, sender)
     except OSError as error:
-        # The client or its whole namespace is gone, or its buffer is full: it repeats the query.
+        # The client or its whole namespace is gone, or its buffer is full: it retries.
         log.debug("dns.answer_lost", reason=str(error))
 
 
-def _listen(namespace: Path, made: list[socket.socket]) -> None:
+def _listen(namespace: Path, sockets: list[socket.socket]) -> None:
     enter_network(namespace)
     # The same ports after a restart of the daemon: the kernel still redirects open flows
     # of containers to them.
     first = _FIRST_PORT + zlib.crc32(os.fsencode(namespace.name)) % _PORTS
     for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
         listener = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
-        made.append(listener)
+        sockets.append(listener)
         if kind == socket.SOCK_STREAM:
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             listener.bind((ADDRESS, first))
         except OSError:
             listener.bind((ADDRESS, 0))
-    made[1].listen(_CONNECTIONS)
-    udp, tcp = (each.getsockname()[1] for each in made)
+    sockets[1].listen(_MAX_CONNECTIONS)
+    udp, tcp = (sock.getsockname()[1] for sock in sockets)
     run_in_current_namespace(_TABLE.format(address=ADDRESS, udp=udp, tcp=tcp))
 
 
 def _close_all(sockets: Sequence[socket.socket]) -> None:
-    for each in sockets:
-        each.close()
+    for sock in sockets:
+        sock.close()

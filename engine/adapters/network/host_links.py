@@ -18,8 +18,8 @@ _MODULES = {"vlan": "8021q"}
 class NetworkFailed(Internal):
     """The kernel refused a change that a network needs."""
 
-    def __init__(self, what: str, error: OSError) -> None:
-        super().__init__(f"failed to {what}: {error.strerror or error}")
+    def __init__(self, action: str, error: OSError) -> None:
+        super().__init__(f"failed to {action}: {error.strerror or error}")
 
 
 class LinkKindUnsupported(Internal):
@@ -41,11 +41,11 @@ def exists(name: str) -> bool:
     return True
 
 
-def delete(where: NetlinkSocket, name: str) -> None:
+def delete(connection: NetlinkSocket, name: str) -> None:
     """Delete an interface, if it exists. Errors: NetworkFailed."""
     with translate_errors(f"delete the interface {name}"):
         try:
-            where.send(netlink.delete_link(name))
+            connection.send(netlink.delete_link(name))
         except NetlinkError as error:
             if error.errno not in _GONE:
                 raise
@@ -63,9 +63,9 @@ def require_link_kind(kind: str) -> Iterator[None]:
 
 
 @contextmanager
-def translate_errors(what: str) -> Iterator[None]:
+def translate_errors(action: str) -> Iterator[None]:
     """Translate errors of the kernel. Errors: NetworkFailed."""
     try:
         yield
     except OSError as error:
-        raise NetworkFailed(what, error) from error
+        raise NetworkFailed(action, error) from error

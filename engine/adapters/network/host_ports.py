@@ -1,4 +1,4 @@
-"""Published ports held by bound sockets, so that other programs' conflicts show at once."""
+"""Reserve published ports by binding sockets, so that conflicts are detected immediately."""
 
 from __future__ import annotations
 
@@ -22,104 +22,106 @@ _DEFAULT_RANGE = 32768, 60999
 
 
 class BoundPorts:
-    """Fulfils `PortReservations`. Where the firewall takes all packets, a socket never listens."""
+    """Implements `PortReservations`. A socket listens only if the userland proxy needs it."""
 
     def __init__(self) -> None:
-        self._held: dict[_Key, socket.socket | None] = {}
+        self._sockets: dict[_Key, socket.socket | None] = {}
         self._forwarder = PortForwarder()
         # The target of each port, and the forwarder's key for it.
-        self._led: dict[_Key, tuple[tuple[str, int], int]] = {}
+        self._proxied: dict[_Key, tuple[tuple[str, int], int]] = {}
         # Sockets that the forwarder still has for a moment, by its key.
-        self._leaving: dict[int, tuple[str, int]] = {}
+        self._closing: dict[int, tuple[str, int]] = {}
 
     def reserve(self, protocol: str, host_ip: str, port: int) -> None:
-        """Hold a port. Errors: PortInUse, HostAddressMissing."""
+        """Reserve a port. Errors: PortInUse, HostAddressMissing."""
         key = protocol, host_ip, port
-        if key in self._held:
+        if key in self._sockets:
             raise PortInUse(protocol, host_ip, port)
-        may_share = protocol != "udp" or (protocol, port) in self._leaving.values()
-        self._held[key] = _bound(protocol, host_ip, port, may_share=may_share)
+        may_share = protocol != "udp" or (protocol, port) in self._closing.values()
+        self._sockets[key] = _bind_socket(protocol, host_ip, port, may_share=may_share)
 
     def forward(self, publication: Publication, *, link: str = "") -> None:
-        """Forward a held port to a container; with `link`, only traffic over that interface.
+        """Proxy a reserved port to a container; with `link`, only traffic over that interface.
 
         Errors:  PortInUse.
         """
         key = publication.protocol, publication.host_ip, publication.host_port
         target = publication.container_ip, publication.container_port
-        held = self._held.get(key)
-        if held is None or self._led.get(key, (None,))[0] == target:
+        sock = self._sockets.get(key)
+        if sock is None or self._proxied.get(key, (None,))[0] == target:
             return
-        if key in self._led:
-            self._forwarder.drop(self._led.pop(key)[1])
+        if key in self._proxied:
+            self._forwarder.remove(self._proxied.pop(key)[1])
         try:
             if link:
-                held.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, link.encode())
-            self._led[key] = target, self._forwarder.lead(held, publication.protocol, target)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, link.encode())
+            self._proxied[key] = target, self._forwarder.add(sock, publication.protocol, target)
         except OSError as error:
             raise PortInUse(*key) from error
 
     def release(self, protocol: str, host_ip: str, port: int) -> None:
-        """Release the port, if held."""
+        """Release the port, if it is reserved."""
         key = protocol, host_ip, port
-        held = self._held.pop(key, None)
-        if held is None:
+        sock = self._sockets.pop(key, None)
+        if sock is None:
             return
-        if key in self._led:
-            number = self._led.pop(key)[1]
-            self._leaving[number] = protocol, port
+        if key in self._proxied:
+            proxy_key = self._proxied.pop(key)[1]
+            self._closing[proxy_key] = protocol, port
             # The forwarder still has the socket for a moment: it must not block the port.
-            held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             with suppress(OSError):
-                held.shutdown(socket.SHUT_RDWR)
-            self._forwarder.drop(number, lambda: self._leaving.pop(number))
-        held.close()
+                sock.shutdown(socket.SHUT_RDWR)
+            self._forwarder.remove(proxy_key, lambda: self._closing.pop(proxy_key))
+        sock.close()
 
     def ephemeral_range(self) -> tuple[int, int]:
         """Return the first and the last port of the kernel's ephemeral range."""
-        words = read_sysctl("net/ipv4/ip_local_port_range").split()
-        return (int(words[0]), int(words[1])) if len(words) == 2 else _DEFAULT_RANGE
+        fields = read_sysctl("net/ipv4/ip_local_port_range").split()
+        return (int(fields[0]), int(fields[1])) if len(fields) == 2 else _DEFAULT_RANGE
 
     def close(self) -> None:
         """Release all ports; forwarded connections continue."""
         self._forwarder.close()
-        self._led.clear()
-        for key in list(self._held):
+        self._proxied.clear()
+        for key in list(self._sockets):
             self.release(*key)
 
 
-def _bound(protocol: str, host_ip: str, port: int, *, may_share: bool) -> socket.socket | None:
-    """Return a bound socket; None for a protocol that this kernel cannot hold (sctp module).
+def _bind_socket(
+    protocol: str, host_ip: str, port: int, *, may_share: bool
+) -> socket.socket | None:
+    """Return a bound socket; None for a protocol that this kernel lacks (sctp module).
 
     It `may_share` the port with sockets that allow that and do not listen.
     """
     family = socket.AF_INET6 if ":" in host_ip else socket.AF_INET
     try:
-        holder = socket.socket(family, *_KINDS[protocol])
+        sock = socket.socket(family, *_KINDS[protocol])
     except OSError as error:
         if error.errno == errno.EAFNOSUPPORT and family == socket.AF_INET6:
             raise HostAddressMissing(protocol, host_ip, port) from error
         return None
     try:
         if family == socket.AF_INET6:
-            holder.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        _bind(holder, host_ip, port, may_share=may_share)
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        _bind(sock, host_ip, port, may_share=may_share)
     except OSError as error:
-        holder.close()
+        sock.close()
         if error.errno == errno.EADDRINUSE:
             raise PortInUse(protocol, host_ip, port) from error
         raise HostAddressMissing(protocol, host_ip, port) from error
-    return holder
+    return sock
 
 
-def _bind(holder: socket.socket, host_ip: str, port: int, *, may_share: bool) -> None:
+def _bind(sock: socket.socket, host_ip: str, port: int, *, may_share: bool) -> None:
     try:
-        holder.bind((host_ip, port))
+        sock.bind((host_ip, port))
     except OSError as error:
         if error.errno != errno.EADDRINUSE or not may_share:
             raise
         # Perhaps only old connections, in TIME_WAIT or still forwarded, block the port. The
         # option is cleared afterwards, so that no other program can listen by the same means.
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind((host_ip, port))
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.bind((host_ip, port))
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)

@@ -23,14 +23,14 @@ def ensure_parent(host: NetlinkSocket, name: str) -> bool:
     if exists(name):
         return False
     with translate_errors(f"make the parent interface {name}"):
-        kind, message = _parent(host, name)
+        kind, message = _parent_message(host, name)
         with require_link_kind(kind):
             host.send(message)
     return True
 
 
-def plug_child(host: NetlinkSocket, path: Path, link: LinkSpec) -> None:
-    """Create a child of the link's parent inside the namespace at `path`.
+def create_subinterface(host: NetlinkSocket, path: Path, link: LinkSpec) -> None:
+    """Create a subinterface of the link's parent inside the namespace at `path`.
 
     Errors:  OSError, KernelLacks.
     """
@@ -47,7 +47,7 @@ def plug_child(host: NetlinkSocket, path: Path, link: LinkSpec) -> None:
         os.close(descriptor)
 
 
-def _parent(host: NetlinkSocket, name: str) -> tuple[str, NetlinkMessage]:
+def _parent_message(host: NetlinkSocket, name: str) -> tuple[str, NetlinkMessage]:
     """Return the kind of a new parent, and the message that creates it."""
     if name.startswith(DUMMY_PREFIX):
         return "dummy", netlink.add_dummy(name)

@@ -17,12 +17,12 @@ from api.errors import InvalidArgument
 from engine.adapters.network import namespaces, netlink
 from engine.adapters.network.bridge_routes import BridgeRoutes
 from engine.adapters.network.host_links import delete, exists, translate_errors
-from engine.adapters.network.link_parents import ensure_parent, plug_child
+from engine.adapters.network.link_parents import create_subinterface, ensure_parent
 from engine.adapters.network.netlink import NetlinkError, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
 from engine.adapters.network.overlay_links import plug_into_overlay
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
-from engine.adapters.network.user_namespace import make_namespaces
+from engine.adapters.network.user_namespace import create_namespaces
 from engine.adapters.own_thread import in_own_thread
 from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, UserNamespace
 
@@ -31,16 +31,16 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 _GONE = {errno.ENODEV, errno.ENOENT}
-_AT_ONCE = 8
-_PORTS_OF_GUESTS = frozenset({"veth", "tun"})
-_GOES_BY_ITSELF_S = 3.0
+_MAX_THREADS = 8
+_GUEST_PORT_KINDS = frozenset({"veth", "tun"})
+_LINK_REMOVAL_TIMEOUT_S = 3.0
 _SOURCE_TABLE = 100
-_MOST_ROUTES = 64
+_MAX_DEFAULT_ROUTES = 64
 _IPV6 = Path("/proc/sys/net/ipv6")
 _FORWARDING = {4: "net/ipv4/ip_forward", 6: "net/ipv6/conf/all/forwarding"}
 
 
-class NoBridge(InvalidArgument):
+class NotABridge(InvalidArgument):
     """An interface of another kind has the name of a network's bridge."""
 
     def __init__(self, name: str) -> None:
@@ -48,10 +48,11 @@ class NoBridge(InvalidArgument):
 
 
 class KernelLinks:
-    """Fulfils `Links`. `directory` has the mounts of network namespaces, one file each, by key.
+    """Implements `Links`. `directory` has the mounts of network namespaces, one file each, by key.
 
-    Those of user namespaces are beside it, in `userns`. Where the firewall `guards_loopback`,
-    ports published on 127.0.0.1 are led to bridges; elsewhere containers could reach the host's.
+    User namespaces are mounted beside it, in `userns`. Ports published on 127.0.0.1 are routed to
+    bridges only if the firewall `guards_loopback`: otherwise containers could reach the host's
+    loopback addresses.
     """
 
     def __init__(self, directory: Path, *, guards_loopback: bool = True) -> None:
@@ -61,7 +62,7 @@ class KernelLinks:
         self._host = NetlinkSocket()
         self._routes = BridgeRoutes(self._host)
         self._routing = asyncio.Lock()
-        self._threads = asyncio.Semaphore(_AT_ONCE)
+        self._threads = asyncio.Semaphore(_MAX_THREADS)
 
     def namespace_path(self, key: str) -> str:
         """Return the path of a namespace's mount, whether it exists or not."""
@@ -83,7 +84,7 @@ class KernelLinks:
         # The kernel deletes the links with the namespace, many together at little cost;
         # deleting each explicitly would block all netlink users for 20 ms.
         for host_name in host_names:
-            if not await _goes_by_itself(host_name):
+            if not await _wait_until_removed(host_name):
                 await self.detach(host_name)
 
     async def attach(self, key: str, link: LinkSpec) -> None:
@@ -113,21 +114,21 @@ class KernelLinks:
         """Remove a link, both ends, if it exists. Errors: Internal."""
         await self._run(lambda: delete(self._host, host_name))
 
-    async def ensure_bridge(self, order: BridgeSpec) -> None:
+    async def ensure_bridge(self, spec: BridgeSpec) -> None:
         """Create the bridge, or configure the existing one. Errors: Internal."""
-        await self._run(lambda: self._ensure_bridge(order))
+        await self._run(lambda: self._ensure_bridge(spec))
 
-    async def remove_bridge(self, order: BridgeSpec) -> None:
-        """Remove the bridge that was created for an order, if it exists. Errors: Internal."""
-        await self._run(lambda: self._remove_bridge(order))
+    async def remove_bridge(self, spec: BridgeSpec) -> None:
+        """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
+        await self._run(lambda: self._remove_bridge(spec))
 
-    async def narrow_routes(self, order: BridgeSpec, addresses: Collection[str]) -> None:
+    async def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these IPv4 addresses to a bridge of ours; without any, its whole subnets.
 
-        Calls take effect in their order. Errors: Internal.
+        Calls apply in order. Errors: Internal.
         """
         async with self._routing:
-            await self._run(lambda: self._narrow_routes(order, addresses))
+            await self._run(lambda: self._narrow_routes(spec, addresses))
 
     def has_ipv6(self) -> bool:
         """Return whether the kernel has IPv6."""
@@ -147,14 +148,14 @@ class KernelLinks:
     async def enable_forwarding(self, *, ipv6: bool, key: str = "") -> None:
         """Switch IP forwarding on. Errors: Internal."""
         path = self._directory / key if key else None
-        await self._run(lambda: _forward(path, ipv6=ipv6))
+        await self._run(lambda: _enable_forwarding(path, ipv6=ipv6))
 
     async def adopt(self, link: LinkSpec) -> bool:
         """Add an existing host end to its bridge again; return False if there is none."""
         return await self._run(lambda: self._adopt(link))
 
     async def host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
-        """Return the subnets of the host's interfaces and routes, except those `exclude`."""
+        """Return the subnets of the host's interfaces and routes, except of links in `exclude`."""
         return await self._run(lambda: self._host_subnets(exclude))
 
     async def bridge_addresses(self, name: str) -> list[str]:
@@ -164,11 +165,11 @@ class KernelLinks:
     async def namespaces(self) -> set[str]:
         """Return the keys of the namespaces on disk."""
         return await self._run(
-            lambda: {*namespaces.pinned(self._directory), *namespaces.pinned(self._users)}
+            lambda: {*namespaces.list_pinned(self._directory), *namespaces.list_pinned(self._users)}
         )
 
     async def has_namespace(self, key: str) -> bool:
-        """Return whether a namespace is mounted; after a boot only its file is left."""
+        """Return whether a namespace is mounted; after a reboot only its file is left."""
         return await self._run(lambda: is_pinned(self._directory / key))
 
     async def bridge_ports(self, bridge: str) -> set[str]:
@@ -189,23 +190,23 @@ class KernelLinks:
             if owner is None:
                 unshare_network(path)
             else:
-                make_namespaces(path, self._users / key, owner)
-        made: list[str] = []
+                create_namespaces(path, self._users / key, owner)
+        created: list[str] = []
         try:
             with translate_errors("set up the container's network"):
                 if owner is not None:
                     enter_network(path)
-                # Opened after the move, so it speaks to the new namespace.
+                # Opened after the move, so it belongs to the new namespace.
                 inside = NetlinkSocket()
                 try:
                     inside.send(netlink.set_up(1))
                     for link in links:
-                        made.append(link.host_name)
-                        self._plug(path, inside, link)
+                        created.append(link.host_name)
+                        self._create_link(path, inside, link)
                 finally:
                     inside.close()
         except BaseException:
-            for name in made:
+            for name in created:
                 delete(self._host, name)
             self._unmount(key)
             raise
@@ -215,37 +216,37 @@ class KernelLinks:
             enter_network(path)
             inside = NetlinkSocket()
             try:
-                self._plug(path, inside, link)
+                self._create_link(path, inside, link)
             except BaseException:
                 delete(inside if link.bridge_namespace else self._host, _name_to_delete(link))
                 raise
             finally:
                 inside.close()
 
-    def _plug(self, path: Path, inside: NetlinkSocket, link: LinkSpec) -> None:
+    def _create_link(self, path: Path, inside: NetlinkSocket, link: LinkSpec) -> None:
         """Create the link on the host and configure its inner end, from inside the namespace."""
         if link.kind == "veth":
-            self._plug_pair(path, link)
+            self._create_veth(path, link)
         else:
-            plug_child(self._host, path, link)
+            create_subinterface(self._host, path, link)
         self._configure(inside, link)
 
-    def _plug_pair(self, path: Path, link: LinkSpec) -> None:
+    def _create_veth(self, path: Path, link: LinkSpec) -> None:
         if link.bridge_namespace:
             plug_into_overlay(path, link)
             return
         bridge = self._host.index_of(link.bridge)
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            make = netlink.add_veth(
+            message = netlink.add_veth(
                 link.host_name, bridge, link.name, link.mac, link.mtu, descriptor
             )
-            self._host.send(make, *_port_settings(link))
+            self._host.send(message, *_port_settings(link))
         finally:
             os.close(descriptor)
 
     def _configure(self, inside: NetlinkSocket, link: LinkSpec) -> None:
-        has_ipv6 = any(ip_interface(each).version == 6 for each in link.addresses)
+        has_ipv6 = any(ip_interface(address).version == 6 for address in link.addresses)
         # Set before the link is up, so that the kernel configures no address and accepts no router.
         for name, value in (
             ("disable_ipv6", "0" if has_ipv6 else "1"),
@@ -260,9 +261,9 @@ class KernelLinks:
         index = socket.if_nametoindex(link.name)
         inside.send(
             netlink.set_up(index),
-            *(netlink.add_address(index, each) for each in link.addresses),
-            *(netlink.add_onlink_route(index, each) for each in link.onlink_subnets),
-            *(netlink.add_default_route(index, each) for each in link.gateways),
+            *(netlink.add_address(index, address) for address in link.addresses),
+            *(netlink.add_onlink_route(index, subnet) for subnet in link.onlink_subnets),
+            *(netlink.add_default_route(index, gateway) for gateway in link.gateways),
         )
 
     def _unmount(self, key: str) -> None:
@@ -270,71 +271,71 @@ class KernelLinks:
             unpin_namespace(self._directory / key)
             unpin_namespace(self._users / key)
 
-    def _narrow_routes(self, order: BridgeSpec, addresses: Collection[str]) -> None:
-        with translate_errors(f"set the routes to the bridge {order.name}"):
-            if exists(order.name):
-                self._routes.narrow(order, addresses)
+    def _narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
+        with translate_errors(f"set the routes to the bridge {spec.name}"):
+            if exists(spec.name):
+                self._routes.narrow(spec, addresses)
 
-    def _ensure_bridge(self, order: BridgeSpec) -> None:
-        self._routes.forget(order)
-        with translate_errors(f"set up the bridge {order.name}"):
+    def _ensure_bridge(self, spec: BridgeSpec) -> None:
+        self._routes.forget(spec)
+        with translate_errors(f"set up the bridge {spec.name}"):
             try:
-                self._host.send(netlink.add_bridge(order.name, order.mac, order.mtu))
+                self._host.send(netlink.add_bridge(spec.name, spec.mac, spec.mtu))
             except NetlinkError as error:
                 if error.errno != errno.EEXIST:
                     raise
-                found = self._found(order)
-                if found.kind != "bridge":
-                    raise NoBridge(order.name) from error
-                if found.mac != order.mac:
-                    self._join_bridge(found.index, order)
+                existing = self._find_link(spec)
+                if existing.kind != "bridge":
+                    raise NotABridge(spec.name) from error
+                if existing.mac != spec.mac:
+                    self._use_foreign_bridge(existing.index, spec)
                     return
-            index = self._host.index_of(order.name)
+            index = self._host.index_of(spec.name)
             self._host.send(netlink.set_up(index))
-            has_ipv6 = any(ip_interface(each).version == 6 for each in order.addresses)
-            write_sysctl(f"net/ipv6/conf/{order.name}/disable_ipv6", "0" if has_ipv6 else "1")
-            write_sysctl(f"net/ipv6/conf/{order.name}/accept_ra", "0")
+            has_ipv6 = any(ip_interface(address).version == 6 for address in spec.addresses)
+            write_sysctl(f"net/ipv6/conf/{spec.name}/disable_ipv6", "0" if has_ipv6 else "1")
+            write_sysctl(f"net/ipv6/conf/{spec.name}/accept_ra", "0")
             # Packets to ports published on 127.0.0.1 leave the host with that source address.
             localnet = "1" if self._guards_loopback else "0"
-            write_sysctl(f"net/ipv4/conf/{order.name}/route_localnet", localnet)
+            write_sysctl(f"net/ipv4/conf/{spec.name}/route_localnet", localnet)
             # The host's other addresses may be a container's here: the host neither answers ARP for
             # them on the bridge, nor sends ARP from them.
-            write_sysctl(f"net/ipv4/conf/{order.name}/arp_ignore", "1")
-            write_sysctl(f"net/ipv4/conf/{order.name}/arp_announce", "2")
-            self._set_addresses(index, order)
+            write_sysctl(f"net/ipv4/conf/{spec.name}/arp_ignore", "1")
+            write_sysctl(f"net/ipv4/conf/{spec.name}/arp_announce", "2")
+            self._set_addresses(index, spec)
 
-    def _found(self, order: BridgeSpec) -> netlink.LinkInfo:
-        everything = {each.name: each for each in netlink.links(self._host)}
-        return everything.get(order.name, netlink.LinkInfo(0, order.name, 0))
+    def _find_link(self, spec: BridgeSpec) -> netlink.LinkInfo:
+        all_links = {link.name: link for link in netlink.links(self._host)}
+        return all_links.get(spec.name, netlink.LinkInfo(0, spec.name, 0))
 
-    def _join_bridge(self, index: int, order: BridgeSpec) -> None:
+    def _use_foreign_bridge(self, index: int, spec: BridgeSpec) -> None:
         """Use an existing foreign bridge, which may carry the host's own connection."""
-        present = {each for owner, each in netlink.addresses(self._host) if owner == index}
-        missing = set(order.addresses) - present
+        present = {address for owner, address in netlink.addresses(self._host) if owner == index}
+        missing = set(spec.addresses) - present
         self._host.send(
-            netlink.set_up(index), *(netlink.add_address(index, each) for each in missing)
+            netlink.set_up(index), *(netlink.add_address(index, address) for address in missing)
         )
         if self._guards_loopback:
-            write_sysctl(f"net/ipv4/conf/{order.name}/route_localnet", "1")
+            write_sysctl(f"net/ipv4/conf/{spec.name}/route_localnet", "1")
 
-    def _remove_bridge(self, order: BridgeSpec) -> None:
-        self._routes.forget(order)
-        with translate_errors(f"remove the bridge {order.name}"):
-            found = self._found(order)
-        if (found.kind, found.mac) == ("bridge", order.mac):
-            delete(self._host, order.name)
+    def _remove_bridge(self, spec: BridgeSpec) -> None:
+        self._routes.forget(spec)
+        with translate_errors(f"remove the bridge {spec.name}"):
+            existing = self._find_link(spec)
+        if (existing.kind, existing.mac) == ("bridge", spec.mac):
+            delete(self._host, spec.name)
 
-    def _set_addresses(self, index: int, order: BridgeSpec) -> None:
+    def _set_addresses(self, index: int, spec: BridgeSpec) -> None:
         present = {
             address
             for owner, address in netlink.addresses(self._host)
             if owner == index and not ip_interface(address).is_link_local
         }
-        wanted = set(order.addresses)
-        if present != wanted:
+        desired = set(spec.addresses)
+        if present != desired:
             self._host.send(
-                *(netlink.delete_address(index, each) for each in present - wanted),
-                *(netlink.add_address(index, each) for each in wanted - present),
+                *(netlink.delete_address(index, address) for address in present - desired),
+                *(netlink.add_address(index, address) for address in desired - present),
             )
 
     def _adopt(self, link: LinkSpec) -> bool:
@@ -350,14 +351,14 @@ class KernelLinks:
 
     def _host_subnets(self, exclude: Collection[str]) -> list[str]:
         with translate_errors("read the host's addresses"):
-            names = {each.index: each.name for each in netlink.links(self._host)}
+            names = {link.index: link.name for link in netlink.links(self._host)}
             used = netlink.addresses(self._host) + netlink.routes(self._host)
-            found = {
+            subnets = {
                 str(ip_interface(address).network)
                 for index, address in used
                 if names.get(index) not in exclude
             }
-            return sorted(found)
+            return sorted(subnets)
 
     def _addresses_of(self, name: str) -> list[str]:
         with translate_errors("read the host's addresses"):
@@ -372,25 +373,25 @@ class KernelLinks:
 
     def _virtual_uplinks(self) -> set[str]:
         with translate_errors("read the host's interfaces"):
-            everything = netlink.links(self._host)
+            all_links = netlink.links(self._host)
             addressed = {
                 index
                 for index, address in netlink.addresses(self._host)
                 if not ip_interface(address).is_link_local
             }
-        masters = {each.master for each in everything if each.kind not in _PORTS_OF_GUESTS}
+        masters = {link.master for link in all_links if link.kind not in _GUEST_PORT_KINDS}
         return {
-            each.name
-            for each in everything
-            if (each.kind == "bridge" and each.index in masters)
-            or (each.kind == "veth" and each.index in addressed and not each.master)
+            link.name
+            for link in all_links
+            if (link.kind == "bridge" and link.index in masters)
+            or (link.kind == "veth" and link.index in addressed and not link.master)
         }
 
     def _ports_of(self, bridge: str) -> set[str]:
         with translate_errors("read the host's interfaces"):
-            everything = netlink.links(self._host)
-            index = next((each.index for each in everything if each.name == bridge), None)
-            return {each.name for each in everything if index is not None and each.master == index}
+            all_links = netlink.links(self._host)
+            index = next((link.index for link in all_links if link.name == bridge), None)
+            return {link.name for link in all_links if index is not None and link.master == index}
 
 
 def _port_settings(link: LinkSpec) -> list[netlink.NetlinkMessage]:
@@ -433,7 +434,7 @@ def _route_by_source(path: Path, routes: Mapping[str, DefaultRoute]) -> None:
 
 def _delete_default_routes(inside: NetlinkSocket, family: int) -> None:
     gone = {errno.ESRCH, errno.ENOENT, errno.ENETUNREACH, errno.EAFNOSUPPORT}
-    for _ in range(_MOST_ROUTES):
+    for _ in range(_MAX_DEFAULT_ROUTES):
         try:
             inside.send(netlink.delete_default_route(family))
         except NetlinkError as error:
@@ -442,9 +443,9 @@ def _delete_default_routes(inside: NetlinkSocket, family: int) -> None:
             raise
 
 
-async def _goes_by_itself(host_name: str) -> bool:
+async def _wait_until_removed(host_name: str) -> bool:
     pause_s, waited_s = 0.005, 0.0
-    while waited_s < _GOES_BY_ITSELF_S:
+    while waited_s < _LINK_REMOVAL_TIMEOUT_S:
         if not exists(host_name):
             return True
         await asyncio.sleep(pause_s)
@@ -453,7 +454,7 @@ async def _goes_by_itself(host_name: str) -> bool:
     return False
 
 
-def _forward(path: Path | None, *, ipv6: bool) -> None:
+def _enable_forwarding(path: Path | None, *, ipv6: bool) -> None:
     with translate_errors("let the kernel forward packets"):
         if path is not None:
             enter_network(path)

@@ -12,19 +12,19 @@ from engine.adapters.network.netlink import NetlinkSocket
 from engine.adapters.network.netns import enter_network
 
 
-def pinned(directory: Path) -> Iterator[str]:
+def list_pinned(directory: Path) -> Iterator[str]:
     """Yield the names in the directory, if it exists."""
     if directory.is_dir():
         yield from os.listdir(directory)
 
 
 @contextmanager
-def inside(path: Path, what: str) -> Iterator[NetlinkSocket]:
-    """Move the thread into a namespace, lend a socket there, and translate errors.
+def inside(path: Path, action: str) -> Iterator[NetlinkSocket]:
+    """Move the thread into a namespace, yield a netlink socket there, and translate errors.
 
-    Errors:  NetworkFailed, with the purpose.
+    Errors:  NetworkFailed, which names the `action`.
     """
-    with translate_errors(what):
+    with translate_errors(action):
         enter_network(path)
         socket = NetlinkSocket()
         try:

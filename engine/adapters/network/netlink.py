@@ -77,7 +77,7 @@ class NetlinkMessage:
 class LinkInfo:
     """An interface; `master` is the index of its bridge, 0 for none; `flags` are the kernel's.
 
-    `kind` is that of a virtual one (bridge, veth, vlan), "" for a machine's own; `mac` "" if none.
+    `kind` is bridge, veth, vlan and so on, or "" for a physical device; `mac` may be "".
     """
 
     index: int
@@ -106,10 +106,10 @@ class NetlinkSocket:
         self._socket.settimeout(_TIMEOUT_S)
 
     def send(self, *messages: NetlinkMessage, ignore: Collection[int] = ()) -> None:
-        """Send messages together; return when the kernel has carried out all of them, in order.
+        """Send messages together; return when the kernel has processed all of them, in order.
 
         Errors:  NetlinkError of the first that failed, except with an errno in `ignore`; later ones
-                 are carried out or refused independently.
+                 succeed or fail independently.
         """
         with self._lock:
             first = self._sequence + 1
@@ -125,16 +125,16 @@ class NetlinkSocket:
         with self._lock:
             self._sequence += 1
             self._socket.send(_pack(NetlinkMessage(kind, _REQUEST | _DUMP, body), self._sequence))
-            found: list[bytes] = []
+            bodies: list[bytes] = []
             while True:
-                for answer, _, sequence, payload in _split(self._socket.recv(1 << 18)):
+                for reply_type, _, sequence, payload in _split(self._socket.recv(1 << 18)):
                     if sequence != self._sequence:
                         continue
-                    if answer == _DONE:
-                        return found
-                    if answer == _ERROR:
+                    if reply_type == _DONE:
+                        return bodies
+                    if reply_type == _ERROR:
                         raise _parse_error(payload, b"")
-                    found.append(payload)
+                    bodies.append(payload)
 
     def index_of(self, name: str) -> int:
         """Return the index of an interface. Errors: NetlinkError, with ENODEV if there is none."""
@@ -143,10 +143,10 @@ class NetlinkSocket:
             self._sequence += 1
             self._socket.send(_pack(NetlinkMessage(GET_LINK, _REQUEST, body), self._sequence))
             while True:
-                for answer, flags, sequence, payload in _split(self._socket.recv(1 << 16)):
+                for reply_type, flags, sequence, payload in _split(self._socket.recv(1 << 16)):
                     if sequence != self._sequence:
                         continue
-                    if answer == _ERROR:
+                    if reply_type == _ERROR:
                         raise _parse_error(payload, _extended_ack(payload, flags))
                     index: int = struct.unpack_from("=i", payload, 4)[0]
                     return index
@@ -159,8 +159,8 @@ class NetlinkSocket:
         failure: NetlinkError | None = None
         missing = last - first + 1
         while missing:
-            for answer, flags, sequence, payload in _split(self._socket.recv(1 << 16)):
-                if answer != _ERROR or not first <= sequence <= last:
+            for reply_type, flags, sequence, payload in _split(self._socket.recv(1 << 16)):
+                if reply_type != _ERROR or not first <= sequence <= last:
                     continue  # the rest of an exchange that timed out
                 missing -= 1
                 code = -struct.unpack_from("=i", payload)[0]
@@ -295,7 +295,7 @@ def delete_link(name: str) -> NetlinkMessage:
 
 
 def add_address(index: int, address: str) -> NetlinkMessage:
-    """Give an interface an address in CIDR form; IPv6 without waiting for duplicates."""
+    """Give an interface an address in CIDR form; IPv6 skips duplicate address detection."""
     return NetlinkMessage(NEW_ADDRESS, _CREATE_FLAGS, _address_body(index, address))
 
 
@@ -354,7 +354,7 @@ def delete_default_route(family: int) -> NetlinkMessage:
 
 def links(connection: NetlinkSocket) -> list[LinkInfo]:
     """Return every interface of the socket's namespace."""
-    found = []
+    interfaces = []
     for payload in connection.dump(GET_LINK, LINK.pack(0, 0, 0, 0, 0)):
         parts = dict(attributes(payload[LINK.size :]))
         index = struct.unpack_from("=i", payload, 4)[0]
@@ -364,31 +364,31 @@ def links(connection: NetlinkSocket) -> list[LinkInfo]:
         info = dict(attributes(parts.get(_IFLA_LINKINFO, b"")))
         kind = info.get(_INFO_KIND, b"").rstrip(b"\0").decode()
         mac = parts.get(_IFLA_ADDRESS, b"").hex(":")
-        found.append(LinkInfo(index, name, master, flags, kind, mac))
-    return found
+        interfaces.append(LinkInfo(index, name, master, flags, kind, mac))
+    return interfaces
 
 
 def addresses(connection: NetlinkSocket) -> list[tuple[int, str]]:
     """Return (interface index, address in CIDR form) of the socket's namespace."""
-    found = []
+    rows = []
     for payload in connection.dump(GET_ADDRESS, struct.pack("=BBBBI", 0, 0, 0, 0, 0)):
         _, prefix, _, _, index = struct.unpack_from("=BBBBI", payload)
         parts = dict(attributes(payload[8:]))
         packed = parts.get(_IFA_LOCAL) or parts[_IFA_ADDRESS]
-        found.append((index, f"{ip_address(packed)}/{prefix}"))
-    return found
+        rows.append((index, f"{ip_address(packed)}/{prefix}"))
+    return rows
 
 
 def routes(connection: NetlinkSocket) -> list[tuple[int, str]]:
     """Return (interface index, destination in CIDR form) of the main table, default left out."""
-    found = []
+    rows = []
     for payload in connection.dump(GET_ROUTE, struct.pack("=BBBBBBBBI", *[0] * 9)):
         prefix, table = payload[1], payload[4]
         parts = dict(attributes(payload[12:]))
         if table == _TABLE_MAIN and prefix and _RTA_DST in parts:
             index = struct.unpack("=I", parts.get(_RTA_OIF, b"\0\0\0\0"))[0]
-            found.append((index, f"{ip_address(parts[_RTA_DST])}/{prefix}"))
-    return found
+            rows.append((index, f"{ip_address(parts[_RTA_DST])}/{prefix}"))
+    return rows
 
 
 def _address_body(index: int, address: str) -> bytes:
@@ -423,13 +423,13 @@ def _extended_ack(payload: bytes, flags: int) -> bytes:
     """Return the kernel's explanation that may follow an error."""
     if not flags & 0x200:  # NLM_F_ACK_TLVS
         return b""
-    capped = bool(flags & 0x100)  # NLM_F_CAPPED: the request is echoed by its header alone
+    capped = bool(flags & 0x100)  # NLM_F_CAPPED: the request is echoed as a header only
     request_length = struct.unpack_from("=I", payload, 4)[0]
     start = 4 + (_HEADER.size if capped else request_length + (-request_length % 4))
     return dict(attributes(payload[start:])).get(1, b"").rstrip(b"\0")
 
 
-def _parse_error(payload: bytes, words: bytes) -> NetlinkError:
+def _parse_error(payload: bytes, explanation: bytes) -> NetlinkError:
     number = -struct.unpack_from("=i", payload)[0]
-    detail = f" ({words.decode(errors='replace')})" if words else ""
+    detail = f" ({explanation.decode(errors='replace')})" if explanation else ""
     return NetlinkError(number, f"{os.strerror(number)}{detail}")

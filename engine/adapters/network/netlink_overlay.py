@@ -49,11 +49,11 @@ _NTF_SELF, _NTF_MASTER = 0x02, 0x04
 _NUD_REACHABLE, _NUD_NOARP, _NUD_PERMANENT = 0x02, 0x40, 0x80
 # For the bridge this is a static entry, for the tunnel a valid one; neither ages.
 _STATIC = _NUD_NOARP | _NUD_REACHABLE
-_FIRST_FAMILIES = (socket.AF_INET, socket.AF_INET6)
+_IP_FAMILIES = (socket.AF_INET, socket.AF_INET6)
 
 
 class TunnelInfo(Struct, frozen=True):
-    """A VXLAN device as it is; `local` "" where it has no address of its own."""
+    """An existing VXLAN device; `local` is "" if it has no source address."""
 
     index: int
     name: str
@@ -62,7 +62,7 @@ class TunnelInfo(Struct, frozen=True):
     local: str
 
 
-def make_tunnel(
+def add_vxlan(
     name: str, vni: int, local: str, port: int, mtu: int, namespace_fd: int
 ) -> NetlinkMessage:
     """Create a VXLAN device, down, in the namespace; its packets use the caller's namespace."""
@@ -85,7 +85,7 @@ def make_tunnel(
     return NetlinkMessage(NEW_LINK, _REQUEST | _ACK | _CREATE | _EXCLUSIVE, body)
 
 
-def make_port(name: str, bridge_index: int) -> list[NetlinkMessage]:
+def add_bridge_port(name: str, bridge_index: int) -> list[NetlinkMessage]:
     """Add a link to the bridge, up, without learning and without unknown unicast."""
     data = attribute(_BRPORT_LEARNING, b"\0") + attribute(_BRPORT_UNICAST_FLOOD, b"\0")
     info = attribute(_INFO_SLAVE_KIND, b"bridge") + attribute(_INFO_SLAVE_DATA, data)
@@ -97,7 +97,7 @@ def make_port(name: str, bridge_index: int) -> list[NetlinkMessage]:
     return [set_master(name, bridge_index), NetlinkMessage(NEW_LINK, _REQUEST | _ACK, body)]
 
 
-def stop_snooping(bridge: str) -> NetlinkMessage:
+def disable_snooping(bridge: str) -> NetlinkMessage:
     """Disable multicast snooping, so that neighbour discovery works without memberships."""
     data = attribute(_BR_MCAST_SNOOPING, b"\0")
     info = attribute(_INFO_KIND, b"bridge") + attribute(_INFO_DATA, data)
@@ -112,17 +112,17 @@ def stop_snooping(bridge: str) -> NetlinkMessage:
 def forward_to_node(tunnel_index: int, mac: str, node: str) -> list[NetlinkMessage]:
     """Send frames for this MAC into the tunnel, and through it to the node's address."""
     return [
-        _change(tunnel_index, _STATIC, _NTF_SELF, mac, node),
+        _fdb_entry(tunnel_index, _STATIC, _NTF_SELF, mac, node),
         forward_to_port(tunnel_index, mac),
     ]
 
 
 def forward_to_port(port_index: int, mac: str) -> NetlinkMessage:
     """Send frames for this MAC to this port of its bridge."""
-    return _change(port_index, _STATIC, _NTF_MASTER, mac)
+    return _fdb_entry(port_index, _STATIC, _NTF_MASTER, mac)
 
 
-def forget_node(tunnel_index: int, mac: str) -> list[NetlinkMessage]:
+def delete_forwarding(tunnel_index: int, mac: str) -> list[NetlinkMessage]:
     """Undo `forward_to_node`."""
     return [
         NetlinkMessage(
@@ -148,7 +148,7 @@ def delete_neighbour(tunnel_index: int, address: str) -> NetlinkMessage:
 
 def tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
     """Return the VXLAN devices of the socket's namespace."""
-    found = []
+    entries = []
     for payload in connection.dump(GET_LINK, LINK.pack(0, 0, 0, 0, 0)):
         parts = dict(attributes(payload[LINK.size :]))
         info = dict(attributes(parts.get(_IFLA_LINKINFO, b"")))
@@ -156,7 +156,7 @@ def tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
             continue
         data = dict(attributes(info[_INFO_DATA]))
         local = data.get(_VXLAN_LOCAL) or data.get(_VXLAN_LOCAL6) or b""
-        found.append(
+        entries.append(
             TunnelInfo(
                 index=struct.unpack_from("=i", payload, 4)[0],
                 name=parts[_IFLA_IFNAME].rstrip(b"\0").decode(),
@@ -165,32 +165,32 @@ def tunnels(connection: NetlinkSocket) -> list[TunnelInfo]:
                 local=str(ip_address(local)) if local else "",
             )
         )
-    return found
+    return entries
 
 
 def forwarding(connection: NetlinkSocket) -> dict[tuple[int, str], str]:
     """Return the node by (index of the tunnel, MAC)."""
-    found = {}
+    entries = {}
     head = LINK.pack(0, 0, 0, 0, 0).replace(b"\0", bytes([_AF_BRIDGE]), 1)
     for payload in connection.dump(GET_NEIGHBOUR, head):
-        index, parts = _read(payload)
+        index, parts = _parse_neighbour(payload)
         if _NDA_DST in parts and _NDA_LLADDR in parts:
-            found[index, parts[_NDA_LLADDR].hex(":")] = str(ip_address(parts[_NDA_DST]))
-    return found
+            entries[index, parts[_NDA_LLADDR].hex(":")] = str(ip_address(parts[_NDA_DST]))
+    return entries
 
 
 def neighbours(connection: NetlinkSocket) -> dict[tuple[int, str], str]:
     """Return the MAC by (index of the tunnel, address), without learned entries."""
-    found = {}
-    for family in _FIRST_FAMILIES:
+    entries = {}
+    for family in _IP_FAMILIES:
         head = _NEIGHBOUR.pack(family, 0, 0, 0, 0)
         for payload in connection.dump(GET_NEIGHBOUR, head):
-            index, parts = _read(payload)
+            index, parts = _parse_neighbour(payload)
             state = struct.unpack_from("=H", payload, 8)[0]
             if state & _NUD_PERMANENT and _NDA_DST in parts and _NDA_LLADDR in parts:
                 key = index, str(ip_address(parts[_NDA_DST]))
-                found[key] = parts[_NDA_LLADDR].hex(":")
-    return found
+                entries[key] = parts[_NDA_LLADDR].hex(":")
+    return entries
 
 
 def by_vni(table: dict[tuple[int, str], str], vnis: dict[int, int]) -> dict[Key, str]:
@@ -198,7 +198,7 @@ def by_vni(table: dict[tuple[int, str], str], vnis: dict[int, int]) -> dict[Key,
     return {(vnis[index], key): value for (index, key), value in table.items() if index in vnis}
 
 
-def _change(index: int, state: int, flags: int, mac: str, node: str = "") -> NetlinkMessage:
+def _fdb_entry(index: int, state: int, flags: int, mac: str, node: str = "") -> NetlinkMessage:
     body = _NEIGHBOUR.pack(_AF_BRIDGE, index, state, flags, 0) + attribute(
         _NDA_LLADDR, mac_bytes(mac)
     )
@@ -214,6 +214,6 @@ def _neighbour_head(index: int, address: str) -> bytes:
     return head + attribute(_NDA_DST, parsed.packed)
 
 
-def _read(payload: bytes) -> tuple[int, dict[int, bytes]]:
+def _parse_neighbour(payload: bytes) -> tuple[int, dict[int, bytes]]:
     index: int = struct.unpack_from("=i", payload, 4)[0]
     return index, dict(attributes(payload[_NEIGHBOUR.size :]))

@@ -53,7 +53,7 @@ def add_state(key: StateKey, secret: bytes) -> NetlinkMessage:
 
 
 def replace_state(key: StateKey, secret: bytes) -> NetlinkMessage:
-    """Create a state in place of one that the kernel made to request its key."""
+    """Create a state in place of the kernel's keyless (acquire) state."""
     return NetlinkMessage(_UPDATE_STATE, _REQUEST | _ACK, _state(key, secret))
 
 
@@ -100,13 +100,13 @@ def states(connection: NetlinkSocket) -> Iterator[tuple[StateKey, bytes]]:
 
 def max_packets_sent(connection: NetlinkSocket) -> int:
     """Return the largest number of packets sent with one of our states."""
-    most = 0
+    highest = 0
     for payload in connection.dump(_GET_STATE, b""):
         request_id = _STATE_TAIL.unpack_from(payload, _STATE_TAIL_OFFSET)[1]
         replay = dict(attributes(payload[_STATE_BYTES:])).get(_REPLAY, b"")
         if request_id == REQUEST_ID and len(replay) >= 4:
-            most = max(most, struct.unpack_from("=I", replay)[0])
-    return most
+            highest = max(highest, struct.unpack_from("=I", replay)[0])
+    return highest
 
 
 def policies(connection: NetlinkSocket) -> Iterator[tuple[Path, int]]:

@@ -44,7 +44,7 @@ def _pin(source: str, path: Path) -> None:
 
 
 def is_pinned(path: Path) -> bool:
-    """Return whether a namespace is mounted at `path`; after a boot only the file is left."""
+    """Return whether a namespace is mounted at `path`; after a reboot only the file is left."""
     try:
         return path.stat().st_dev != path.parent.stat().st_dev
     except FileNotFoundError:

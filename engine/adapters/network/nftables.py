@@ -26,12 +26,16 @@ from engine.core.networks.firewall import (
     publish_text,
     remove_network_text,
     tunnel_ports_text,
-    withdraw_text,
+    unpublish_text,
 )
-from engine.core.networks.foreign_firewall import closing_text, is_foreign, opening_text
+from engine.core.networks.foreign_firewall import (
+    add_accept_rules_text,
+    is_foreign_table,
+    remove_accept_rules_text,
+)
 from engine.core.networks.nft_batch import delete_table_text
 from engine.core.networks.port_isolation import isolation_removal_text, isolation_text
-from engine.core.networks.router_guard import close_router_text, open_router_text
+from engine.core.networks.router_guard import allow_routing_text, block_routing_text
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -45,8 +49,8 @@ ENOENT_TEXT = "No such file or directory"
 class FirewallFailed(Internal):
     """The kernel or libnftables refused a change, which had no effect."""
 
-    def __init__(self, words: str) -> None:
-        super().__init__(f"failed to change the firewall (nftables): {words}")
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"failed to change the firewall (nftables): {reason}")
 
 
 class ForeignTable(Conflict):
@@ -60,17 +64,17 @@ class ForeignTable(Conflict):
 
 
 class Nftables:
-    """Fulfils `Firewall` with one table of the family inet, and rules in others' chains.
+    """Implements `Firewall` with one table of the family inet, and rules in others' chains.
 
-    One thread makes all changes: libnftables' context is not thread-safe, and order counts. When
+    One thread makes all changes: libnftables' context is not thread-safe, and order matters. When
     other programs change the ruleset, it checks their chains again, and restores flushed tables.
     """
 
     def __init__(self, table: str, families: Collection[int] = FAMILIES) -> None:
-        """Keep packets of other IP versions than `families` out of all this."""
+        """Packets of IP versions that are not in `families` pass untouched."""
         self._table = table
         self._families = families
-        self._lane = ThreadPoolExecutor(max_workers=1, thread_name_prefix="nftables")
+        self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="nftables")
         self._context: NftContext | None = None
         self._content = TableContent(table, families)
         self._watch: RulesetWatch | None = None
@@ -85,43 +89,43 @@ class Nftables:
 
         Errors:  Internal; ForeignTable, which is left unchanged.
         """
-        await self._run(self._refuse_foreign)
+        await self._run(self._check_not_foreign)
         await self._change(
             self._content.text(networks, publications, tunnel_ports),
             lambda: self._content.replace(networks, publications, tunnel_ports),
         )
         if self._watch is None:
             try:
-                self._watch = RulesetWatch(self._table, self._look_again)
+                self._watch = RulesetWatch(self._table, self._schedule_reconcile)
             except OSError as error:
                 log.warning("firewall.not_watched", error=error.strerror)
         if {*self._families} != FAMILIES:
-            for rules in networks:  # an earlier daemon's
-                await self._run(self._close_foreign, rules.bridge)
-        await self._run(self._look)
+            for rules in networks:  # an earlier daemon may have added rules for all families
+                await self._run(self._remove_accept_rules, rules.bridge)
+        await self._run(self._reconcile)
 
     async def clear(self, networks: Sequence[NetworkRules]) -> None:
-        """Remove all that is ours: both kinds of tables, and accept rules for these networks.
+        """Remove our filter and router tables, and the accept rules for these networks.
 
         Errors:  Internal; ForeignTable, which is left unchanged.
         """
-        await self._run(self._refuse_foreign)
+        await self._run(self._check_not_foreign)
         await self.remove_table()
         await self.allow_routing()
         for rules in networks:
-            await self._run(self._close_foreign, rules.bridge)
+            await self._run(self._remove_accept_rules, rules.bridge)
 
     async def add_network(self, rules: NetworkRules) -> None:
         """Add the rules of a network. Errors: Internal."""
         text = add_network_text(self._table, rules)
         await self._change(text, lambda: self._content.add_network(rules))
-        await self._run(self._look)
+        await self._run(self._reconcile)
 
     async def remove_network(self, rules: NetworkRules) -> None:
         """Remove the rules of a network, if they exist. Errors: Internal."""
         await self._run(self._content.remove_network, rules)
-        await self._run(self._remove, remove_network_text(self._table, rules))
-        await self._run(self._close_foreign, rules.bridge)
+        await self._run(self._apply_removal, remove_network_text(self._table, rules))
+        await self._run(self._remove_accept_rules, rules.bridge)
 
     @property
     def isolates_ports(self) -> bool:
@@ -154,9 +158,9 @@ class Nftables:
 
     async def unpublish(self, publications: Sequence[Publication]) -> None:
         """Remove publications, if they exist. Errors: Internal."""
-        translated = [each for each in publications if is_translated(each)]
+        translated = [publication for publication in publications if is_translated(publication)]
         if translated:
-            await self._run(self._withdraw, translated)
+            await self._run(self._unpublish, translated)
 
     async def remove_table(self) -> None:
         """Remove the whole table, if it exists. Errors: Internal."""
@@ -165,35 +169,35 @@ class Nftables:
 
     async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
         """Drop traffic between the host's own networks. Errors: Internal."""
-        await self._change(close_router_text(self._table, version, interfaces), self._look)
+        await self._change(block_routing_text(self._table, version, interfaces), self._reconcile)
 
     async def allow_routing(self) -> None:
         """Undo `block_routing`. Idempotent. Errors: Internal."""
-        await self._change(open_router_text(self._table), self._content.allow_routing)
+        await self._change(allow_routing_text(self._table), self._content.allow_routing)
 
     def close(self) -> None:
-        """Finish pending changes and end the threads."""
+        """Finish pending changes and stop the threads."""
         if self._watch is not None:
             self._watch.close()
             self._watch = None
-        self._lane.shutdown(wait=True)
+        self._executor.shutdown(wait=True)
 
-    async def _change(self, text: str, then: Callable[[], None]) -> None:
-        """Apply a transaction and, in the same thread, do what follows from it."""
+    async def _change(self, text: str, on_applied: Callable[[], None]) -> None:
+        """Apply a transaction, then call `on_applied` in the same thread."""
 
         def change() -> None:
             self._apply(text)
-            then()
+            on_applied()
 
         await self._run(change)
 
     async def _run(self, work: Callable[[*Arguments], None], *arguments: *Arguments) -> None:
         loop = asyncio.get_running_loop()
-        await run_to_completion(loop.run_in_executor(self._lane, work, *arguments))
+        await run_to_completion(loop.run_in_executor(self._executor, work, *arguments))
 
-    def _look_again(self) -> None:
-        with suppress(RuntimeError):  # the lane has ended
-            self._lane.submit(self._look)
+    def _schedule_reconcile(self) -> None:
+        with suppress(RuntimeError):  # the executor has shut down
+            self._executor.submit(self._reconcile)
 
     def _isolate_ports(self) -> None:
         if self._content.isolates_ports:
@@ -217,28 +221,28 @@ class Nftables:
 
     def _masquerade_clients(self, clients: frozenset[MasqueradedClients]) -> None:
         text = clients_text(self._table, self._content.clients, clients)
-        if text and self._content.is_wanted:
+        if text and self._content.should_exist:
             # After a flush by another program, the table is restored with the new clients.
-            self._remove(text)
+            self._apply_removal(text)
         self._content.clients = clients
 
     def _forget_table(self) -> None:
-        self._content.is_wanted = False
+        self._content.should_exist = False
 
     def _apply(self, text: str) -> None:
-        self._ready().run(text)
+        self._get_context().run(text)
 
-    def _withdraw(self, publications: Sequence[Publication]) -> None:
+    def _unpublish(self, publications: Sequence[Publication]) -> None:
         self._content.unpublish(publications)
         try:
-            self._apply(withdraw_text(self._table, publications))
+            self._apply(unpublish_text(self._table, publications))
         except FirewallFailed as error:
             if ENOENT_TEXT not in error.message:
                 raise
-            for each in publications:
-                self._remove(withdraw_text(self._table, [each]))
+            for publication in publications:
+                self._apply_removal(unpublish_text(self._table, [publication]))
 
-    def _remove(self, text: str) -> None:
+    def _apply_removal(self, text: str) -> None:
         """Apply a removal; ignore missing elements, and a missing table."""
         try:
             self._apply(text)
@@ -246,37 +250,37 @@ class Nftables:
             if ENOENT_TEXT not in error.message:
                 raise
 
-    def _refuse_foreign(self) -> None:
-        if is_foreign(self._ruleset(), self._table):
+    def _check_not_foreign(self) -> None:
+        if is_foreign_table(self._ruleset(), self._table):
             raise ForeignTable(self._table)
 
-    def _look(self) -> None:
-        """Restore our missing tables, and accept our bridges before other programs' final refusals.
+    def _reconcile(self) -> None:
+        """Restore our missing tables, and accept our bridges before other programs' drop rules.
 
         Errors are logged.
         """
         bridges = sorted(self._content.bridges)
         try:
             ruleset = self._ruleset()
-            if text := self._content.missing(ruleset):
+            if text := self._content.restore_text(ruleset):
                 self._apply(text)
                 log.warning("firewall.restored", reason="another program flushed the ruleset")
-            if text := opening_text(ruleset, bridges, self._families):
+            if text := add_accept_rules_text(ruleset, bridges, self._families):
                 self._apply(text)
                 log.info("firewall.foreign_chains_opened", bridges=bridges)
         except FirewallFailed as error:
             log.warning("firewall.foreign_drop_remains", bridges=bridges, error=error.message)
 
-    def _close_foreign(self, bridge: str) -> None:
-        text = closing_text(self._ruleset(), bridge)
+    def _remove_accept_rules(self, bridge: str) -> None:
+        text = remove_accept_rules_text(self._ruleset(), bridge)
         if text:
             self._apply(text)
 
     def _ruleset(self) -> dict[str, Any]:
-        found: dict[str, Any] = json.loads(self._ready().run("list ruleset", as_json=True))
-        return found
+        ruleset: dict[str, Any] = json.loads(self._get_context().run("list ruleset", as_json=True))
+        return ruleset
 
-    def _ready(self) -> NftContext:
+    def _get_context(self) -> NftContext:
         if self._context is None:
             self._context = NftContext()
         return self._context
@@ -298,8 +302,8 @@ class NftContext:
         try:
             library = ctypes.CDLL("libnftables.so.1")
         except OSError as error:
-            words = "libnftables.so.1 is missing (Debian's package libnftables1)"
-            raise FirewallFailed(words) from error
+            reason = "libnftables.so.1 is missing (Debian's package libnftables1)"
+            raise FirewallFailed(reason) from error
         library.nft_ctx_new.restype = ctypes.c_void_p
         library.nft_ctx_new.argtypes = [ctypes.c_uint32]
         for name in ("nft_ctx_buffer_output", "nft_ctx_buffer_error", "nft_ctx_free"):
@@ -323,10 +327,10 @@ class NftContext:
         library, context = self._library, self._context
         library.nft_ctx_output_set_flags(context, _OUTPUT_JSON if as_json else 0)
         failed = library.nft_run_cmd_from_buffer(context, text.encode())
-        printed = (library.nft_ctx_get_output_buffer(context) or b"").decode(errors="replace")
-        words = (library.nft_ctx_get_error_buffer(context) or b"").decode(errors="replace")
+        output = (library.nft_ctx_get_output_buffer(context) or b"").decode(errors="replace")
+        errors = (library.nft_ctx_get_error_buffer(context) or b"").decode(errors="replace")
         if failed:
             # The first message is enough: an error, its line, and a mark at its position.
-            first = " ".join(words.split("Error: ")[1:2]).split("\n")[0:2]
-            raise FirewallFailed(": ".join(first) or words.strip() or "no reason given")
-        return str(printed)
+            first = " ".join(errors.split("Error: ")[1:2]).split("\n")[0:2]
+            raise FirewallFailed(": ".join(first) or errors.strip() or "no reason given")
+        return str(output)

@@ -14,7 +14,7 @@ log = structlog.get_logger(__name__)
 
 
 class NoFirewall:
-    """Fulfils `Firewall`; only removes rules that an earlier daemon with other settings left."""
+    """Implements `Firewall`; only removes rules that an earlier daemon with other settings left."""
 
     def __init__(self, table: str) -> None:
         self._table = table
@@ -26,15 +26,15 @@ class NoFirewall:
         tunnel_ports: Collection[int],
     ) -> None:
         """Remove the table, and the accept rules for these networks in other programs' chains."""
-        former = Nftables(self._table)
+        nftables = Nftables(self._table)
         try:
             with suppress(ForeignTable):
-                await former.clear(networks)
+                await nftables.clear(networks)
         except FirewallFailed as error:
             # A host without nftables has none of our rules.
             log.info("firewall.not_cleaned", reason=error.message)
         finally:
-            former.close()
+            nftables.close()
 
     async def add_network(self, rules: NetworkRules) -> None:
         """Do nothing."""
@@ -44,7 +44,7 @@ class NoFirewall:
 
     @property
     def isolates_ports(self) -> bool:
-        """Never: the bridges isolate their ports themselves."""
+        """Always False: the bridges isolate their ports themselves."""
         return False
 
     async def isolate_ports(self) -> None:

@@ -18,29 +18,29 @@ def plug_into_overlay(path: Path, link: LinkSpec) -> None:
     The thread is in the container's namespace before and after.
     Errors:  OSError, which leaves nothing behind.
     """
-    target = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         enter_network(Path(link.bridge_namespace))
         try:
             # A socket stays in the namespace where it was opened.
-            space = NetlinkSocket()
+            overlay_socket = NetlinkSocket()
         finally:
             enter_network(path)
         try:
-            _make(space, link, target)
+            _create_veth(overlay_socket, link, namespace_fd)
         finally:
-            space.close()
+            overlay_socket.close()
     finally:
-        os.close(target)
+        os.close(namespace_fd)
 
 
-def _make(space: NetlinkSocket, link: LinkSpec, target: int) -> None:
-    bridge = space.index_of(link.bridge)
+def _create_veth(overlay_socket: NetlinkSocket, link: LinkSpec, namespace_fd: int) -> None:
+    bridge = overlay_socket.index_of(link.bridge)
     # A leftover of a crash, from an earlier link of this container, would block the new one.
-    space.send(netlink.delete_link(link.host_name), ignore=netlink_overlay.GONE)
-    space.send(
-        netlink.add_veth(link.host_name, bridge, link.name, link.mac, link.mtu, target),
-        *netlink_overlay.make_port(link.host_name, bridge),
+    overlay_socket.send(netlink.delete_link(link.host_name), ignore=netlink_overlay.GONE)
+    overlay_socket.send(
+        netlink.add_veth(link.host_name, bridge, link.name, link.mac, link.mtu, namespace_fd),
+        *netlink_overlay.add_bridge_port(link.host_name, bridge),
     )
-    index = space.index_of(link.host_name)
-    space.send(netlink_overlay.forward_to_port(index, link.mac))
+    index = overlay_socket.index_of(link.host_name)
+    overlay_socket.send(netlink_overlay.forward_to_port(index, link.mac))

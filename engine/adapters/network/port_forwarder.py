@@ -1,4 +1,4 @@
-"""Start the forwarding process for the first client, and send it the ports."""
+"""Start the userland proxy when the first client connects, and send it the ports."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from engine.adapters.worker_launcher import (
 
 log = structlog.get_logger(__name__)
 
-_ANSWER_S = 10.0
-_AGAIN_S = 1.0
+_REPLY_TIMEOUT_S = 10.0
+_RESTART_DELAY_S = 1.0
 _BACKLOG = 4096
 
 
 @dataclass(frozen=True, slots=True)
-class _Door:
+class _Listener:
     """A bound socket for clients, and its target."""
 
     socket: socket.socket
@@ -37,77 +37,79 @@ class _Door:
 class PortForwarder:
     """Forwards traffic of bound sockets to containers, in one process for all of them.
 
-    The first client starts the process, so most machines never have it. One thread sends orders to
-    it, in the order of the calls, which are made in the event loop.
+    The first client starts the process, so most machines never have it. One thread sends it
+    commands, in the order of the calls, which come from the event loop.
     """
 
     def __init__(self) -> None:
-        self._lane = ThreadPoolExecutor(max_workers=1, thread_name_prefix="forwarder")
-        self._doors: dict[int, _Door] = {}
+        self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="forwarder")
+        self._listeners: dict[int, _Listener] = {}
         self._last_key = 0
         self._is_running = False
         self._is_closed = False
         self._watched = -1
-        # The thread's own.
+        # Used only by the executor's thread.
         self._process: Popen[bytes] | None = None
         self._control: socket.socket | None = None
 
-    def lead(self, held: socket.socket, protocol: str, target: tuple[str, int]) -> int:
-        """Forward the traffic of a bound socket; return the key for `drop`. Errors: OSError."""
+    def add(self, sock: socket.socket, protocol: str, target: tuple[str, int]) -> int:
+        """Forward the traffic of a bound socket; return the key for `remove`. Errors: OSError."""
         if protocol == "tcp":
             # Earlier connections, which do not listen, may keep the address.
-            held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            held.listen(_BACKLOG)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            sock.listen(_BACKLOG)
         self._last_key += 1
-        door = _Door(held, protocol, target)
+        listener = _Listener(sock, protocol, target)
         if self._is_running:
-            self._tell_of(self._last_key, door)
+            self._send_listener(self._last_key, listener)
         else:
-            asyncio.get_running_loop().add_reader(held, self._begin)
-        self._doors[self._last_key] = door
+            asyncio.get_running_loop().add_reader(sock, self._on_first_client)
+        self._listeners[self._last_key] = listener
         return self._last_key
 
-    def drop(self, key: int, then: Callable[[], object] = lambda: None) -> None:
-        """Close a socket and its connections; call `then` when the process has closed it."""
-        door = self._doors.pop(key)
+    def remove(self, key: int, on_closed: Callable[[], object] = lambda: None) -> None:
+        """Close a socket and its connections; call `on_closed` when the process has closed it."""
+        listener = self._listeners.pop(key)
         if self._is_running:
-            self._do(self._tell, f"drop {key}", None).add_done_callback(lambda _: then())
+            self._submit(self._send_command, f"drop {key}", None).add_done_callback(
+                lambda _: on_closed()
+            )
         else:
-            asyncio.get_running_loop().remove_reader(door.socket)
-            then()
+            asyncio.get_running_loop().remove_reader(listener.socket)
+            on_closed()
 
     def close(self) -> None:
-        """Disconnect from the process, which frees the ports and ends with its last connection."""
+        """Disconnect from the process, which frees the ports and exits with its last connection."""
         self._is_closed = True
         loop = asyncio.get_running_loop()
-        for each in self._doors.values():
-            loop.remove_reader(each.socket)
-        self._doors.clear()
-        self._do(self._part)
-        self._lane.shutdown(wait=True)
+        for listener in self._listeners.values():
+            loop.remove_reader(listener.socket)
+        self._listeners.clear()
+        self._submit(self._disconnect)
+        self._executor.shutdown(wait=True)
         self._forget_process()
 
-    def _begin(self) -> None:
+    def _on_first_client(self) -> None:
         """Start the process for the first client."""
         loop = asyncio.get_running_loop()
         self._is_running = True
-        self._do(self._start, loop)
-        for key, door in self._doors.items():
-            loop.remove_reader(door.socket)
-            self._tell_of(key, door)
+        self._submit(self._start, loop)
+        for key, listener in self._listeners.items():
+            loop.remove_reader(listener.socket)
+            self._send_listener(key, listener)
 
-    def _tell_of(self, key: int, door: _Door) -> None:
+    def _send_listener(self, key: int, listener: _Listener) -> None:
         # The caller may close its socket before the thread gets to this.
-        held = door.socket.dup()
-        text = f"lead {key} {door.protocol} {door.target[0]} {door.target[1]}"
-        self._do(self._tell, text, held).add_done_callback(lambda _: held.close())
+        sock = listener.socket.dup()
+        text = f"lead {key} {listener.protocol} {listener.target[0]} {listener.target[1]}"
+        self._submit(self._send_command, text, sock).add_done_callback(lambda _: sock.close())
 
     def _watch(self, descriptor: int) -> None:
         self._watched = descriptor
         if self._is_closed:
             self._forget_process()
         else:
-            asyncio.get_running_loop().add_reader(descriptor, self._ended)
+            asyncio.get_running_loop().add_reader(descriptor, self._on_exit)
 
     def _forget_process(self) -> None:
         if self._watched >= 0:
@@ -115,24 +117,24 @@ class PortForwarder:
             os.close(self._watched)
             self._watched = -1
 
-    def _ended(self) -> None:
-        """Wait for clients again, after a pause: a client may have caused the process's end."""
+    def _on_exit(self) -> None:
+        """Wait for clients again, after a pause: a client may have crashed the process."""
         log.warning("network.forwarder_ended")
         self._forget_process()
-        asyncio.get_running_loop().call_later(_AGAIN_S, self._wait_again)
+        asyncio.get_running_loop().call_later(_RESTART_DELAY_S, self._wait_for_clients)
 
-    def _wait_again(self) -> None:
+    def _wait_for_clients(self) -> None:
         self._is_running = False
-        for each in self._doors.values():
-            asyncio.get_running_loop().add_reader(each.socket, self._begin)
+        for listener in self._listeners.values():
+            asyncio.get_running_loop().add_reader(listener.socket, self._on_first_client)
 
-    def _do(self, work: Callable[..., None], *arguments: object) -> Future[None]:
-        return self._lane.submit(work, *arguments)
+    def _submit(self, work: Callable[..., None], *arguments: object) -> Future[None]:
+        return self._executor.submit(work, *arguments)
 
     def _start(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._part()
+        self._disconnect()
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        ours.settimeout(_ANSWER_S)
+        ours.settimeout(_REPLY_TIMEOUT_S)
         command = worker_command("forwarding", str(theirs.fileno()))
         try:
             with theirs:
@@ -143,24 +145,24 @@ class PortForwarder:
         except OSError as error:
             log.warning("network.forwarder_not_started", error=error.strerror)
             ours.close()
-            loop.call_soon_threadsafe(loop.call_later, _AGAIN_S, self._wait_again)
+            loop.call_soon_threadsafe(loop.call_later, _RESTART_DELAY_S, self._wait_for_clients)
             return
         self._control = ours
         loop.call_soon_threadsafe(self._watch, descriptor)
 
-    def _tell(self, text: str, held: socket.socket | None) -> None:
-        """Send an order to the process; end the process if it fails."""
+    def _send_command(self, text: str, sock: socket.socket | None) -> None:
+        """Send a command to the process; kill the process if it fails."""
         if self._control is None or self._process is None:
             return
         try:
-            socket.send_fds(self._control, [text.encode()], [held.fileno()] if held else [])
+            socket.send_fds(self._control, [text.encode()], [sock.fileno()] if sock else [])
             is_done = self._control.recv(MESSAGE_BYTES) == DONE
         except OSError:
             is_done = False
         if not is_done:
             self._process.kill()
 
-    def _part(self) -> None:
+    def _disconnect(self) -> None:
         """Disconnect from the process, if any; return when it has closed its sockets."""
         if self._control is not None:
             with suppress(OSError), self._control as control:

@@ -23,58 +23,58 @@ _FIRST_ATTRIBUTE = _HEADER.size + 4
 _BUFFER_BYTES = 1 << 18
 # Programs change many rules one by one: wait for the last change, but not forever.
 _QUIET_MS = 300
-_MOST_ROUNDS = 20
+_MAX_ROUNDS = 20
 
 
 class RulesetWatch:
-    """Calls `changed`, in its own thread, after other programs have changed chains or rules.
+    """Calls `on_change`, in its own thread, after other programs have changed chains or rules.
 
     It watches the network namespace of the creating thread.
     """
 
-    def __init__(self, own_table: str, changed: Callable[[], None]) -> None:
+    def __init__(self, own_table: str, on_change: Callable[[], None]) -> None:
         self._own_table = own_table
-        self._changed = changed
+        self._on_change = on_change
         self._events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER)
         self._events.bind((0, 1 << (_NFNLGRP_NFTABLES - 1)))
-        self._end, self._ending = os.pipe2(os.O_CLOEXEC)
-        self._thread = threading.Thread(target=self._follow, name="ruleset", daemon=True)
+        self._stop_read, self._stop_write = os.pipe2(os.O_CLOEXEC)
+        self._thread = threading.Thread(target=self._watch, name="ruleset", daemon=True)
         self._thread.start()
 
     def close(self) -> None:
-        """End the thread."""
-        os.close(self._ending)
+        """Stop the thread."""
+        os.close(self._stop_write)
         self._thread.join()
         self._events.close()
-        os.close(self._end)
+        os.close(self._stop_read)
 
-    def _follow(self) -> None:
-        waiting = select.poll()
-        waiting.register(self._events, select.POLLIN)
-        waiting.register(self._end, select.POLLIN)
+    def _watch(self) -> None:
+        poller = select.poll()
+        poller.register(self._events, select.POLLIN)
+        poller.register(self._stop_read, select.POLLIN)
         rounds = 0
         while True:
-            ready = dict(waiting.poll(_QUIET_MS if rounds else None))
-            if self._end in ready:
+            ready = dict(poller.poll(_QUIET_MS if rounds else None))
+            if self._stop_read in ready:
                 return
-            if ready and (self._is_news() or rounds):
+            if ready and (self._has_relevant_event() or rounds):
                 rounds += 1
-            if rounds > _MOST_ROUNDS or (rounds and not ready):
+            if rounds > _MAX_ROUNDS or (rounds and not ready):
                 rounds = 0
-                self._changed()
+                self._on_change()
 
-    def _is_news(self) -> bool:
+    def _has_relevant_event(self) -> bool:
         try:
             received = self._events.recv(_BUFFER_BYTES)
         except OSError:
             return True  # ENOBUFS: the kernel has dropped messages
-        return any(self._concerns(kind, table) for kind, table in messages(received))
+        return any(self._is_relevant(kind, table) for kind, table in parse_messages(received))
 
-    def _concerns(self, kind: int, table: str) -> bool:
+    def _is_relevant(self, kind: int, table: str) -> bool:
         return kind == _DELETED_TABLE if table == self._own_table else kind in _RULES
 
 
-def messages(received: bytes) -> Iterator[tuple[int, str]]:
+def parse_messages(received: bytes) -> Iterator[tuple[int, str]]:
     """Yield the kind and the table of each message of nftables."""
     start = 0
     while start + _HEADER.size <= len(received):
@@ -82,11 +82,11 @@ def messages(received: bytes) -> Iterator[tuple[int, str]]:
         if length < _HEADER.size:
             return
         if kind >> 8 == _SUBSYSTEM_NFTABLES:
-            yield kind & 0xFF, _first_text(received[start : start + length])
+            yield kind & 0xFF, _table_name(received[start : start + length])
         start += length + 3 & ~3
 
 
-def _first_text(message: bytes) -> str:
+def _table_name(message: bytes) -> str:
     """Return the first attribute: the table's name, except in the last message of a batch."""
     if len(message) < _FIRST_ATTRIBUTE + _ATTRIBUTE.size:
         return ""

@@ -13,18 +13,18 @@ from engine.core.networks.firewall import (
     table_text,
 )
 from engine.core.networks.port_isolation import isolation_table, isolation_text
-from engine.core.networks.router_guard import close_router_text, closed_routers
+from engine.core.networks.router_guard import block_routing_text, parse_router_tables
 
 
 class TableContent:
     """The content of the engine's table, and of the tables that drop routed traffic.
 
-    Only the thread that changes them uses it. `is_wanted` is false before the first and after the
-    last network. `isolates_ports`: the table for networks with `enable_icc=false` exists.
+    Only the thread that changes them uses it. `should_exist` is false before the first and after
+    the last network. `isolates_ports`: the table for networks with `enable_icc=false` exists.
     """
 
     def __init__(self, table: str, families: Collection[int]) -> None:
-        self.is_wanted = False
+        self.should_exist = False
         self.isolates_ports = False
         self.clients: frozenset[MasqueradedClients] = frozenset()
         self._families = families
@@ -56,8 +56,8 @@ class TableContent:
         tunnel_ports: Iterable[int],
     ) -> None:
         """Record exactly this as the table's content."""
-        self.is_wanted = True
-        self._networks = {each.bridge: each for each in networks}
+        self.should_exist = True
+        self._networks = {network.bridge: network for network in networks}
         self._publications = dict.fromkeys(publications)
         self._tunnel_ports = tuple(tunnel_ports)
 
@@ -79,14 +79,14 @@ class TableContent:
 
     def unpublish(self, publications: Iterable[Publication]) -> None:
         """Forget publications, if known."""
-        for each in publications:
-            self._publications.pop(each, None)
+        for publication in publications:
+            self._publications.pop(publication, None)
 
     def allow_routing(self) -> None:
         """Record that routed traffic is allowed again."""
         self._routers.clear()
 
-    def missing(self, ruleset: Mapping[str, Any]) -> str:
+    def restore_text(self, ruleset: Mapping[str, Any]) -> str:
         """Return the transaction that restores tables missing in a ruleset, "" if there are none.
 
         Tables that drop routed traffic may be an earlier daemon's: they are recorded when found.
@@ -95,12 +95,12 @@ class TableContent:
 
     def _missing(self, ruleset: Mapping[str, Any]) -> Iterator[str]:
         tables = [item["table"] for item in ruleset.get("nftables", ()) if "table" in item]
-        here = {(each["family"], each["name"]) for each in tables}
-        if self.is_wanted and ("inet", self._table) not in here:
+        present = {(table["family"], table["name"]) for table in tables}
+        if self.should_exist and ("inet", self._table) not in present:
             yield self.text(self._networks.values(), [*self._publications], self._tunnel_ports)
-        if self.isolates_ports and ("bridge", isolation_table(self._table)) not in here:
+        if self.isolates_ports and ("bridge", isolation_table(self._table)) not in present:
             yield isolation_text(self._table)
-        closed = closed_routers(ruleset, self._table)
-        for version in self._routers.keys() - closed.keys():
-            yield close_router_text(self._table, version, self._routers[version])
-        self._routers |= closed
+        blocked = parse_router_tables(ruleset, self._table)
+        for version in self._routers.keys() - blocked.keys():
+            yield block_routing_text(self._table, version, self._routers[version])
+        self._routers |= blocked

@@ -2,7 +2,7 @@
 
 A process with several threads can neither create nor enter a user namespace. So a short-lived
 process does it: unshare(1) creates the namespaces and becomes a cat(1), which reports its start and
-ends with its input, so with the daemon at the latest.
+exits when its stdin closes, so at the latest with the daemon.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from engine.ports.network import UserNamespace
 _TIMEOUT_S = 10.0
 
 
-def make_namespaces(network: Path, user: Path, owner: UserNamespace) -> None:
+def create_namespaces(network: Path, user: Path, owner: UserNamespace) -> None:
     """Mount a new network namespace at `network` that belongs to a user namespace.
 
     That is the one at the owner's path, or a new one, which is mounted at `user`.
@@ -32,7 +32,7 @@ def make_namespaces(network: Path, user: Path, owner: UserNamespace) -> None:
         command = ["nsenter", f"--user={owner.path}", *command]
     else:
         command.insert(1, "--user")
-    with _holding(command) as pid:
+    with _run_holder(command) as pid:
         if owner.path:
             pin_namespace(f"/proc/{pid}/ns/net", network)
             return
@@ -47,8 +47,8 @@ def make_namespaces(network: Path, user: Path, owner: UserNamespace) -> None:
 
 
 @contextmanager
-def _holding(command: list[str]) -> Iterator[int]:
-    """Run a command that becomes `cat`, wait for its greeting, and lend its process id."""
+def _run_holder(command: list[str]) -> Iterator[int]:
+    """Run a command that execs `cat`, wait until it echoes a line, and yield its pid."""
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE
     ) as process:
@@ -56,15 +56,15 @@ def _holding(command: list[str]) -> Iterator[int]:
         try:
             process.stdin.write(b"\n")
             process.stdin.flush()
-            if not _answers(process):
+            if not _has_started(process):
                 process.kill()
-                raise OSError(errno.EPERM, _words(process))
+                raise OSError(errno.EPERM, _read_stderr(process))
             yield process.pid
         finally:
             process.stdin.close()
 
 
-def _answers(process: subprocess.Popen[bytes]) -> bool:
+def _has_started(process: subprocess.Popen[bytes]) -> bool:
     assert process.stdout is not None
     output = select.poll()  # select(2) cannot watch descriptors above 1023
     output.register(process.stdout, select.POLLIN)
@@ -72,10 +72,10 @@ def _answers(process: subprocess.Popen[bytes]) -> bool:
     return bool(ready) and bool(os.read(process.stdout.fileno(), 1))
 
 
-def _words(process: subprocess.Popen[bytes]) -> str:
+def _read_stderr(process: subprocess.Popen[bytes]) -> str:
     assert process.stderr is not None
-    said = process.stderr.read(1000).decode(errors="replace").strip()
-    return said or "the process that creates the user namespace does not answer"
+    stderr = process.stderr.read(1000).decode(errors="replace").strip()
+    return stderr or "the process that creates the user namespace does not answer"
 
 
 def _write(path: str, text: str) -> None:

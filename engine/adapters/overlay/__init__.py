@@ -1,1 +1,1 @@
-"""Networks over several nodes, on this host."""
+"""Overlay networks in this host's kernel."""

@@ -29,14 +29,14 @@ _ESTABLISHED = 3
 _FILTER, _FILTER_ORIG, _FILTER_REPLY = 25, 1, 2
 _BY_PROTOCOL = 1 << 3
 _ANSWERED, _TRANSLATED = 1 << 1, 1 << 5
-_NO_SUCH_FLOW = 2
+_ENOENT = 2
 _TIMEOUTS = Path("/proc/sys/net/netfilter")
 
 
 class TrackedFlow(NamedTuple):
     """A tracking entry. `origin` identifies it, in the kernel's encoding of its first packet.
 
-    `is_translated` means that the target address was translated. `unheard_s` is the silence since
+    `is_translated` means that the target address was translated. `unacked_s` is the silence since
     the last packet of a stream with unacknowledged data, None if all data was acknowledged.
     """
 
@@ -45,11 +45,11 @@ class TrackedFlow(NamedTuple):
     protocol: int
     is_translated: bool
     is_answered: bool
-    unheard_s: int | None
+    unacked_s: int | None
     is_established: bool = False
 
-    def ends(self) -> tuple[tuple[bytes, int], tuple[bytes, int]]:
-        """Return the packed address and port of the client, and those that it asked for."""
+    def endpoints(self) -> tuple[tuple[bytes, int], tuple[bytes, int]]:
+        """Return the packed address and port of the client, and of its original destination."""
         parts = dict(attributes(self.origin))
         addresses = dict(attributes(parts[_TUPLE_IP]))
         ports = dict(attributes(parts[_TUPLE_PROTO]))
@@ -68,7 +68,7 @@ class Conntrack:
 
     def __init__(self) -> None:
         self._connection = NetlinkSocket(_NETLINK_NETFILTER)
-        self._unheard_left_s = _unheard_left_s()
+        self._unacked_timeout_s = _unacked_timeout_s()
 
     def flows(
         self, targets: Iterable[str], port: int = 0, *, protocol: int = 0
@@ -77,48 +77,49 @@ class Conntrack:
 
         From Linux 5.8 on, the kernel itself selects the protocol; older kernels return all flows.
         """
-        for family, wanted in _by_family(targets).items():
-            for payload in self._connection.dump(_GET, _question(family, protocol)):
+        for family, targets_packed in _by_family(targets).items():
+            for payload in self._connection.dump(_GET, _dump_request(family, protocol)):
                 # Searching the raw bytes first is much cheaper than parsing every entry.
-                if any(each in payload for each in wanted):
-                    found = self._read(family, payload, wanted, port)
-                    if found is not None and protocol in {0, found.protocol}:
-                        yield found
+                if any(address in payload for address in targets_packed):
+                    flow = self._read(family, payload, targets_packed, port)
+                    if flow is not None and protocol in {0, flow.protocol}:
+                        yield flow
 
     def delete(self, flow: TrackedFlow) -> None:
         """Delete a flow, if it still exists, so that its next packet is balanced again."""
-        body = _head(flow.family) + attribute(_TUPLE_ORIG | _NESTED, flow.origin)
-        self._connection.send(
-            NetlinkMessage(_DELETE, _REQUEST | _ACK, body), ignore={_NO_SUCH_FLOW}
-        )
+        body = _header(flow.family) + attribute(_TUPLE_ORIG | _NESTED, flow.origin)
+        self._connection.send(NetlinkMessage(_DELETE, _REQUEST | _ACK, body), ignore={_ENOENT})
 
     def close(self) -> None:
         """Close the socket."""
         self._connection.close()
 
     def _read(
-        self, family: int, payload: bytes, wanted: Collection[bytes], port: int
+        self, family: int, payload: bytes, targets_packed: Collection[bytes], port: int
     ) -> TrackedFlow | None:
-        parts = dict(attributes(payload[len(_head(family)) :]))
+        parts = dict(attributes(payload[len(_header(family)) :]))
         reply = dict(attributes(parts.get(_TUPLE_REPLY, b"")))
         addresses = dict(attributes(reply.get(_TUPLE_IP, b"")))
         transport = dict(attributes(reply.get(_TUPLE_PROTO, b"")))
         target_port = int.from_bytes(transport.get(_PROTO_SOURCE_PORT, b""))
-        if addresses.get(_SOURCES[family], b"") not in wanted or port not in {0, target_port}:
+        if addresses.get(_SOURCES[family], b"") not in targets_packed or port not in {
+            0,
+            target_port,
+        }:
             return None
         status = int.from_bytes(parts.get(_STATUS, b""))
         details = dict(attributes(parts.get(_PROTOINFO, b"")))
         tcp = dict(attributes(details.get(_PROTOINFO_TCP, b"")))
         left_s = int.from_bytes(parts.get(_TIMEOUT, b""))
         is_established = tcp.get(_TCP_STATE) == bytes([_ESTABLISHED])
-        is_unheard = is_established and left_s <= self._unheard_left_s
+        is_unacked = is_established and left_s <= self._unacked_timeout_s
         return TrackedFlow(
             family=family,
             origin=parts[_TUPLE_ORIG],
             protocol=transport.get(_PROTO_NUMBER, b"\0")[0],
             is_translated=bool(status & _TRANSLATED),
             is_answered=bool(status & _ANSWERED),
-            unheard_s=self._unheard_left_s - left_s if is_unheard else None,
+            unacked_s=self._unacked_timeout_s - left_s if is_unacked else None,
             is_established=is_established,
         )
 
@@ -126,44 +127,44 @@ class Conntrack:
 @contextmanager
 def conntrack() -> Iterator[Conntrack]:
     """Open the tracking table of the calling thread's namespace. Errors: OSError."""
-    lent = Conntrack()
+    table = Conntrack()
     try:
-        yield lent
+        yield table
     finally:
-        lent.close()
+        table.close()
 
 
-def _unheard_left_s() -> int:
+def _unacked_timeout_s() -> int:
     """Return the timeout that the kernel gives to a stream with unacknowledged data.
 
     A stream with at most this much time left has such data. Returns -1, which matches no stream, if
     the ordinary timeout is not longer.
     """
-    usual, short = (
+    established_s, unacked_s = (
         int((_TIMEOUTS / f"nf_conntrack_tcp_timeout_{name}").read_text())
         for name in ("established", "unacknowledged")
     )
-    return short if usual > short else -1
+    return unacked_s if established_s > unacked_s else -1
 
 
-def _head(family: int) -> bytes:
+def _header(family: int) -> bytes:
     return bytes([family, 0, 0, 0])
 
 
 def _by_family(addresses: Iterable[str]) -> dict[int, set[bytes]]:
-    found: dict[int, set[bytes]] = {}
-    for each in map(ip_address, addresses):
-        family = int(socket.AF_INET if each.version == 4 else socket.AF_INET6)
-        found.setdefault(family, set()).add(each.packed)
-    return found
+    by_family: dict[int, set[bytes]] = {}
+    for address in map(ip_address, addresses):
+        family = int(socket.AF_INET if address.version == 4 else socket.AF_INET6)
+        by_family.setdefault(family, set()).add(address.packed)
+    return by_family
 
 
-def _question(family: int, protocol: int) -> bytes:
+def _dump_request(family: int, protocol: int) -> bytes:
     if not protocol:
-        return _head(family)
-    wanted = attribute(_TUPLE_PROTO | _NESTED, attribute(_PROTO_NUMBER, bytes([protocol])))
+        return _header(family)
+    selector = attribute(_TUPLE_PROTO | _NESTED, attribute(_PROTO_NUMBER, bytes([protocol])))
     flags = attribute(_FILTER_ORIG, u32(0)) + attribute(_FILTER_REPLY, u32(_BY_PROTOCOL))
     return (
-        _head(family) + attribute(_TUPLE_REPLY | _NESTED, wanted)
+        _header(family) + attribute(_TUPLE_REPLY | _NESTED, selector)
         + attribute(_FILTER | _NESTED, flags)
     )  # fmt: skip

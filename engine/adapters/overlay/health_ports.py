@@ -1,4 +1,4 @@
-"""Host ports that tell load balancers whether this node has tasks of a service."""
+"""Health check ports that report to load balancers whether this node has tasks of a service."""
 
 from __future__ import annotations
 
@@ -9,56 +9,56 @@ from functools import partial
 
 import structlog
 
-from engine.core.overlay.ingress_health import HEAD_LIMIT_BYTES, answer
+from engine.core.overlay.ingress_health import HEAD_LIMIT_BYTES, health_response
 from process.streams import send
 
 log = structlog.get_logger(__name__)
 
-_LIMIT_S = 5.0
-_AT_ONCE = 64
+_TIMEOUT_S = 5.0
+_MAX_CONNECTIONS = 64
 
 
 class HealthServers:
-    """Fulfils `HealthPorts`: a server for each port, on all addresses of both families."""
+    """Implements `HealthPorts`: a server for each port, on all addresses of both families."""
 
     def __init__(self) -> None:
         self._servers: dict[int, asyncio.Server] = {}
-        self._told: dict[int, tuple[str, int]] = {}
+        self._counts: dict[int, tuple[str, int]] = {}
         # In order of arrival.
-        self._talking: dict[asyncio.StreamWriter, None] = {}
+        self._connections: dict[asyncio.StreamWriter, None] = {}
 
     async def set_counts(self, counts: Mapping[int, tuple[str, int]]) -> None:
         """Serve exactly these ports, each with a service's name and its number of tasks here."""
-        self._told = dict(counts)
+        self._counts = dict(counts)
         for port in self._servers.keys() - counts.keys():
             self._servers.pop(port).close()
         for port in counts.keys() - self._servers.keys():
             try:
                 self._servers[port] = await asyncio.start_server(
-                    partial(self._converse, port), port=port, limit=HEAD_LIMIT_BYTES
+                    partial(self._serve_connection, port), port=port, limit=HEAD_LIMIT_BYTES
                 )
             except OSError as error:
                 log.warning("network.health_port_taken", port=port, error=error.strerror)
 
-    async def _converse(
+    async def _serve_connection(
         self, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         """Answer one request. If too many connections are open, drop the oldest."""
-        if len(self._talking) >= _AT_ONCE:
+        if len(self._connections) >= _MAX_CONNECTIONS:
             # A load balancer sends its request in one packet, so the oldest connection is either no
             # load balancer or already answered.
-            longest = next(iter(self._talking))
-            del self._talking[longest]
-            longest.transport.abort()
-        self._talking[writer] = None
+            oldest = next(iter(self._connections))
+            del self._connections[oldest]
+            oldest.transport.abort()
+        self._connections[writer] = None
         try:
-            if port in self._told:
+            if port in self._counts:
                 with suppress(OSError, ValueError, EOFError, TimeoutError):
-                    async with asyncio.timeout(_LIMIT_S):
+                    async with asyncio.timeout(_TIMEOUT_S):
                         head = await reader.readuntil(b"\r\n\r\n")
-                        await send(writer, answer(head, *self._told[port]))
+                        await send(writer, health_response(head, *self._counts[port]))
         except asyncio.LimitOverrunError:
             log.debug("network.health_head_too_long", port=port)
         finally:
-            self._talking.pop(writer, None)
+            self._connections.pop(writer, None)
             writer.close()

@@ -29,28 +29,28 @@ from engine.ports.overlay import OverlayNamespaceSpec
 
 T = TypeVar("T")
 
-_AT_ONCE = 4
+_MAX_THREADS = 4
 # As many messages as fit into the socket's buffers together with the answers.
 _BATCH = 128
-_NO_ADDRESSES = "1"
-_NOT_SHOWN = "iptables", "ip6tables", "arptables"
+_ADDR_GEN_MODE_NONE = "1"
+_BRIDGE_NETFILTER_HOOKS = "iptables", "ip6tables", "arptables"
 
 
 class KernelOverlayNamespaces:
-    """Fulfils `Overlays`. `directory` holds a mount of each namespace, named by its key."""
+    """Implements `Overlays`. `directory` holds a mount of each namespace, named by its key."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._host = NetlinkSocket()
-        self._threads = asyncio.Semaphore(_AT_ONCE)
+        self._threads = asyncio.Semaphore(_MAX_THREADS)
 
     def path(self, key: str) -> str:
         """Return the namespace's mount path, whether it exists or not."""
         return str(self._directory / key)
 
-    async def open(self, order: OverlayNamespaceSpec) -> None:
-        """Create the namespace with bridge and tunnels, or update an existing one to the order."""
-        await self._run(lambda: self._open(order))
+    async def open(self, spec: OverlayNamespaceSpec) -> None:
+        """Create the namespace with bridge and tunnels, or update an existing one to the spec."""
+        await self._run(lambda: self._open(spec))
 
     async def close(self, key: str) -> None:
         """Remove a namespace and its tunnels, if it exists. Errors: Internal."""
@@ -58,28 +58,28 @@ class KernelOverlayNamespaces:
 
     async def keys(self) -> set[str]:
         """Return the keys of all namespaces on disk."""
-        return await self._run(lambda: {*namespaces.pinned(self._directory)})
+        return await self._run(lambda: {*namespaces.list_pinned(self._directory)})
 
     async def exists(self, key: str) -> bool:
-        """Tell whether the namespace is mounted; after a boot only its file is left."""
+        """Return whether the namespace is mounted; after a reboot only its file is left."""
         return await self._run(lambda: is_pinned(self._directory / key))
 
     async def tunnels(self, key: str) -> set[int]:
         """Return the VXLAN ids of the namespace's tunnels. Errors: Internal."""
-        return await self._run(lambda: _vnis(self._directory / key))
+        return await self._run(lambda: _read_vnis(self._directory / key))
 
     async def ports(self, key: str) -> set[str]:
         """Return the names of containers' links on the bridge. Errors: Internal."""
-        return await self._run(lambda: _ports(self._directory / key))
+        return await self._run(lambda: _read_ports(self._directory / key))
 
     async def tables(self, key: str) -> KernelTables:
         """Return the neighbour and forwarding tables. Errors: Internal."""
-        return await self._run(lambda: _tables(self._directory / key))
+        return await self._run(lambda: _read_tables(self._directory / key))
 
     async def change(self, key: str, change: TablesChange) -> None:
         """Apply a change to the tables. Errors: Internal."""
         if change:
-            await self._run(lambda: _change(self._directory / key, change))
+            await self._run(lambda: _apply_change(self._directory / key, change))
 
     def close_socket(self) -> None:
         """Close the socket."""
@@ -89,12 +89,12 @@ class KernelOverlayNamespaces:
         async with self._threads:
             return await in_own_thread(work)
 
-    def _open(self, order: OverlayNamespaceSpec) -> None:
-        path = self._directory / order.key
+    def _open(self, spec: OverlayNamespaceSpec) -> None:
+        path = self._directory / spec.key
         is_new = not is_pinned(path)
         try:
-            with translate_errors(f"make the namespace of the overlay network {order.key}"):
-                order = replace(order, local=self._source(order.local))
+            with translate_errors(f"make the namespace of the overlay network {spec.key}"):
+                spec = replace(spec, local=self._source_address(spec.local))
                 if is_new:
                     path.unlink(missing_ok=True)
                     unshare_network(path)
@@ -102,70 +102,70 @@ class KernelOverlayNamespaces:
                     enter_network(path)
                 inside = NetlinkSocket()
                 try:
-                    self._furnish(path, inside, order)
+                    self._set_up_links(path, inside, spec)
                 finally:
                     inside.close()
         except BaseException:
             if is_new:
-                self._close(order.key)
+                self._close(spec.key)
             raise
 
-    def _source(self, address: str) -> str:
+    def _source_address(self, address: str) -> str:
         """Return the tunnels' source: the wildcard for an address that NAT gives this node."""
-        wanted = ip_address(address)
-        own = (ip_interface(each).ip for _, each in netlink.addresses(self._host))
-        return address if wanted.is_loopback or wanted in own else str(type(wanted)(0))
+        parsed = ip_address(address)
+        local = (ip_interface(cidr).ip for _, cidr in netlink.addresses(self._host))
+        return address if parsed.is_loopback or parsed in local else str(type(parsed)(0))
 
-    def _furnish(self, path: Path, inside: NetlinkSocket, order: OverlayNamespaceSpec) -> None:
+    def _set_up_links(self, path: Path, inside: NetlinkSocket, spec: OverlayNamespaceSpec) -> None:
         # Bridge and tunnels need no addresses: they only forward, and answer ARP for others.
-        write_sysctl("net/ipv6/conf/default/addr_gen_mode", _NO_ADDRESSES)
+        write_sysctl("net/ipv6/conf/default/addr_gen_mode", _ADDR_GEN_MODE_NONE)
         write_sysctl("net/ipv6/conf/default/accept_ra", "0")
         # Frames need not pass iptables here: the namespace has no rules. Kernels before 5.3 lack
         # this setting in namespaces, and those without br_netfilter lack it everywhere.
-        for family in _NOT_SHOWN:
+        for family in _BRIDGE_NETFILTER_HOOKS:
             write_sysctl(f"net/bridge/bridge-nf-call-{family}", "0")
-        bridge = _ensure_bridge(inside, order)
-        wanted = {each.vni for each in order.tunnels}
-        fitting = set()
-        local = "" if ip_address(order.local).is_unspecified else order.local
+        bridge = _ensure_bridge(inside, spec)
+        desired = {tunnel.vni for tunnel in spec.tunnels}
+        up_to_date = set()
+        local = "" if ip_address(spec.local).is_unspecified else spec.local
         for present in netlink_overlay.tunnels(inside):
-            is_right = (present.local, present.port) == (local, order.port)
-            if present.vni in wanted and is_right:
-                fitting.add(present.vni)
+            matches = (present.local, present.port) == (local, spec.port)
+            if present.vni in desired and matches:
+                up_to_date.add(present.vni)
             else:
                 delete(inside, present.name)
-        for tunnel in order.tunnels:
-            if tunnel.vni not in fitting:
-                self._make_tunnel(path, inside, order, tunnel, bridge)
+        for tunnel in spec.tunnels:
+            if tunnel.vni not in up_to_date:
+                self._create_tunnel(path, inside, spec, tunnel, bridge)
 
-    def _make_tunnel(
+    def _create_tunnel(
         self,
         path: Path,
         inside: NetlinkSocket,
-        order: OverlayNamespaceSpec,
+        spec: OverlayNamespaceSpec,
         tunnel: VxlanTunnel,
         bridge: int,
     ) -> None:
         name = f"vx{tunnel.vni}"
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            with translate_errors(f"make the tunnel {tunnel.vni} on UDP port {order.port}"):
-                make = netlink_overlay.make_tunnel(
-                    name, tunnel.vni, order.local, order.port, order.mtu, descriptor
+            with translate_errors(f"make the tunnel {tunnel.vni} on UDP port {spec.port}"):
+                message = netlink_overlay.add_vxlan(
+                    name, tunnel.vni, spec.local, spec.port, spec.mtu, descriptor
                 )
                 with require_link_kind("vxlan"):
-                    self._send_make(make, path, order, tunnel)
+                    self._send_create(message, path, spec, tunnel)
         finally:
             os.close(descriptor)
         try:
-            inside.send(*netlink_overlay.make_port(name, bridge))
+            inside.send(*netlink_overlay.add_bridge_port(name, bridge))
         except NetlinkError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
-            raise TunnelPortTaken(order.port) from error
+            raise TunnelPortTaken(spec.port) from error
 
-    def _send_make(
-        self, make: NetlinkMessage, path: Path, order: OverlayNamespaceSpec, tunnel: VxlanTunnel
+    def _send_create(
+        self, message: NetlinkMessage, path: Path, spec: OverlayNamespaceSpec, tunnel: VxlanTunnel
     ) -> None:
         """Create a tunnel; if a removed network left its tunnel behind, replace it.
 
@@ -174,20 +174,20 @@ class KernelOverlayNamespaces:
         Errors:  TunnelTaken.
         """
         try:
-            self._host.send(make)
+            self._host.send(message)
         except NetlinkError as error:
             if error.errno != errno.EEXIST:
                 raise
-            for key in namespaces.pinned(self._directory):
-                if key != order.key:
-                    _drop_tunnel(self._directory / key, tunnel.vni, order.port)
+            for key in namespaces.list_pinned(self._directory):
+                if key != spec.key:
+                    _drop_tunnel(self._directory / key, tunnel.vni, spec.port)
             enter_network(path)
             try:
-                self._host.send(make)
-            except NetlinkError as again:
-                if again.errno != errno.EEXIST:
+                self._host.send(message)
+            except NetlinkError as retry_error:
+                if retry_error.errno != errno.EEXIST:
                     raise
-                raise TunnelTaken(tunnel.vni, order.port) from again
+                raise TunnelTaken(tunnel.vni, spec.port) from retry_error
 
     def _close(self, key: str) -> None:
         path = self._directory / key
@@ -217,66 +217,66 @@ def _drop_tunnel(path: Path, vni: int, port: int) -> None:
                 delete(inside, tunnel.name)
 
 
-def _ensure_bridge(inside: NetlinkSocket, order: OverlayNamespaceSpec) -> int:
-    mac = mac_from(order.tunnels[0].vni.to_bytes(4))
+def _ensure_bridge(inside: NetlinkSocket, spec: OverlayNamespaceSpec) -> int:
+    mac = mac_from(spec.tunnels[0].vni.to_bytes(4))
     try:
-        inside.send(netlink.add_bridge(OVERLAY_BRIDGE, mac, order.mtu))
+        inside.send(netlink.add_bridge(OVERLAY_BRIDGE, mac, spec.mtu))
     except NetlinkError as error:
         if error.errno != errno.EEXIST:
             raise
     index = inside.index_of(OVERLAY_BRIDGE)
     inside.send(netlink.set_up(1), netlink.set_up(index))
     # A kernel without snooping forwards all multicast anyway.
-    inside.send(netlink_overlay.stop_snooping(OVERLAY_BRIDGE), ignore={errno.EOPNOTSUPP})
+    inside.send(netlink_overlay.disable_snooping(OVERLAY_BRIDGE), ignore={errno.EOPNOTSUPP})
     return index
 
 
-def _vnis(path: Path) -> set[int]:
+def _read_vnis(path: Path) -> set[int]:
     with namespaces.inside(path, "read the tunnels of an overlay network") as inside:
-        return {each.vni for each in netlink_overlay.tunnels(inside)}
+        return {tunnel.vni for tunnel in netlink_overlay.tunnels(inside)}
 
 
-def _ports(path: Path) -> set[str]:
+def _read_ports(path: Path) -> set[str]:
     with namespaces.inside(path, "read the links of an overlay network") as inside:
-        tunnels = {each.index for each in netlink_overlay.tunnels(inside)}
+        tunnels = {tunnel.index for tunnel in netlink_overlay.tunnels(inside)}
         return {
-            each.name for each in netlink.links(inside) if each.master and each.index not in tunnels
+            link.name for link in netlink.links(inside) if link.master and link.index not in tunnels
         }
 
 
-def _tables(path: Path) -> KernelTables:
+def _read_tables(path: Path) -> KernelTables:
     with namespaces.inside(path, "read the tables of an overlay network") as inside:
-        vnis = {each.index: each.vni for each in netlink_overlay.tunnels(inside)}
+        vnis = {tunnel.index: tunnel.vni for tunnel in netlink_overlay.tunnels(inside)}
         return KernelTables(
             neighbours=netlink_overlay.by_vni(netlink_overlay.neighbours(inside), vnis),
             forwarding=netlink_overlay.by_vni(netlink_overlay.forwarding(inside), vnis),
         )
 
 
-def _change(path: Path, change: TablesChange) -> None:
+def _apply_change(path: Path, change: TablesChange) -> None:
     with namespaces.inside(path, "change the tables of an overlay network") as inside:
-        indexes = {each.vni: each.index for each in netlink_overlay.tunnels(inside)}
-        lost = [
+        indexes = {tunnel.vni: tunnel.index for tunnel in netlink_overlay.tunnels(inside)}
+        deletions = [
             netlink_overlay.delete_neighbour(indexes[vni], address)
             for vni, address in change.removed_neighbours
             if vni in indexes
         ]
         for vni, mac in change.removed_forwarding:
             if vni in indexes:
-                lost += netlink_overlay.forget_node(indexes[vni], mac)
-        _send(inside, lost, ignore=netlink_overlay.GONE)
-        fresh = [
+                deletions += netlink_overlay.delete_forwarding(indexes[vni], mac)
+        _send(inside, deletions, ignore=netlink_overlay.GONE)
+        additions = [
             message
             for (vni, mac), node in change.forwarding.items()
             if vni in indexes  # another network may have taken over the tunnel
             for message in netlink_overlay.forward_to_node(indexes[vni], mac, node)
         ]
-        fresh += [
+        additions += [
             netlink_overlay.set_neighbour(indexes[vni], address, mac)
             for (vni, address), mac in change.neighbours.items()
             if vni in indexes
         ]
-        _send(inside, fresh)
+        _send(inside, additions)
 
 
 def _send(

@@ -21,11 +21,11 @@ from engine.ports.overlay import NftTransaction
 
 # A context caches its namespace's tables: a change takes 0.1 ms with it, while a new context first
 # reads all tables. Each context takes 0.5 MB.
-_KEPT = 32
+_MAX_CONTEXTS = 32
 
 
 class SandboxNft:
-    """Fulfils `Balancers`."""
+    """Implements `Balancers`."""
 
     def __init__(self) -> None:
         self._contexts: OrderedDict[str, NftContext] = OrderedDict()
@@ -44,58 +44,60 @@ class SandboxNft:
             except BaseException:
                 context.close()
                 raise
-            self._keep({key: context})
+            self._cache({key: context})
 
-    async def run_all(self, orders: Sequence[NftTransaction]) -> dict[str, SkepError]:
+    async def run_all(self, transactions: Sequence[NftTransaction]) -> dict[str, SkepError]:
         """Run a transaction in each of several sandboxes, in a single thread."""
-        async with AsyncExitStack() as held:
+        async with AsyncExitStack() as locks:
             # Lock in sorted order to avoid deadlock.
-            for key in sorted({each.key for each in orders}):
-                await held.enter_async_context(self._locks.setdefault(key, asyncio.Lock()))
+            for key in sorted({transaction.key for transaction in transactions}):
+                await locks.enter_async_context(self._locks.setdefault(key, asyncio.Lock()))
             used = {
-                each.key: context
-                for each in orders
-                if (context := self._take(each.key)) is not None
+                transaction.key: context
+                for transaction in transactions
+                if (context := self._take(transaction.key)) is not None
             }
             try:
-                failed = await in_own_thread(lambda: _run_all(orders, used))
+                failed = await in_own_thread(lambda: _run_all(transactions, used))
             except BaseException:
                 for context in used.values():
                     context.close()
                 raise
-            self._keep(used)
+            self._cache(used)
         return failed
 
     async def slots(self, namespace_path: str, table: str) -> dict[str, dict[str, int]]:
         """Return the targets and their numbers of slots, by virtual address or published port."""
         listed = await in_own_thread(lambda: _list(Path(namespace_path), table))
-        found: dict[str, dict[str, int]] = {}
+        slots_by_key: dict[str, dict[str, int]] = {}
         for item in listed:
             for element in item.get("map", {}).get("elem", []):
                 if not item["map"]["name"].startswith("slots"):
                     continue
                 *key, _ = element[0]["concat"]
-                targets = found.setdefault(_spelled(key), {})
+                targets = slots_by_key.setdefault(_format_concat(key), {})
                 target = element[1]
-                spelled = _spelled(target["concat"]) if isinstance(target, dict) else str(target)
-                targets[spelled] = targets.get(spelled, 0) + 1
-        return found
+                target_text = (
+                    _format_concat(target["concat"]) if isinstance(target, dict) else str(target)
+                )
+                targets[target_text] = targets.get(target_text, 0) + 1
+        return slots_by_key
 
     async def elements(
         self, namespace_path: str, table: str, family: str = INET, *, with_maps: bool = False
     ) -> set[str]:
-        """Return the elements of the table's sets, and perhaps maps, each behind its name.
+        """Return the elements of the table's sets, optionally maps too, prefixed by name.
 
         Skips interval sets.
         """
         listed = await in_own_thread(lambda: _list(Path(namespace_path), table, family))
         mapped = {
-            f"{item['map']['name']} {_spelled_element(key)} : {_spelled_element(value)}"
+            f"{item['map']['name']} {_format_element(key)} : {_format_element(value)}"
             for item in (listed if with_maps else ())
             for key, value in item.get("map", {}).get("elem", [])
         }
         return mapped | {
-            f"{item['set']['name']} {_spelled_element(element)}"
+            f"{item['set']['name']} {_format_element(element)}"
             for item in listed
             if "interval" not in item.get("set", {}).get("flags", [])
             for element in item.get("set", {}).get("elem", [])
@@ -106,7 +108,7 @@ class SandboxNft:
     ) -> dict[str, dict[tuple[str, int], int]]:
         """Return packet counts from a bridge's table, by set, address and port."""
         listed = await in_own_thread(lambda: _list_sets(Path(namespace_path), table, sets))
-        return {name: dict(map(_counter, elements)) for name, elements in listed.items()}
+        return {name: dict(map(_parse_counter, elements)) for name, elements in listed.items()}
 
     def close(self, key: str) -> None:
         """Close a sandbox's cached context, if any."""
@@ -126,7 +128,7 @@ class SandboxNft:
         self._closed.discard(key)
         return self._contexts.pop(key, None)
 
-    def _keep(self, used: Mapping[str, NftContext]) -> None:
+    def _cache(self, used: Mapping[str, NftContext]) -> None:
         """Cache contexts, except those of sandboxes that were closed meanwhile.
 
         A cached context keeps its namespace alive, and would be mistaken for that of the next
@@ -137,22 +139,22 @@ class SandboxNft:
                 context.close()
             else:
                 self._contexts[key] = context
-        while len(self._contexts) > _KEPT:
+        while len(self._contexts) > _MAX_CONTEXTS:
             self._contexts.popitem(last=False)[1].close()
 
 
-def _spelled(parts: Sequence[object]) -> str:
+def _format_concat(parts: Sequence[object]) -> str:
     return " . ".join(map(str, parts))
 
 
-def _spelled_element(element: object) -> str:
-    return _spelled(element["concat"]) if isinstance(element, dict) else str(element)
+def _format_element(element: object) -> str:
+    return _format_concat(element["concat"]) if isinstance(element, dict) else str(element)
 
 
 def _list(path: Path, table: str, family: str = INET) -> list[dict[str, Any]]:
     context = _open(path)
     try:
-        return _ask(context, f"list table {family} {table}")
+        return _query(context, f"list table {family} {table}")
     finally:
         context.close()
 
@@ -162,52 +164,52 @@ def _list_sets(path: Path, table: str, sets: Sequence[str]) -> dict[str, list[di
     context = _open(path)
     try:
         return {
-            item["set"]["name"]: [each["elem"] for each in item["set"].get("elem", [])]
+            item["set"]["name"]: [element["elem"] for element in item["set"].get("elem", [])]
             for name in sets
-            for item in _ask(context, f"list set {BRIDGE} {table} {name}")
+            for item in _query(context, f"list set {BRIDGE} {table} {name}")
             if "set" in item
         }
     finally:
         context.close()
 
 
-def _ask(context: NftContext, question: str) -> list[dict[str, Any]]:
-    """Return what nft lists, [] if the table or set does not exist."""
+def _query(context: NftContext, command: str) -> list[dict[str, Any]]:
+    """Return the items that an nft list command prints, [] if the table or set is missing."""
     try:
-        text = context.run(question, as_json=True)
+        text = context.run(command, as_json=True)
     except FirewallFailed as error:
         if ENOENT_TEXT not in error.message:
             raise
         return []
-    found: list[dict[str, Any]] = json.loads(text)["nftables"]
-    return found
+    items: list[dict[str, Any]] = json.loads(text)["nftables"]
+    return items
 
 
-def _counter(element: Mapping[str, Any]) -> tuple[tuple[str, int], int]:
+def _parse_counter(element: Mapping[str, Any]) -> tuple[tuple[str, int], int]:
     address, port = element["val"]["concat"]
     return (str(address), int(port)), int(element["counter"]["packets"])
 
 
 def _run_all(
-    orders: Sequence[NftTransaction], contexts: dict[str, NftContext]
+    transactions: Sequence[NftTransaction], contexts: dict[str, NftContext]
 ) -> dict[str, SkepError]:
     """Run all transactions; return the failed ones.
 
     `contexts` provides cached contexts, and afterwards holds those that can be cached again.
     """
     failed: dict[str, SkepError] = {}
-    for order in orders:
-        context = contexts.pop(order.key, None)
+    for transaction in transactions:
+        context = contexts.pop(transaction.key, None)
         try:
             if context is None:
-                context = _open(Path(order.namespace_path))
-            context.run(order.text)
+                context = _open(Path(transaction.namespace_path))
+            context.run(transaction.text)
         except SkepError as error:
-            failed[order.key] = error
+            failed[transaction.key] = error
             if context is not None:
                 context.close()
         else:
-            contexts[order.key] = context
+            contexts[transaction.key] = context
     return failed
 
 

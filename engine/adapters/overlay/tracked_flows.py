@@ -28,23 +28,23 @@ _NET = Path("/proc/thread-self/net")
 _COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 # In the kernel's notation: a hexadecimal number in the machine's byte order.
 _RESOLVER = f"{int.from_bytes(socket.inet_aton(ADDRESS), sys.byteorder):08X}"
-_NAMESPACES_KEPT = 1024
+_MAX_HISTORIES = 1024
 
 
 @dataclass(slots=True)
-class _Seen:
-    """What the last look found: the total of repeated TCP segments, and possibly stuck streams."""
+class _NamespaceHistory:
+    """The result of the last check: the count of TCP retransmits, and possibly stuck streams."""
 
-    sent_again: int = 0
+    retransmits: int = 0
     suspects: Suspects = field(default_factory=Suspects)
 
 
 class KernelFlows:
-    """Fulfils `TrackedFlows`."""
+    """Implements `TrackedFlows`."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._seen: OrderedDict[str, _Seen] = OrderedDict()
+        self._histories: OrderedDict[str, _NamespaceHistory] = OrderedDict()
 
     async def delete(
         self,
@@ -56,7 +56,7 @@ class KernelFlows:
         by_sockets: bool = False,
     ) -> dict[str, SkepError]:
         """Delete flows to these addresses; their next packets are balanced again or refused."""
-        return await self._in_each(
+        return await self._run_in_namespaces(
             namespace_paths,
             lambda path: self._delete(path, targets, kinds, port, by_sockets=by_sockets),
         )
@@ -65,9 +65,9 @@ class KernelFlows:
         self, namespace_paths: Sequence[str], targets: Collection[str], ports: Collection[int] = ()
     ) -> dict[str, SkepError]:
         """Delete the translated flows to these addresses, and reset their clients' connections."""
-        return await self._in_each(namespace_paths, lambda _: _reset(targets, ports))
+        return await self._run_in_namespaces(namespace_paths, lambda _: _reset(targets, ports))
 
-    async def _in_each(
+    async def _run_in_namespaces(
         self, paths: Sequence[str], action: Callable[[str], None]
     ) -> dict[str, SkepError]:
         """Run an action in each namespace that has flows; return the errors by namespace."""
@@ -92,38 +92,38 @@ class KernelFlows:
         except OSError as error:
             if error.errno not in _NO_NAMESPACE:
                 raise
-            self._seen.pop(path, None)
+            self._histories.pop(path, None)
             return False  # the sending container is gone, too
         return True
 
     def _delete(
         self, path: str, targets: Collection[str], kinds: FlowKind, port: int, *, by_sockets: bool
     ) -> None:
-        seen = self._seen.pop(path, _Seen())
-        self._seen[path] = seen
-        while len(self._seen) > _NAMESPACES_KEPT:
-            self._seen.popitem(last=False)
+        history = self._histories.pop(path, _NamespaceHistory())
+        self._histories[path] = history
+        while len(self._histories) > _MAX_HISTORIES:
+            self._histories.popitem(last=False)
         if by_sockets:
-            kinds &= _possible(seen)
+            kinds &= _possible_kinds(history)
         if not kinds:
             return
         only_datagrams = kinds is FlowKind.DATAGRAMS
         with conntrack() as table:
             protocol = socket.IPPROTO_UDP if only_datagrams else 0
-            _delete_some(table, [*table.flows(targets, port, protocol=protocol)], kinds, seen)
+            _delete_due(table, [*table.flows(targets, port, protocol=protocol)], kinds, history)
 
 
 def _reset(targets: Collection[str], ports: Collection[int]) -> None:
     with conntrack() as table:
         for flow in [*table.flows(targets)]:
-            client, server = flow.ends()
+            client, server = flow.endpoints()
             if flow.is_translated and (not ports or server[1] in ports):
                 table.delete(flow)
                 if flow.is_established:
-                    _provoke(flow.family, server, client)
+                    _provoke_reset(flow.family, server, client)
 
 
-def _provoke(family: int, server: tuple[bytes, int], client: tuple[bytes, int]) -> None:
+def _provoke_reset(family: int, server: tuple[bytes, int], client: tuple[bytes, int]) -> None:
     """Make a client send a segment, which is refused. Otherwise it learns at its next use."""
     with suppress(OSError), socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
         raw.sendto(
@@ -139,49 +139,49 @@ def _is_any_tracked() -> bool:
     return False
 
 
-def _possible(seen: _Seen) -> FlowKind:
+def _possible_kinds(history: _NamespaceHistory) -> FlowKind:
     """Return the kinds of flows that the namespace can have, judging by its sockets.
 
     Listing flows takes as long as the whole kernel table is large (9 ms at its usual size),
-    whatever the namespace. Reading the datagram sockets and the count of repeated segments costs
+    whatever the namespace. Reading the datagram sockets and the count of retransmits costs
     almost nothing.
     """
-    found = FlowKind(0)
+    kinds = FlowKind(0)
     if _may_send_datagrams():
-        found |= FlowKind.DATAGRAMS
-    before, seen.sent_again = seen.sent_again, _sent_again()
-    if seen.suspects or seen.sent_again != before:
-        found |= FlowKind.UNANSWERED | FlowKind.STUCK | FlowKind.STREAMS
-    return found
+        kinds |= FlowKind.DATAGRAMS
+    before, history.retransmits = history.retransmits, _count_retransmits()
+    if history.suspects or history.retransmits != before:
+        kinds |= FlowKind.UNANSWERED | FlowKind.STUCK | FlowKind.STREAMS
+    return kinds
 
 
 def _may_send_datagrams() -> bool:
-    """Tell whether the thread's namespace has a datagram socket other than the resolver's."""
+    """Return whether the thread's namespace has a datagram socket other than the resolver's."""
     for name in ("udp", "udp6"):
-        with suppress(FileNotFoundError), (_NET / name).open() as listed:
-            next(listed)
-            if any(line.split()[1].partition(":")[0] != _RESOLVER for line in listed):
+        with suppress(FileNotFoundError), (_NET / name).open() as table:
+            next(table)
+            if any(line.split()[1].partition(":")[0] != _RESOLVER for line in table):
                 return True
     return False
 
 
-def _sent_again() -> int:
-    """Return the total of repeated TCP segments in the thread's namespace."""
+def _count_retransmits() -> int:
+    """Return the total of retransmitted TCP segments in the thread's namespace."""
     names, values = (
         line.split() for line in (_NET / "snmp").read_text().splitlines() if line.startswith("Tcp:")
     )
     return int(values[names.index("RetransSegs")])
 
 
-def _delete_some(
-    table: Conntrack, flows: Sequence[TrackedFlow], kinds: FlowKind, seen: _Seen
+def _delete_due(
+    table: Conntrack, flows: Sequence[TrackedFlow], kinds: FlowKind, history: _NamespaceHistory
 ) -> None:
     now_s = time.monotonic()
-    seen.suspects.forget_old(now_s)
+    history.suspects.forget_old(now_s)
     for flow in flows:
-        if _is_due(flow, kinds, seen.suspects, now_s):
+        if _is_due(flow, kinds, history.suspects, now_s):
             table.delete(flow)
-            seen.suspects.clear(flow.origin)
+            history.suspects.clear(flow.origin)
 
 
 def _is_due(flow: TrackedFlow, kinds: FlowKind, suspects: Suspects, now_s: float) -> bool:
@@ -192,5 +192,5 @@ def _is_due(flow: TrackedFlow, kinds: FlowKind, suspects: Suspects, now_s: float
     if FlowKind.STREAMS in kinds or (FlowKind.UNANSWERED in kinds and not flow.is_answered):
         return True
     return FlowKind.STUCK in kinds and suspects.is_stuck(
-        flow.origin, is_answered=flow.is_answered, unheard_s=flow.unheard_s, now_s=now_s
+        flow.origin, is_answered=flow.is_answered, unacked_s=flow.unacked_s, now_s=now_s
     )

@@ -1,1 +1,1 @@
-"""Networks, names and the firewall, as decisions."""
+"""Pure logic of networks: port bindings, DNS, options and firewall rules."""

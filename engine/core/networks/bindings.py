@@ -9,7 +9,7 @@ from msgspec import Struct
 from api.addresses import parse_ip
 from api.errors import Internal, InvalidArgument
 from api.types.networks import PortBinding
-from engine.core.networks.firewall import FORWARDED, WILDCARDS
+from engine.core.networks.firewall import PROXIED_PROTOCOLS, WILDCARDS
 
 PROTOCOLS = ("tcp", "udp", "sctp")
 
@@ -48,7 +48,8 @@ class FamilyMissing(Internal):
         family = "IPv6" if ":" in host_ip else "IPv4"
         super().__init__(
             f"cannot publish {protocol} on {_bracketed(host_ip)}: the container has no {family} "
-            f"address, and only {' and '.join(FORWARDED)} can be forwarded to another family"
+            f"address, and only {' and '.join(PROXIED_PROTOCOLS)} can be forwarded to another "
+            "family"
         )
 
 
@@ -83,7 +84,7 @@ def parse_port(text: str) -> tuple[int, str]:
     protocol = (protocol or "tcp").lower()
     if protocol not in PROTOCOLS:
         raise InvalidArgument(f"invalid port specification: {text!r}: invalid proto: {protocol}")
-    return _number(number, text, lowest=1), protocol
+    return _parse_port_number(number, text, lowest=1), protocol
 
 
 def parse_host_port(text: str) -> tuple[int, int]:
@@ -94,8 +95,8 @@ def parse_host_port(text: str) -> tuple[int, int]:
     if not text:
         return 0, 0
     low, dash, high = text.partition("-")
-    first = _number(low, text, lowest=0)
-    last = _number(high, text, lowest=0) if dash else first
+    first = _parse_port_number(low, text, lowest=0)
+    last = _parse_port_number(high, text, lowest=0) if dash else first
     if last < first or (dash and first == 0):
         raise InvalidArgument(f"invalid port specification: {text!r}")
     return first, last
@@ -109,25 +110,33 @@ def parse_port_requests(
     With `publish_all` every exposed port without bindings gets an ephemeral port.
     Errors:  InvalidArgument for malformed ports, ranges or addresses.
     """
-    wanted = []
+    requests = []
     for key, hosts in bindings.items():
         port, protocol = parse_port(key)
         for binding in hosts or ():
             first, last = parse_host_port(binding.HostPort)
-            wanted.append(PortRequest(port, protocol, _host_ip(binding.HostIp), first, last))
+            requests.append(
+                PortRequest(port, protocol, _parse_host_ip(binding.HostIp), first, last)
+            )
     if publish_all:
-        bound = {(each.port, each.protocol) for each in wanted}
-        open_ports = {parse_port(each) for each in exposed} | {parse_port(key) for key in bindings}
-        wanted += [PortRequest(*each) for each in open_ports - bound]
+        bound = {(request.port, request.protocol) for request in requests}
+        open_ports = {parse_port(port) for port in exposed} | {parse_port(key) for key in bindings}
+        requests += [PortRequest(*pair) for pair in open_ports - bound]
     return sorted(
-        wanted, key=lambda each: (each.first == 0, each.last > each.first, each.port, each.protocol)
+        requests,
+        key=lambda request: (
+            request.first == 0,
+            request.last > request.first,
+            request.port,
+            request.protocol,
+        ),
     )
 
 
-def candidate_ports(wanted: PortRequest, ephemeral: tuple[int, int], start: int) -> Iterator[int]:
+def candidate_ports(request: PortRequest, ephemeral: tuple[int, int], start: int) -> Iterator[int]:
     """Yield the host ports to try, in order; ephemeral ones begin at `start` and wrap around."""
-    if wanted.first:
-        yield from range(wanted.first, wanted.last + 1)
+    if request.first:
+        yield from range(request.first, request.last + 1)
         return
     low, high = ephemeral
     count = high - low + 1
@@ -136,24 +145,28 @@ def candidate_ports(wanted: PortRequest, ephemeral: tuple[int, int], start: int)
 
 
 def host_addresses(
-    wanted: PortRequest, default: str, families: Collection[int], routed: Collection[int] = ()
+    request: PortRequest, default: str, families: Collection[int], routed: Collection[int] = ()
 ) -> list[str]:
     """Return the host's addresses to publish on, for an endpoint with these families, 4 and 6.
 
-    Without a requested address it is the network's default, or else every address. A process
-    forwards traffic of a family that the container lacks, for tcp and udp only. In `routed`
+    Without a requested address it is the network's default, or else every address. The userland
+    proxy forwards traffic of a family that the container lacks, for tcp and udp only. In `routed`
     families no host port is used: the container's own port is open.
     Errors:  FamilyMissing.
     """
-    possible = {4, 6} if wanted.protocol in FORWARDED else families
-    chosen = wanted.host_ip or default
-    if chosen and _version(chosen) not in {*possible, *routed}:
-        raise FamilyMissing(wanted.protocol, chosen)
+    possible = {4, 6} if request.protocol in PROXIED_PROTOCOLS else families
+    host_ip = request.host_ip or default
+    if host_ip and _version(host_ip) not in {*possible, *routed}:
+        raise FamilyMissing(request.protocol, host_ip)
     versions = {*possible} - {*routed}
-    return [each for each in ([chosen] if chosen else WILDCARDS) if _version(each) in versions]
+    return [
+        address
+        for address in ([host_ip] if host_ip else WILDCARDS)
+        if _version(address) in versions
+    ]
 
 
-def _host_ip(text: str) -> str:
+def _parse_host_ip(text: str) -> str:
     if not text:
         return ""
     try:
@@ -162,12 +175,12 @@ def _host_ip(text: str) -> str:
         raise InvalidArgument(f"invalid IP address: {text}") from error
 
 
-def _number(text: str, whole: str, *, lowest: int) -> int:
+def _parse_port_number(text: str, spec: str, *, lowest: int) -> int:
     if not (text.isascii() and text.isdigit()) or len(text) > 5:
-        raise InvalidArgument(f"invalid port specification: {whole!r}")
+        raise InvalidArgument(f"invalid port specification: {spec!r}")
     number = int(text)
     if not lowest <= number <= 65535:
-        raise InvalidArgument(f"invalid port specification: {whole!r}")
+        raise InvalidArgument(f"invalid port specification: {spec!r}")
     return number
 
 

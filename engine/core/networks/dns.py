@@ -10,29 +10,29 @@ from msgspec import Struct
 
 from engine.core.networks.dns_message import (
     AAAA,
-    LONGEST_TCP,
-    NO_SUCH_NAME,
+    MAX_TCP_BYTES,
     NOT_IMPLEMENTED,
+    NXDOMAIN,
     PTR,
     REFUSED,
-    SERVER_FAILURE,
+    SERVFAIL,
     A,
     Query,
-    address_of_pointer,
     pack_answer,
+    parse_ptr_name,
     parse_query,
 )
 
 ADDRESS = "127.0.0.11"
 
 # Possible top-level domains of the public DNS: names under them may exist there.
-_PUBLIC_LOOKING = re.compile(r"[a-z]{2,63}|xn--[a-z0-9-]+")
-# Possible ends of a name; longer ones might not fit an answer.
+_POSSIBLE_TLD = re.compile(r"[a-z]{2,63}|xn--[a-z0-9-]+")
+# Valid domain suffixes; longer ones might not fit an answer.
 _DOMAIN = re.compile(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})?")
 
 
 class Forward:
-    """The decision to forward a query to outside servers."""
+    """The decision to forward a query to the upstream servers."""
 
 
 FORWARD = Forward()
@@ -41,8 +41,8 @@ FORWARD = Forward()
 class DnsEntry(Struct, frozen=True):
     """A container on a network: its names, the main one first, and its addresses.
 
-    Names in any case; "" for a family without an address. With `is_main`, reverse look-ups of its
-    addresses give its first name.
+    Names are case-insensitive; a family without an address has "". With `is_main`, reverse lookups
+    of its addresses return its first name.
     """
 
     names: tuple[str, ...]
@@ -54,7 +54,7 @@ class DnsEntry(Struct, frozen=True):
 class DnsView(Struct, frozen=True, kw_only=True):
     """The names that one container can resolve.
 
-    `networks` are (id, name) in the order of the search; `links` are this container's own names for
+    `networks` are (id, name) in search order; `links` are this container's `--link` aliases for
     others, with keys in lower case. `subnets` are those of its networks, in CIDR form. Queries of a
     container with only internal networks are not forwarded (CVE-2024-29018: names carry data).
     """
@@ -91,7 +91,7 @@ class DnsDirectory:
         self.changes += 1
         for network_id, entry in self._entries.pop(container_id, {}).items():
             names = self._names[network_id]
-            for name in {each.lower() for each in entry.names}:
+            for name in {name.lower() for name in entry.names}:
                 del names[name][container_id]
                 if not names[name]:
                     del names[name]
@@ -111,16 +111,16 @@ class DnsDirectory:
         host, _, suffix = name.rpartition(".")
         for network_id, network in view.networks:
             names = self._names.get(network_id, {})
-            found = names.get(name)
-            if not found and host and suffix == network.lower():
-                found = names.get(host)
-            if not found and host and name.endswith(f".{network.lower()}"):
-                found = names.get(name[: -len(network) - 1])
-            if found:
-                return list(found.values())
+            entries = names.get(name)
+            if not entries and host and suffix == network.lower():
+                entries = names.get(host)
+            if not entries and host and name.endswith(f".{network.lower()}"):
+                entries = names.get(name[: -len(network) - 1])
+            if entries:
+                return list(entries.values())
         return []
 
-    def name_at(self, view: DnsView, address: str) -> str:
+    def reverse_lookup(self, view: DnsView, address: str) -> str:
         """Return the name of an address's owner, "" if there is none.
 
         The network's name follows it, if that is valid at the end of a host name.
@@ -133,70 +133,70 @@ class DnsDirectory:
 
 
 def answer_query(
-    packet: bytes, directory: DnsDirectory, view: DnsView, turn: int, *, over_tcp: bool = False
+    packet: bytes, directory: DnsDirectory, view: DnsView, rotation: int, *, over_tcp: bool = False
 ) -> bytes | Forward | None:
-    """Return the answer to a packet, FORWARD for outside servers, None for malformed packets.
+    """Return the answer to a packet, FORWARD for upstream, or None if it is malformed.
 
-    Several owners of a name take turns at the head of the list, by `turn`. Queries for a
+    If a name has several addresses, `rotation` selects the first one (round robin). Queries for a
     container's name are never forwarded: a missing type gives an empty answer.
     """
     query = parse_query(packet)
     if query is None:
         return None
-    limit = LONGEST_TCP if over_tcp else query.limit
+    limit = MAX_TCP_BYTES if over_tcp else query.limit
     if not query.is_standard:
         rcode = REFUSED if not query.flags & 0x7800 else NOT_IMPLEMENTED
         return pack_answer(query, rcode=rcode, limit=limit)
-    if query.kind == PTR:
-        known = _pointer(query, directory, view)
+    if query.qtype == PTR:
+        records = _ptr_records(query, directory, view)
     else:
-        known = _owners(query, directory, view)
-    if known is not None:
-        first = turn % len(known) if known else 0
-        return pack_answer(query, known[first:] + known[:first], limit=limit)
-    if _is_ours_alone(query, view):
-        return pack_answer(query, rcode=NO_SUCH_NAME, limit=limit)
+        records = _address_records(query, directory, view)
+    if records is not None:
+        first = rotation % len(records) if records else 0
+        return pack_answer(query, records[first:] + records[:first], limit=limit)
+    if _is_local_zone(query, view):
+        return pack_answer(query, rcode=NXDOMAIN, limit=limit)
     if not view.may_forward:
-        return pack_answer(query, rcode=SERVER_FAILURE, limit=limit)
+        return pack_answer(query, rcode=SERVFAIL, limit=limit)
     return FORWARD
 
 
-def error_response(packet: bytes, rcode: int = SERVER_FAILURE) -> bytes:
-    """Return the answer that reports a failure to the client."""
+def error_response(packet: bytes, rcode: int = SERVFAIL) -> bytes:
+    """Return a response with an error code, SERVFAIL by default."""
     query = parse_query(packet)
-    assert query is not None, "only what was parsed is forwarded"
+    assert query is not None, "only parsed queries are forwarded"
     return pack_answer(query, rcode=rcode, limit=query.limit)
 
 
-def _owners(query: Query, directory: DnsDirectory, view: DnsView) -> list[str] | None:
-    found = directory.find(view, query.name)
-    if not found:
+def _address_records(query: Query, directory: DnsDirectory, view: DnsView) -> list[str] | None:
+    entries = directory.find(view, query.name)
+    if not entries:
         return None
-    if query.kind == A:
-        return list(dict.fromkeys(each.ipv4 for each in found if each.ipv4))
-    if query.kind == AAAA:
-        return list(dict.fromkeys(each.ipv6 for each in found if each.ipv6))
+    if query.qtype == A:
+        return list(dict.fromkeys(entry.ipv4 for entry in entries if entry.ipv4))
+    if query.qtype == AAAA:
+        return list(dict.fromkeys(entry.ipv6 for entry in entries if entry.ipv6))
     return []
 
 
-def _pointer(query: Query, directory: DnsDirectory, view: DnsView) -> list[str] | None:
-    address = address_of_pointer(query.name)
-    name = directory.name_at(view, address) if address else ""
+def _ptr_records(query: Query, directory: DnsDirectory, view: DnsView) -> list[str] | None:
+    address = parse_ptr_name(query.name)
+    name = directory.reverse_lookup(view, address) if address else ""
     return [name] if name else None
 
 
-def _is_ours_alone(query: Query, view: DnsView) -> bool:
-    """Return whether outside servers cannot know: an address of our networks, or a name in one."""
-    address = address_of_pointer(query.name) if query.kind == PTR else ""
+def _is_local_zone(query: Query, view: DnsView) -> bool:
+    """Return whether a query is for an address or a name within our networks."""
+    address = parse_ptr_name(query.name) if query.qtype == PTR else ""
     if address:
-        asked = ip_address(address)
-        return any(asked in ip_network(each) for each in view.subnets)
+        parsed = ip_address(address)
+        return any(parsed in ip_network(subnet) for subnet in view.subnets)
     _, dot, suffix = query.name.rpartition(".")
     return bool(dot) and any(
-        suffix == network.lower() and not _PUBLIC_LOOKING.fullmatch(suffix)
+        suffix == network.lower() and not _POSSIBLE_TLD.fullmatch(suffix)
         for _, network in view.networks
     )
 
 
 def _addresses(entry: DnsEntry) -> Iterable[str]:
-    return (each for each in (entry.ipv4, entry.ipv6) if each)
+    return (address for address in (entry.ipv4, entry.ipv6) if address)

@@ -14,16 +14,16 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from msgspec import Struct
 
 A, PTR, AAAA, OPT = 1, 12, 28, 41
-INTERNET = 1
-NO_ERROR, SERVER_FAILURE, NO_SUCH_NAME, NOT_IMPLEMENTED, REFUSED = 0, 2, 3, 4, 5
+CLASS_IN = 1
+NO_ERROR, SERVFAIL, NXDOMAIN, NOT_IMPLEMENTED, REFUSED = 0, 2, 3, 4, 5
 TTL_S = 600
-LONGEST_TCP = 65535
+MAX_TCP_BYTES = 65535
 
-_HEAD = struct.Struct("!6H")
-_IS_ANSWER, _OPCODE, _TRUNCATED = 0x8000, 0x7800, 0x0200
+_HEADER = struct.Struct("!6H")
+_IS_RESPONSE, _OPCODE, _TRUNCATED = 0x8000, 0x7800, 0x0200
 _STATUS = 0x1000
 _RECURSION_DESIRED, _RECURSION_AVAILABLE = 0x0100, 0x0080
-_LONGEST_NAME, _LONGEST_UDP, _OUR_EDNS_SIZE = 255, 512, 1232
+_MAX_NAME_BYTES, _MAX_UDP_BYTES, _EDNS_UDP_BYTES = 255, 512, 1232
 _NAME_OF_QUESTION = b"\xc0\x0c"  # a pointer to byte 12, where the question's name is
 _OPTION = struct.Struct("!BHHIH")
 
@@ -37,8 +37,8 @@ class Query(Struct, frozen=True):
     id: int
     flags: int
     name: str
-    kind: int
-    family: int
+    qtype: int
+    qclass: int
     question: bytes
     limit: int
     has_edns: bool
@@ -46,20 +46,20 @@ class Query(Struct, frozen=True):
     @property
     def is_standard(self) -> bool:
         """Return whether this is a standard query of class IN."""
-        return not self.flags & _OPCODE and self.family == INTERNET
+        return not self.flags & _OPCODE and self.qclass == CLASS_IN
 
 
-def pack_status_question(number: int) -> bytes:
+def pack_status_query(message_id: int) -> bytes:
     """Return a query for the server's status, which a resolver refuses without forwarding it."""
-    return _HEAD.pack(number, _STATUS, 1, 0, 0, 0) + b"\0" + struct.pack("!HH", A, INTERNET)
+    return _HEADER.pack(message_id, _STATUS, 1, 0, 0, 0) + b"\0" + struct.pack("!HH", A, CLASS_IN)
 
 
 def parse_query(packet: bytes) -> Query | None:
-    """Parse a packet; return None if it is malformed or no query."""
-    if len(packet) < _HEAD.size:
+    """Parse a packet; return None if it is malformed or not a query."""
+    if len(packet) < _HEADER.size:
         return None
-    number, flags, questions, answers, authorities, additional = _HEAD.unpack_from(packet)
-    if flags & _IS_ANSWER or questions != 1:
+    message_id, flags, questions, answers, authorities, additional = _HEADER.unpack_from(packet)
+    if flags & _IS_RESPONSE or questions != 1:
         return None
     parsed = _parse_name(packet)
     if parsed is None:
@@ -67,12 +67,19 @@ def parse_query(packet: bytes) -> Query | None:
     name, end = parsed
     if len(packet) < end + 4:
         return None
-    kind, family = struct.unpack_from("!HH", packet, end)
+    kind, qclass = struct.unpack_from("!HH", packet, end)
     size = 0
     if additional and not answers and not authorities:
         size = _edns_size(packet, end + 4)
     return Query(
-        number, flags, name, kind, family, packet[12 : end + 4], max(size, _LONGEST_UDP), size > 0
+        message_id,
+        flags,
+        name,
+        kind,
+        qclass,
+        packet[12 : end + 4],
+        max(size, _MAX_UDP_BYTES),
+        size > 0,
     )
 
 
@@ -80,38 +87,38 @@ def pack_answer(
     query: Query, records: Sequence[str] = (), rcode: int = NO_ERROR, *, limit: int
 ) -> bytes:
     """Return the answer: addresses for A and AAAA, names for PTR; truncated at `limit`."""
-    rows = [_record(query.kind, each) for each in records]
-    option = _OPTION.pack(0, OPT, _OUR_EDNS_SIZE, 0, 0) if query.has_edns else b""
-    room = limit - _HEAD.size - len(query.question) - len(option)
+    rows = [_pack_record(query.qtype, record) for record in records]
+    option = _OPTION.pack(0, OPT, _EDNS_UDP_BYTES, 0, 0) if query.has_edns else b""
+    free_bytes = limit - _HEADER.size - len(query.question) - len(option)
     fitting = len(rows)
-    while fitting and sum(map(len, rows[:fitting])) > room:
+    while fitting and sum(map(len, rows[:fitting])) > free_bytes:
         fitting -= 1
-    flags = _IS_ANSWER | (query.flags & (_OPCODE | _RECURSION_DESIRED)) | _RECURSION_AVAILABLE
+    flags = _IS_RESPONSE | (query.flags & (_OPCODE | _RECURSION_DESIRED)) | _RECURSION_AVAILABLE
     if fitting < len(rows):
         flags |= _TRUNCATED
-    head = _HEAD.pack(query.id, flags | rcode, 1, fitting, 0, len(option) > 0)
-    return b"".join((head, query.question, *rows[:fitting], option))
+    header = _HEADER.pack(query.id, flags | rcode, 1, fitting, 0, len(option) > 0)
+    return b"".join((header, query.question, *rows[:fitting], option))
 
 
-def with_id(packet: bytes, number: int) -> bytes:
+def with_id(packet: bytes, message_id: int) -> bytes:
     """Return the message with another id."""
-    return number.to_bytes(2) + packet[2:]
+    return message_id.to_bytes(2) + packet[2:]
 
 
-def is_answer_to(packet: bytes, asked: bytes) -> bool:
+def is_answer_to(packet: bytes, query_packet: bytes) -> bool:
     """Return whether a packet answers the query in another: id and question are equal.
 
     An answer without a question counts too: servers send it with an error.
     """
-    if len(packet) < _HEAD.size or packet[:2] != asked[:2]:
+    if len(packet) < _HEADER.size or packet[:2] != query_packet[:2]:
         return False
-    _, flags, questions, _, _, _ = _HEAD.unpack_from(packet)
-    if not flags & _IS_ANSWER:
+    _, flags, questions, _, _, _ = _HEADER.unpack_from(packet)
+    if not flags & _IS_RESPONSE:
         return False
-    parsed = _parse_name(asked)
-    assert parsed is not None, "what was asked has been parsed before"
+    parsed = _parse_name(query_packet)
+    assert parsed is not None, "the query was parsed before"
     end = parsed[1] + 4
-    return not questions or packet[12:end].lower() == asked[12:end].lower()
+    return not questions or packet[12:end].lower() == query_packet[12:end].lower()
 
 
 def rcode_of(packet: bytes) -> int:
@@ -119,7 +126,7 @@ def rcode_of(packet: bytes) -> int:
     return packet[3] & 0x0F
 
 
-def address_of_pointer(name: str) -> str:
+def parse_ptr_name(name: str) -> str:
     """Return the address in a PTR query, "" if there is none."""
     labels = name.split(".")
     try:
@@ -134,35 +141,35 @@ def address_of_pointer(name: str) -> str:
 
 def _parse_name(packet: bytes) -> tuple[str, int] | None:
     """Return the question's name and its end position; None if malformed."""
-    at = _HEAD.size
+    offset = _HEADER.size
     labels: list[bytes] = []
-    limit = min(len(packet), at + _LONGEST_NAME)
-    while at < limit:
-        length = packet[at]
-        at += 1
+    limit = min(len(packet), offset + _MAX_NAME_BYTES)
+    while offset < limit:
+        length = packet[offset]
+        offset += 1
         if not length:
-            return b".".join(labels).decode("latin-1").lower(), at
+            return b".".join(labels).decode("latin-1").lower(), offset
         # The upper bits mark a pointer, which has no possible target before the question.
-        if length > 63 or at + length > limit:
+        if length > 63 or offset + length > limit:
             return None
-        labels.append(packet[at : at + length])
-        at += length
+        labels.append(packet[offset : offset + length])
+        offset += length
     return None
 
 
-def _edns_size(packet: bytes, at: int) -> int:
+def _edns_size(packet: bytes, offset: int) -> int:
     """Return the client's UDP size if the first additional record is EDNS0's, else 0."""
-    if len(packet) < at + _OPTION.size:
+    if len(packet) < offset + _OPTION.size:
         return 0
-    root, kind, size, _, _ = _OPTION.unpack_from(packet, at)
-    return max(size, _LONGEST_UDP) if not root and kind == OPT else 0
+    root, kind, size, _, _ = _OPTION.unpack_from(packet, offset)
+    return max(size, _MAX_UDP_BYTES) if not root and kind == OPT else 0
 
 
-def _record(kind: int, value: str) -> bytes:
+def _pack_record(kind: int, value: str) -> bytes:
     data = _pack_name(value) if kind == PTR else ip_address(value).packed
-    return _NAME_OF_QUESTION + struct.pack("!HHIH", kind, INTERNET, TTL_S, len(data)) + data
+    return _NAME_OF_QUESTION + struct.pack("!HHIH", kind, CLASS_IN, TTL_S, len(data)) + data
 
 
 def _pack_name(name: str) -> bytes:
-    labels = [each.encode("latin-1", "replace")[:63] for each in name.split(".")]
-    return b"".join(bytes([len(each)]) + each for each in labels) + b"\0"
+    labels = [label.encode("latin-1", "replace")[:63] for label in name.split(".")]
+    return b"".join(bytes([len(label)]) + label for label in labels) + b"\0"

@@ -12,7 +12,7 @@ Shape of the table, in the order in which a packet passes it:
     forward      a bridge only accepts known connections and published ports, unless it is
                  unprotected; containers cannot reach the tunnels of other nodes
     postrouting  packets of containers leave with the host's address; hairpins return the same way,
-                 as do answers to clients from a subnet that the container routes elsewhere
+                 as do replies to clients from a subnet that the container routes elsewhere
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from engine.core.networks.nft_batch import NftBatch, replace_table_text
 
 WILDCARDS = ("0.0.0.0", "::")  # noqa: S104  (recognised here, not bound)
 FAMILIES = frozenset({4, 6})
-# Protocols that a process can forward where no rule can translate.
-FORWARDED = ("tcp", "udp")
+# Protocols that the userland proxy can forward where no rule can translate.
+PROXIED_PROTOCOLS = ("tcp", "udp")
 
 _TABLE = """
 map publish4 { type inet_proto . ipv4_addr . inet_service : ipv4_addr . inet_service; }
@@ -113,7 +113,7 @@ class Publication(Struct, frozen=True):
 
     `host_ip` "0.0.0.0" or "::" means every address of the host. `host_port` 0 means no host port:
     on a routed network the container's own address is open to the outside. No rule can translate
-    between IPv4 and IPv6: a process forwards such ports.
+    between IPv4 and IPv6: the userland proxy forwards such ports.
     """
 
     protocol: str
@@ -129,13 +129,13 @@ def is_translated(publication: Publication) -> bool:
     return not publication.host_port or not is_mixed
 
 
-def is_forwarded(publication: Publication, families: Collection[int] = FAMILIES) -> bool:
-    """Return whether the firewall cannot translate the traffic of some clients.
+def is_proxied(publication: Publication, families: Collection[int] = FAMILIES) -> bool:
+    """Return whether some clients need the userland proxy, because NAT cannot serve them.
 
-    These are clients of the other family, and of ::1, which is not routed; where it has no rules
-    but for some `families`, also all clients of the others.
+    These are clients of the other IP family, and clients from ::1, which is not routed. If the
+    firewall has rules only for some `families`, all clients of the other families count too.
     """
-    is_possible = publication.host_port and publication.protocol in FORWARDED
+    is_possible = publication.host_port and publication.protocol in PROXIED_PROTOCOLS
     is_ipv6 = ":" in publication.host_ip
     return bool(is_possible) and (is_ipv6 or 4 not in families or not is_translated(publication))
 
@@ -145,14 +145,14 @@ def target_address(host_ip: str, ipv4: str, ipv6: str) -> str:
     return (ipv6 or ipv4) if ":" in host_ip else (ipv4 or ipv6)
 
 
-def retargeted(publication: Publication, ipv4: str, ipv6: str) -> Publication | None:
+def retarget(publication: Publication, ipv4: str, ipv6: str) -> Publication | None:
     """Return a publication for a container's new addresses, "" for none; None if impossible."""
     if publication.host_port:
         address = target_address(publication.host_ip, ipv4, ipv6)
     else:
         address = ipv6 if ":" in publication.container_ip else ipv4
-    fresh = replace(publication, container_ip=address)
-    return fresh if address and (is_translated(fresh) or is_forwarded(fresh)) else None
+    updated = replace(publication, container_ip=address)
+    return updated if address and (is_translated(updated) or is_proxied(updated)) else None
 
 
 class NetworkRules(Struct, frozen=True, kw_only=True):
@@ -167,14 +167,14 @@ class NetworkRules(Struct, frozen=True, kw_only=True):
     subnets: tuple[str, ...]
     is_masqueraded: bool = True
     is_internal: bool = False
-    may_talk_inside: bool = True
+    allows_icc: bool = True
     routed: tuple[int, ...] = ()
     unprotected: tuple[int, ...] = ()
     isolated: tuple[int, ...] = ()
 
 
 class MasqueradedClients(Struct, frozen=True):
-    """Clients in `subnet`, which reach published ports of `container_ip` as the host."""
+    """Clients in `subnet`, masqueraded on their way to the published ports of `container_ip`."""
 
     container_ip: str
     subnet: str
@@ -205,8 +205,10 @@ def table_text(
     """
     elements = (_network_elements("add", table, rules) for rules in networks)
     ports = tunnel_ports_text(table, tunnel_ports)
-    passed = "".join(f"    meta nfproto ipv{each} accept\n" for each in FAMILIES - {*families})
-    content = re.sub(r"(?m)^    type .*\n", rf"\g<0>{passed}", _TABLE)
+    bypass_rules = "".join(
+        f"    meta nfproto ipv{version} accept\n" for version in FAMILIES - {*families}
+    )
+    content = re.sub(r"(?m)^    type .*\n", rf"\g<0>{bypass_rules}", _TABLE)
     return replace_table_text(table, content, *elements, ports, publish_text(table, publications))
 
 
@@ -216,7 +218,7 @@ def tunnel_ports_text(table: str, ports: Iterable[int]) -> str:
     VXLAN has no authentication, so a container that can send raw packets could pose as a node.
     Traffic between containers of one bridge is not restricted.
     """
-    added = [f"add element inet {table} tunnel_ports {{ {each} }}" for each in sorted(ports)]
+    added = [f"add element inet {table} tunnel_ports {{ {port} }}" for port in sorted(ports)]
     return "\n".join([f"flush set inet {table} tunnel_ports", *added])
 
 
@@ -237,25 +239,26 @@ def remove_network_text(table: str, rules: NetworkRules) -> str:
 def publish_text(table: str, publications: Iterable[Publication]) -> str:
     """Return the transaction that publishes, "" for none; it fails if a port has another owner."""
     return "\n".join(
-        f"create element inet {table} {_map_of(each)} {{ {_key(each)}{_target(each)} }}"
-        for each in publications
-        if is_translated(each)
+        f"create element inet {table} {_map_of(publication)} "
+        f"{{ {_key(publication)}{_target(publication)} }}"
+        for publication in publications
+        if is_translated(publication)
     )
 
 
-def withdraw_text(table: str, publications: Iterable[Publication]) -> str:
+def unpublish_text(table: str, publications: Iterable[Publication]) -> str:
     """Return the transaction that removes publications from the table, "" for none."""
     return "\n".join(
-        f"delete element inet {table} {_map_of(each)} {{ {_key(each)} }}"
-        for each in publications
-        if is_translated(each)
+        f"delete element inet {table} {_map_of(publication)} {{ {_key(publication)} }}"
+        for publication in publications
+        if is_translated(publication)
     )
 
 
-def _network_elements(verb: str, table: str, rules: NetworkRules) -> str:
+def _network_elements(command: str, table: str, rules: NetworkRules) -> str:
     bridge = f'"{rules.bridge}"'
     elements = [("bridges", bridge)]
-    if rules.may_talk_inside:
+    if rules.allows_icc:
         elements.append(("talkative", f"{bridge} . {bridge}"))
     if rules.is_internal:
         elements.append(("internal", bridge))
@@ -267,7 +270,8 @@ def _network_elements(verb: str, table: str, rules: NetworkRules) -> str:
         if rules.is_masqueraded and not rules.is_internal and family not in rules.routed:
             elements.append((f"masquerade{family}", subnet))
     return "\n".join(
-        f"{verb} element inet {table} {place} {{ {element} }}" for place, element in elements
+        f"{command} element inet {table} {set_name} {{ {element} }}"
+        for set_name, element in elements
     )
 
 
@@ -280,10 +284,10 @@ def _map_of(publication: Publication) -> str:
 
 def _key(publication: Publication) -> str:
     if not publication.host_port:
-        own = publication.container_ip, publication.container_port
-        return f"{publication.protocol} . {own[0]} . {own[1]}"
-    place = "" if publication.host_ip in WILDCARDS else f"{publication.host_ip} . "
-    return f"{publication.protocol} . {place}{publication.host_port}"
+        target = publication.container_ip, publication.container_port
+        return f"{publication.protocol} . {target[0]} . {target[1]}"
+    host_part = "" if publication.host_ip in WILDCARDS else f"{publication.host_ip} . "
+    return f"{publication.protocol} . {host_part}{publication.host_port}"
 
 
 def _target(publication: Publication) -> str:

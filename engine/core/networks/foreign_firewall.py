@@ -16,9 +16,9 @@ from typing import Any, NamedTuple
 # The IP versions whose packets pass the chains of a family.
 _VERSIONS = {"ip": {4}, "ip6": {6}, "inet": {4, 6}}
 _DIRECTIONS = ("iifname", "oifname")
-_REFUSALS = frozenset({"drop", "reject"})
-_MAY_REFUSE = _REFUSALS | {"jump", "goto", "queue", "vmap"}
-_REFUSING_TARGETS = frozenset({"DROP", "REJECT"})
+_DROP_VERDICTS = frozenset({"drop", "reject"})
+_MAY_DROP = _DROP_VERDICTS | {"jump", "goto", "queue", "vmap"}
+_DROP_TARGETS = frozenset({"DROP", "REJECT"})
 
 # Tables with a set of these names belong to Skep, to this daemon or another one.
 _OWN_SETS = frozenset({"tunnel_ports", "closed_interfaces"})
@@ -26,7 +26,7 @@ _OWN_SETS = frozenset({"tunnel_ports", "closed_interfaces"})
 Expression = Mapping[str, Any]
 
 
-class _Place(NamedTuple):
+class _ChainRef(NamedTuple):
     family: str
     table: str
     chain: str
@@ -37,139 +37,155 @@ class _Rule(NamedTuple):
     expressions: Sequence[Expression]
 
 
-_Rules = Mapping[_Place, Sequence[_Rule]]
+_Rules = Mapping[_ChainRef, Sequence[_Rule]]
 
 
-def opening_text(
+def add_accept_rules_text(
     ruleset: Mapping[str, Any], bridges: Collection[str], families: Collection[int] = (4, 6)
 ) -> str:
     """Return the transaction that accepts bridges, "" if nothing blocks them.
 
     Chains that see packets of other IP versions than `families` are left alone.
     Our rules are moved if other rules were added behind them.
-    `ruleset` is what `nft -j list ruleset` prints.
+    `ruleset` is the output of `nft -j list ruleset`.
     """
-    rules = _rules(ruleset)
+    rules = _rules_by_chain(ruleset)
     lines: list[str] = []
-    for place, policy in _forward_chains(ruleset):
-        if not _VERSIONS[place.family] <= {*families}:
+    for chain_ref, policy in _forward_chains(ruleset):
+        if not _VERSIONS[chain_ref.family] <= {*families}:
             continue
-        listed = rules.get(place, [])
-        end = next((i for i, rule in enumerate(listed) if _refuses_all(rule, place, rules)), None)
+        chain_rules = rules.get(chain_ref, [])
+        end = next(
+            (i for i, rule in enumerate(chain_rules) if _drops_all(rule, chain_ref, rules)), None
+        )
         if policy == "drop" or end is not None:
-            lines += _openings(place, listed, end, bridges)
+            lines += _accept_rule_changes(chain_ref, chain_rules, end, bridges)
     return "\n".join(lines)
 
 
-def closing_text(ruleset: Mapping[str, Any], bridge: str) -> str:
+def remove_accept_rules_text(ruleset: Mapping[str, Any], bridge: str) -> str:
     """Return the transaction that removes these rules of a bridge, "" if there are none."""
-    rules = _rules(ruleset)
+    rules = _rules_by_chain(ruleset)
     return "\n".join(
-        _deletion(place, rule)
-        for place, _ in _forward_chains(ruleset)
-        for rule in rules.get(place, ())
-        if _opened(rule, {bridge})
+        _deletion(chain_ref, rule)
+        for chain_ref, _ in _forward_chains(ruleset)
+        for rule in rules.get(chain_ref, ())
+        if _parse_accept_rule(rule, {bridge})
     )
 
 
-def is_foreign(ruleset: Mapping[str, Any], table: str) -> bool:
+def is_foreign_table(ruleset: Mapping[str, Any], table: str) -> bool:
     """Return whether another program has a table inet with this name, which we would replace."""
-    items = [each for item in ruleset.get("nftables", ()) for each in item.items()]
+    items = [pair for item in ruleset.get("nftables", ()) for pair in item.items()]
     content = [
-        (kind, each["name"])
-        for kind, each in items
-        if kind in {"chain", "set", "map"} and (each["family"], each["table"]) == ("inet", table)
+        (kind, body["name"])
+        for kind, body in items
+        if kind in {"chain", "set", "map"} and (body["family"], body["table"]) == ("inet", table)
     ]
     return bool(content) and not any(kind == "set" and name in _OWN_SETS for kind, name in content)
 
 
-def _openings(
-    place: _Place, listed: Sequence[_Rule], end: int | None, bridges: Collection[str]
+def _accept_rule_changes(
+    chain_ref: _ChainRef, chain_rules: Sequence[_Rule], end: int | None, bridges: Collection[str]
 ) -> Iterator[str]:
     """Yield changes that place our rules behind all others that may drop, but before the end."""
-    last = len(listed) if end is None else end
+    last = len(chain_rules) if end is None else end
     first = 1 + max(
-        (i for i, rule in enumerate(listed[:last]) if _MAY_REFUSE & _verbs(rule)), default=-1
+        (i for i, rule in enumerate(chain_rules[:last]) if _MAY_DROP & _statement_names(rule)),
+        default=-1,
     )
     present = set()
-    for number, rule in enumerate(listed):
-        opened = _opened(rule, bridges)
-        if opened is None:
+    for number, rule in enumerate(chain_rules):
+        accepted = _parse_accept_rule(rule, bridges)
+        if accepted is None:
             continue
         if first <= number < last:
-            present.add(opened)
+            present.add(accepted)
         else:
-            yield _deletion(place, rule)
-    where = " ".join(place)
-    how = f"add rule {where}" if end is None else f"insert rule {where} handle {listed[end].handle}"
+            yield _deletion(chain_ref, rule)
+    location = " ".join(chain_ref)
+    command = (
+        f"add rule {location}"
+        if end is None
+        else f"insert rule {location} handle {chain_rules[end].handle}"
+    )
     for bridge in sorted(bridges):
         for direction in _DIRECTIONS:
             if (direction, bridge) not in present:
-                yield f'{how} {direction} "{bridge}" counter accept'
+                yield f'{command} {direction} "{bridge}" counter accept'
 
 
-def _deletion(place: _Place, rule: _Rule) -> str:
-    return f"delete rule {' '.join(place)} handle {rule.handle}"
+def _deletion(chain_ref: _ChainRef, rule: _Rule) -> str:
+    return f"delete rule {' '.join(chain_ref)} handle {rule.handle}"
 
 
-def _forward_chains(ruleset: Mapping[str, Any]) -> Iterator[tuple[_Place, str]]:
+def _forward_chains(ruleset: Mapping[str, Any]) -> Iterator[tuple[_ChainRef, str]]:
     """Yield other programs' base chains for forwarded packets, with their policies."""
     sets = (item["set"] for item in ruleset.get("nftables", ()) if "set" in item)
-    ours = {(each["family"], each["table"]) for each in sets if each["name"] in _OWN_SETS}
+    own_tables = {
+        (nft_set["family"], nft_set["table"]) for nft_set in sets if nft_set["name"] in _OWN_SETS
+    }
     for item in ruleset.get("nftables", ()):
         chain = item.get("chain", {})
         if (
             chain.get("hook") == "forward"
             and chain["family"] in _VERSIONS
-            and (chain["family"], chain["table"]) not in ours
+            and (chain["family"], chain["table"]) not in own_tables
         ):
-            place = _Place(chain["family"], chain["table"], chain["name"])
-            yield place, chain.get("policy", "accept")
+            chain_ref = _ChainRef(chain["family"], chain["table"], chain["name"])
+            yield chain_ref, chain.get("policy", "accept")
 
 
-def _rules(ruleset: Mapping[str, Any]) -> _Rules:
-    found: dict[_Place, list[_Rule]] = {}
+def _rules_by_chain(ruleset: Mapping[str, Any]) -> _Rules:
+    rules_by_chain: dict[_ChainRef, list[_Rule]] = {}
     for item in ruleset.get("nftables", ()):
         if rule := item.get("rule"):
-            place = _Place(rule["family"], rule["table"], rule["chain"])
-            found.setdefault(place, []).append(_Rule(rule["handle"], rule["expr"]))
-    return found
+            chain_ref = _ChainRef(rule["family"], rule["table"], rule["chain"])
+            rules_by_chain.setdefault(chain_ref, []).append(_Rule(rule["handle"], rule["expr"]))
+    return rules_by_chain
 
 
-def _refuses_all(rule: _Rule, place: _Place, rules: _Rules) -> bool:
-    """Return whether a rule, or the chain that it jumps to, ends all packets."""
-    match _active(rule):
+def _drops_all(rule: _Rule, chain_ref: _ChainRef, rules: _Rules) -> bool:
+    """Return whether a rule, or the chain that it jumps to, drops all packets."""
+    match _significant_expressions(rule):
         case [{"jump": {"target": chain}}] | [{"goto": {"target": chain}}]:
-            there = place._replace(chain=chain)
-            first = next((each for each in rules.get(there, ()) if _active(each)), None)
-            return first is not None and _refuses_all(first, there, rules)
+            target_ref = chain_ref._replace(chain=chain)
+            first = next(
+                (other for other in rules.get(target_ref, ()) if _significant_expressions(other)),
+                None,
+            )
+            return first is not None and _drops_all(first, target_ref, rules)
         case [only]:
-            return bool(_REFUSALS & _keys(only))
+            return bool(_DROP_VERDICTS & _keys(only))
     return False
 
 
-def _active(rule: _Rule) -> list[Expression]:
+def _significant_expressions(rule: _Rule) -> list[Expression]:
     """Return the expressions that match packets or decide on them, without counters and logs."""
-    return [each for each in rule.expressions if not _keys(each) & {"counter", "log", "note"}]
+    return [
+        expression
+        for expression in rule.expressions
+        if not _keys(expression) & {"counter", "log", "note"}
+    ]
 
 
-def _verbs(rule: _Rule) -> set[str]:
-    return {key for each in rule.expressions for key in _keys(each)}
+def _statement_names(rule: _Rule) -> set[str]:
+    return {key for expression in rule.expressions for key in _keys(expression)}
 
 
 def _keys(expression: Expression) -> set[str]:
     """Return an expression's name; iptables' own expressions get nft's names."""
     match expression:
         case {"xt": {"type": "target", "name": name}}:
-            return {"reject" if name in _REFUSING_TARGETS else "note" if name == "LOG" else "jump"}
+            return {"reject" if name in _DROP_TARGETS else "note" if name == "LOG" else "jump"}
         case {"xt": {"type": "match", "name": "comment"}}:
             return {"note"}
     return set(expression)
 
 
-def _opened(rule: _Rule, bridges: Collection[str]) -> tuple[str, str] | None:
+def _parse_accept_rule(rule: _Rule, bridges: Collection[str]) -> tuple[str, str] | None:
     """Return direction and bridge if the rule is one of ours."""
-    match _active(rule):
+    match _significant_expressions(rule):
         case [
             {"match": {"op": "==", "left": {"meta": {"key": direction}}, "right": name}},
             {"accept": None},

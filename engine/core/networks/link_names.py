@@ -17,7 +17,7 @@ _HOST_LINK = re.compile(r"veth[0-9a-f]{10}")
 
 
 def host_link_name(container_id: str, network_id: str) -> str:
-    """Return the host's end of a link: the same at each call, 15 letters at most (IFNAMSIZ)."""
+    """Return the name of a veth's host end: deterministic, and within IFNAMSIZ (15 characters)."""
     digest = hashlib.sha256(f"{container_id}/{network_id}".encode()).hexdigest()
     return f"veth{digest[:10]}"
 
@@ -51,9 +51,9 @@ def mac_from(seed: bytes) -> str:
 def parse_mac(text: str) -> str:
     """Return a MAC address in lower case with colons. Errors: InvalidArgument."""
     digits = text.lower().replace("-", ":").split(":")
-    is_good = len(digits) == 6 and all(
-        len(each) == 2 and all(digit in "0123456789abcdef" for digit in each) for each in digits
+    is_valid = len(digits) == 6 and all(
+        len(octet) == 2 and all(digit in "0123456789abcdef" for digit in octet) for octet in digits
     )
-    if not is_good:
+    if not is_valid:
         raise InvalidArgument(f"invalid MAC address: {text}")
     return ":".join(digits)

@@ -11,22 +11,22 @@ from api.types.networks import Network
 KEYS = frozenset({"dangling", "driver", "id", "label", "name", "scope", "type"})
 
 
-def matches(network: Network, wanted: Filters) -> bool:
+def matches(network: Network, filters: Filters) -> bool:
     """Return whether a network matches driver, label and scope, and patterns of id and name."""
     return (
-        _any(network.Driver == each for each in wanted.get("driver", ()))
-        and _fits(network.Id, wanted.get("id", ()))
-        and _fits(network.Name, wanted.get("name", ()))
-        and _any(network.Scope == each for each in wanted.get("scope", ()))
-        and has_labels(network.Labels, wanted.get("label", ()))
+        _any_or_empty(network.Driver == driver for driver in filters.get("driver", ()))
+        and _matches_patterns(network.Id, filters.get("id", ()))
+        and _matches_patterns(network.Name, filters.get("name", ()))
+        and _any_or_empty(network.Scope == scope for scope in filters.get("scope", ()))
+        and has_labels(network.Labels, filters.get("label", ()))
     )
 
 
-def _fits(text: str, patterns: Collection[str]) -> bool:
+def _matches_patterns(text: str, patterns: Collection[str]) -> bool:
     return not patterns or fits_any(text, patterns)
 
 
-def _any(results: Iterable[bool]) -> bool:
+def _any_or_empty(results: Iterable[bool]) -> bool:
     """Return whether any test is true, or there are none."""
-    found = list(results)
-    return not found or any(found)
+    outcomes = list(results)
+    return not outcomes or any(outcomes)

@@ -20,9 +20,9 @@ _PREFIX = "com.docker.network.container_iface_prefix"
 _IFNAME = "com.docker.network.endpoint.ifname"
 _INTERFACE = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,14}")
 # The kernel has settings for all interfaces under these names, or creates these itself.
-_NO_INTERFACES = ("lo", "all", "default")
-_OF_ALL_DRIVERS = (_MTU, _PREFIX)
-_OF_BRIDGES = tuple(
+_RESERVED_INTERFACES = ("lo", "all", "default")
+_COMMON_OPTIONS = (_MTU, _PREFIX)
+_BRIDGE_OPTIONS = tuple(
     _BRIDGE + name
     for name in (
         "name",
@@ -34,8 +34,8 @@ _OF_BRIDGES = tuple(
         "gateway_mode_ipv6",
     )
 )
-# Without them traffic would leave with another address, or enter by other interfaces, than asked.
-_MISSING = (
+# Ignoring them would send traffic from the wrong address, or accept it on the wrong interfaces.
+_UNSUPPORTED_OPTIONS = (
     "com.docker.network.host_ipv4",
     "com.docker.network.host_ipv6",
     "com.docker.network.bridge.trusted_host_interfaces",
@@ -46,8 +46,8 @@ _MODES = {"macvlan": ("bridge", "private", "vepa", "passthru"), "ipvlan": ("l2",
 _GATEWAY_MODES = ("nat", "nat-unprotected", "routed", "isolated")
 
 
-class OptionMissing(Unsupported):
-    """An option of Docker's that cannot be ignored: that would open or misdirect traffic."""
+class OptionUnsupported(Unsupported):
+    """A Docker option is unsupported, and ignoring it would open or misdirect traffic."""
 
     def __init__(self, option: str) -> None:
         super().__init__(f"the network option {option} is not supported: leave it out")
@@ -61,7 +61,7 @@ class NoSuchNetworkDriver(NotFound):
 
 
 class NetworkOptions(Struct, frozen=True, kw_only=True):
-    """The options in force; names as in the engine's record of a network.
+    """The effective options of a network; the fields match `NetworkRecord`.
 
     `routed`, `unprotected` and `isolated` are IP versions, 4 and 6: without address translation,
     open to all hosts with a route, and without access to the host. `inhibit_ipv4` leaves the
@@ -96,85 +96,87 @@ def parse_options(
     """
     if driver not in DRIVERS:
         raise NoSuchNetworkDriver(driver)
-    for each in _MISSING:
-        if options.get(each):
-            raise OptionMissing(each)
+    for option in _UNSUPPORTED_OPTIONS:
+        if options.get(option):
+            raise OptionUnsupported(option)
     prefix = options.get(_PREFIX, "") or "eth"
     if not _INTERFACE.fullmatch(f"{prefix}999"):
         raise InvalidArgument(f"invalid value {prefix!r} of the option {_PREFIX}")
     if driver == "bridge":
-        found = _bridge(options, network_id, default_mtu, prefix)
-        if found.isolated and not internal:
+        parsed = _parse_bridge_options(options, network_id, default_mtu, prefix)
+        if parsed.isolated and not internal:
             raise InvalidArgument(
                 "gateway mode 'isolated' can only be used for an internal network"
             )
-        return found
-    return _child(driver, options, network_id, prefix)
+        return parsed
+    return _parse_subinterface_options(driver, options, network_id, prefix)
 
 
-def _bridge(
+def _parse_bridge_options(
     options: Mapping[str, str], network_id: str, default_mtu: int, prefix: str
 ) -> NetworkOptions:
     name = options.get(_BRIDGE + "name", "") or f"br-{network_id[:12]}"
     if not _INTERFACE.fullmatch(name):
         raise InvalidArgument(f"invalid bridge name: {name}")
-    modes = {family: _gateway_mode(options, family) for family in (4, 6)}
+    modes = {family: _parse_gateway_mode(options, family) for family in (4, 6)}
     return NetworkOptions(
         bridge=name,
-        mtu=_mtu(options.get(_MTU, ""), default_mtu),
-        icc=_flag(options, "enable_icc"),
-        masquerade=_flag(options, "enable_ip_masquerade"),
-        host_ip=_host_ip(options.get(_BRIDGE + "host_binding_ipv4", "")),
+        mtu=_parse_mtu(options.get(_MTU, ""), default_mtu),
+        icc=_parse_bool(options, "enable_icc"),
+        masquerade=_parse_bool(options, "enable_ip_masquerade"),
+        host_ip=_parse_host_ip(options.get(_BRIDGE + "host_binding_ipv4", "")),
         prefix=prefix,
-        routed=_families(modes, "routed"),
-        unprotected=_families(modes, "nat-unprotected"),
-        isolated=_families(modes, "isolated"),
-        inhibit_ipv4=_flag(options, "inhibit_ipv4", default="false"),
+        routed=_families_with_mode(modes, "routed"),
+        unprotected=_families_with_mode(modes, "nat-unprotected"),
+        isolated=_families_with_mode(modes, "isolated"),
+        inhibit_ipv4=_parse_bool(options, "inhibit_ipv4", default="false"),
     )
 
 
 def unknown_options(driver: str, options: Mapping[str, str]) -> list[str]:
     """Return the options with Docker's prefix that have no effect on this driver."""
-    known = {*_OF_ALL_DRIVERS, *(_OF_BRIDGES if driver == "bridge" else ())}
-    return sorted(each for each in options if each.startswith(_DOCKER) and each not in known)
+    supported = {*_COMMON_OPTIONS, *(_BRIDGE_OPTIONS if driver == "bridge" else ())}
+    return sorted(
+        option for option in options if option.startswith(_DOCKER) and option not in supported
+    )
 
 
-def asked_interface(options: Mapping[str, str]) -> str:
+def requested_interface_name(options: Mapping[str, str]) -> str:
     """Return the interface name in an endpoint's options, "" for none.
 
     Errors:  InvalidArgument.
     """
     name = options.get(_IFNAME, "")
-    if name and (not _INTERFACE.fullmatch(name) or name in _NO_INTERFACES):
+    if name and (not _INTERFACE.fullmatch(name) or name in _RESERVED_INTERFACES):
         raise InvalidArgument(f"invalid value {name!r} of the option {_IFNAME}")
     return name
 
 
 def interface_names(
-    wishes: Iterable[tuple[str, Mapping[str, str]]], taken: Collection[str] = ()
+    endpoints: Iterable[tuple[str, Mapping[str, str]]], taken: Collection[str] = ()
 ) -> list[str]:
     """Return the names of a container's new interfaces, by prefix and options of each endpoint.
 
-    Requested names are assigned first, so that generated ones do not take them.
+    Requested names are assigned first, so that generated names do not take them.
     Errors:  InvalidArgument.
     """
     used = {*taken}
     prefixes, names = [], []
-    for prefix, options in wishes:
-        name = asked_interface(options)
+    for prefix, options in endpoints:
+        name = requested_interface_name(options)
         if name in used:
             raise InvalidArgument(f"another interface of the container has the name {name}")
         used |= {name} if name else set()
         prefixes.append(prefix)
         names.append(name)
-    for at, prefix in enumerate(prefixes):
-        if not names[at]:
-            names[at] = next(name for n in count() if (name := f"{prefix}{n}") not in used)
-            used.add(names[at])
+    for index, prefix in enumerate(prefixes):
+        if not names[index]:
+            names[index] = next(name for n in count() if (name := f"{prefix}{n}") not in used)
+            used.add(names[index])
     return names
 
 
-def _gateway_mode(options: Mapping[str, str], family: int) -> str:
+def _parse_gateway_mode(options: Mapping[str, str], family: int) -> str:
     mode = options.get(f"{_BRIDGE}gateway_mode_ipv{family}", "") or _GATEWAY_MODES[0]
     if mode not in _GATEWAY_MODES:
         raise InvalidArgument(
@@ -183,11 +185,13 @@ def _gateway_mode(options: Mapping[str, str], family: int) -> str:
     return mode
 
 
-def _families(modes: Mapping[int, str], wanted: str) -> tuple[int, ...]:
-    return tuple(family for family, mode in modes.items() if mode == wanted)
+def _families_with_mode(modes: Mapping[int, str], selected: str) -> tuple[int, ...]:
+    return tuple(family for family, mode in modes.items() if mode == selected)
 
 
-def _child(driver: str, options: Mapping[str, str], network_id: str, prefix: str) -> NetworkOptions:
+def _parse_subinterface_options(
+    driver: str, options: Mapping[str, str], network_id: str, prefix: str
+) -> NetworkOptions:
     mode = options.get(f"{driver}_mode", "") or _MODES[driver][0]
     if mode not in _MODES[driver]:
         raise InvalidArgument(
@@ -200,18 +204,18 @@ def _child(driver: str, options: Mapping[str, str], network_id: str, prefix: str
     if not _INTERFACE.fullmatch(parent):
         raise InvalidArgument(f"invalid parent interface: {parent}")
     return NetworkOptions(
-        parent=parent, mode=mode, mtu=_mtu(options.get(_MTU, ""), 0), prefix=prefix
+        parent=parent, mode=mode, mtu=_parse_mtu(options.get(_MTU, ""), 0), prefix=prefix
     )
 
 
-def _flag(options: Mapping[str, str], name: str, *, default: str = "true") -> bool:
+def _parse_bool(options: Mapping[str, str], name: str, *, default: str = "true") -> bool:
     text = (options.get(_BRIDGE + name, "") or default).lower()
     if text not in {"true", "false", "1", "0"}:
         raise InvalidArgument(f"invalid value {text!r} of the option {_BRIDGE}{name}")
     return text in {"true", "1"}
 
 
-def _mtu(text: str, default: int) -> int:
+def _parse_mtu(text: str, default: int) -> int:
     if not text:
         return default
     if not (text.isascii() and text.isdigit() and 68 <= int(text[:6]) <= 65535):
@@ -219,7 +223,7 @@ def _mtu(text: str, default: int) -> int:
     return int(text)
 
 
-def _host_ip(text: str) -> str:
+def _parse_host_ip(text: str) -> str:
     try:
         return str(parse_ip(text)) if text else ""
     except ValueError as error:

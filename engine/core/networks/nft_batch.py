@@ -1,4 +1,4 @@
-"""Transactions of nftables: changes of a table's chains and elements, or of a table as a whole."""
+"""Build nftables transactions: changes of chains and elements, or of a whole table."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ def delete_table_text(table: str, family: str = INET) -> str:
     return f"add table {family} {table}\ndelete table {family} {table}"
 
 
-def replace_table_text(table: str, content: str, *more: str, family: str = INET) -> str:
+def replace_table_text(table: str, content: str, *commands: str, family: str = INET) -> str:
     """Return the commands that replace a table by one with this content, and more commands."""
-    parts = (delete_table_text(table, family), f"table {family} {table} {{{content}}}", *more)
+    parts = (delete_table_text(table, family), f"table {family} {table} {{{content}}}", *commands)
     return "\n".join(part for part in parts if part)
 
 
 class NftBatch:
     """Changes of one table: chains first, then deletions, then additions.
 
-    Elements of one set or map go together.
+    Elements of one set or map share a command.
     """
 
     def __init__(self, table: str, family: str = INET) -> None:
@@ -28,30 +28,30 @@ class NftBatch:
         self._deleted: dict[str, list[str]] = {}
         self._added: dict[str, list[str]] = {}
 
-    def chain(self, name: str, rule: str) -> None:
+    def add_chain(self, name: str, rule: str) -> None:
         """Create a chain with one rule."""
         self._chains += [
             f"add chain {self._table} {name}",
             f"add rule {self._table} {name} {rule}",
         ]
 
-    def delete(self, place: str, element: str) -> None:
+    def delete(self, set_name: str, element: str) -> None:
         """Delete an existing element."""
-        self._deleted.setdefault(place, []).append(element)
+        self._deleted.setdefault(set_name, []).append(element)
 
-    def add(self, place: str, element: str) -> None:
+    def add(self, set_name: str, element: str) -> None:
         """Add an element; with a deletion in the same transaction this replaces it."""
-        self._added.setdefault(place, []).append(element)
+        self._added.setdefault(set_name, []).append(element)
 
     def text(self) -> str:
         """Return the transaction, "" if nothing changes."""
         return "\n".join(
             [
                 *self._chains,
-                *(self._elements("delete", *each) for each in self._deleted.items()),
-                *(self._elements("add", *each) for each in self._added.items()),
+                *(self._elements("delete", *item) for item in self._deleted.items()),
+                *(self._elements("add", *item) for item in self._added.items()),
             ]
         )
 
-    def _elements(self, verb: str, place: str, elements: list[str]) -> str:
-        return f"{verb} element {self._table} {place} {{ {', '.join(elements)} }}"
+    def _elements(self, command: str, set_name: str, elements: list[str]) -> str:
+        return f"{command} element {self._table} {set_name} {{ {', '.join(elements)} }}"

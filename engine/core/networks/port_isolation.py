@@ -2,8 +2,8 @@
 
 The bridge's own flag for isolated ports drops too much: with br_netfilter, a packet to a published
 port of the host is translated and then bridged, if its target is on the same bridge. Such a frame
-was addressed to the host, which tells it from a frame that was addressed to another container.
-The ports of all such networks have one interface group, so the table never changes.
+was addressed to the host, which distinguishes it from a frame that was addressed to another
+container. The ports of all such networks have one interface group, so the table never changes.
 """
 
 from __future__ import annotations

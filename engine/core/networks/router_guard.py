@@ -33,32 +33,36 @@ def router_table(table: str) -> str:
     return f"{table}-router"
 
 
-def close_router_text(table: str, version: int, interfaces: Collection[str]) -> str:
+def block_routing_text(table: str, version: int, interfaces: Collection[str]) -> str:
     """Return the transaction that drops traffic between the host's networks.
 
-    version:     4 or 6, of IP.
+    version:     the IP version, 4 or 6.
     interfaces:  bridges and veths that lead to such networks.
     """
     family, name = FAMILIES[version], router_table(table)
-    closed = ", ".join(f'"{each}"' for each in sorted(interfaces))
+    closed = ", ".join(f'"{interface}"' for interface in sorted(interfaces))
     elements = f"add element {family} {name} closed_interfaces {{ {closed} }}" if closed else ""
     return replace_table_text(name, _TABLE, elements, family=family)
 
 
-def closed_routers(ruleset: Mapping[str, Any], table: str) -> dict[int, list[str]]:
+def parse_router_tables(ruleset: Mapping[str, Any], table: str) -> dict[int, list[str]]:
     """Return the IP versions with such a table, and the interfaces named in each.
 
-    `ruleset` is what `nft -j list ruleset` prints.
+    `ruleset` is the output of `nft -j list ruleset`.
     """
     sets = (item["set"] for item in ruleset.get("nftables", ()) if "set" in item)
-    named = {each["family"]: each.get("elem", []) for each in sets if _is_guard(each, table)}
-    return {version: named[family] for version, family in FAMILIES.items() if family in named}
+    by_family = {
+        nft_set["family"]: nft_set.get("elem", []) for nft_set in sets if _is_guard(nft_set, table)
+    }
+    return {
+        version: by_family[family] for version, family in FAMILIES.items() if family in by_family
+    }
 
 
-def _is_guard(found: Mapping[str, Any], table: str) -> bool:
-    return (found["table"], found["name"]) == (router_table(table), "closed_interfaces")
+def _is_guard(nft_set: Mapping[str, Any], table: str) -> bool:
+    return (nft_set["table"], nft_set["name"]) == (router_table(table), "closed_interfaces")
 
 
-def open_router_text(table: str) -> str:
+def allow_routing_text(table: str) -> str:
     """Return the transaction that removes both tables, whether they exist or not."""
     return "\n".join(delete_table_text(router_table(table), family) for family in FAMILIES.values())

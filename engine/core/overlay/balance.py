@@ -5,7 +5,7 @@ Shape of the table, for each family (here 4):
     services4    virtual address -> goto of<n>v4; n is the service's number of slots
     of<n>v4      dnat to the target of (virtual address, random number below n)
     slots4       (virtual address, number) -> target's address
-    virtual4     all virtual addresses; packets that no target took are refused at once
+    virtual4     all virtual addresses; packets that no target took are rejected immediately
 
 A service consists of map elements, never of rules: adding or removing a target is one small
 transaction, however many services and targets there are. Any protocol is balanced. Connection
@@ -87,9 +87,9 @@ class BalancerTable:
                 self._slots[address] = Slots()
                 batch.add(f"virtual{version_of(address)}", address)
             self._apply(batch, address, self._slots[address].change(targets))
-        for address, some in weights.items():
+        for address, updates in weights.items():
             if address in self._slots:
-                self._apply(batch, address, self._slots[address].update(some))
+                self._apply(batch, address, self._slots[address].update(updates))
         return batch.text()
 
     def targets(self, address: str) -> tuple[str, ...]:
@@ -117,4 +117,4 @@ class BalancerTable:
         self._sizes.add((n, size))
         proto, chain = _FAMILY[n][0], chain_of(n, size)
         lookup = f"{proto} daddr . numgen random mod {size} map @slots{n}"
-        batch.chain(chain, f"dnat {proto} to {lookup}")
+        batch.add_chain(chain, f"dnat {proto} to {lookup}")

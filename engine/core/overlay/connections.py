@@ -1,4 +1,4 @@
-"""The nftables table that counts TCP connections to chosen targets, with their outcome.
+"""The nftables table that counts TCP connections to selected targets, with their outcome.
 
 Each connection is counted once, on the node where it begins: containers' connections at the bridge
 of the network, the host's own on their way to local tasks. It does not matter whether a virtual
@@ -109,21 +109,21 @@ class ConnectionTable:
         ignored = f'iifname != "{ignored_link}"' if ignored_link else ""
         self._chains = _HOST if is_host else _NETWORK.format(ignored=ignored)
         self._targets: dict[str, str] = {}
-        self._had: dict[str, str] = {}
+        self._all_targets: dict[str, str] = {}
         self._pending: list[dict[Key, int]] = []
 
     @property
     def sets(self) -> tuple[str, ...]:
         """The names of the counter sets for the families in use."""
-        versions = sorted({version_of(each) for each in self._had})
-        return tuple(f"{each}{n}" for n in versions for each in (_BEGUN, _ANSWERED, _REFUSED))
+        versions = sorted({version_of(address) for address in self._all_targets})
+        return tuple(f"{outcome}{n}" for n in versions for outcome in (_BEGUN, _ANSWERED, _REFUSED))
 
     def rebuild(self, targets: Mapping[str, str]) -> str:
         """Return the transaction that replaces the table, with all counters at zero.
 
         `targets` maps addresses to members' ids.
         """
-        self._targets, self._had, self._pending = {}, {}, []
+        self._targets, self._all_targets, self._pending = {}, {}, []
         parts = "".join(
             _OF_FAMILY.format(n=n, ip=ip, kind=kind) for n, (ip, kind) in _FAMILY.items()
         )
@@ -136,7 +136,9 @@ class ConnectionTable:
         If an address passed from one member to another, its counters belong to the old member, so
         the whole table is rebuilt.
         """
-        if any(self._had.get(address, member) != member for address, member in targets.items()):
+        if any(
+            self._all_targets.get(address, member) != member for address, member in targets.items()
+        ):
             return self.rebuild(targets)
         batch = NftBatch(self.name, BRIDGE)
         for address in self._targets.keys() - targets.keys():
@@ -144,7 +146,7 @@ class ConnectionTable:
         for address in targets.keys() - self._targets.keys():
             batch.add(f"targets{version_of(address)}", address)
         self._targets = dict(targets)
-        self._had |= targets
+        self._all_targets |= targets
         return batch.text()
 
     def removal(self) -> str:
@@ -158,22 +160,22 @@ class ConnectionTable:
         reads without one.
         """
         pending: dict[Key, int] = {}
-        found: dict[Key, ConnectionCount] = {}
+        counts: dict[Key, ConnectionCount] = {}
         for n in _FAMILY:
             for key, begun in counters.get(f"{_BEGUN}{n}", {}).items():
                 answered = counters.get(f"{_ANSWERED}{n}", {}).get(key, 0)
                 refused = counters.get(f"{_REFUSED}{n}", {}).get(key, 0)
                 pending[key] = max(begun - answered - refused, 0)
-                found[key] = ConnectionCount(begun, refused)
+                counts[key] = ConnectionCount(begun, refused)
         self._pending = [*self._pending[1 - _READS :], pending]
         total: dict[Key, ConnectionCount] = {}
-        for (address, port), count in found.items():
+        for (address, port), count in counts.items():
             if address in self._targets:
-                own = self._targets[address], port
+                member_key = self._targets[address], port
                 missing = ConnectionCount(0, 0, self._unanswered((address, port)))
-                total[own] = total.get(own, ConnectionCount()) + count + missing
+                total[member_key] = total.get(member_key, ConnectionCount()) + count + missing
         return total
 
     def _unanswered(self, key: Key) -> int:
         is_known = len(self._pending) == _READS
-        return min(each.get(key, 0) for each in self._pending) if is_known else 0
+        return min(counts.get(key, 0) for counts in self._pending) if is_known else 0

@@ -1,4 +1,4 @@
-"""Report lines of `skep network doctor` for missing and unexpected entries."""
+"""Format missing and unexpected entries for `skep network doctor`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from typing import TypeVar
 T = TypeVar("T", int, str)
 
 
-def difference_lines(wanted: AbstractSet[T], present: AbstractSet[T], what: str = "") -> list[str]:
+def difference_lines(
+    desired: AbstractSet[T], present: AbstractSet[T], prefix: str = ""
+) -> list[str]:
     """Return sorted lines for entries in only one of the sets, missing ones first."""
-    return [f"{what}{each} is missing" for each in sorted(wanted - present)] + [
-        f"{what}{each} is unexpected" for each in sorted(present - wanted)
+    return [f"{prefix}{entry} is missing" for entry in sorted(desired - present)] + [
+        f"{prefix}{entry} is unexpected" for entry in sorted(present - desired)
     ]

@@ -32,18 +32,18 @@ def service_entries(
     if service is None:
         return {}
     owner = service_owner(service_id)
-    found = {}
+    entries = {}
     if service.addresses:
-        found[owner] = entry_of(service.names, service.addresses)
-    together = tuple(f"{TASKS_PREFIX}{name}" for name in service.names)
-    names = together if service.addresses else (*together, *service.names)
+        entries[owner] = entry_of(service.names, service.addresses)
+    tasks_names = tuple(f"{TASKS_PREFIX}{name}" for name in service.names)
+    names = tasks_names if service.addresses else (*tasks_names, *service.names)
     for member_id, weight in service.targets.items():
         member = members.get(member_id)
         if member is not None and weight > 0:
-            found[service_owner(service_id, member_id)] = entry_of(
+            entries[service_owner(service_id, member_id)] = entry_of(
                 names, member.addresses, is_main=False
             )
-    return found
+    return entries
 
 
 def targets_by_address(
@@ -52,9 +52,9 @@ def targets_by_address(
     """Return the targets' addresses and weights for each virtual address, in its own IP family."""
     return {
         address: {
-            own: weight
+            target: weight
             for member_id, weight in service.targets.items()
-            if (own := _of_family(members.get(member_id), version_of(address)))
+            if (target := _address_of_family(members.get(member_id), version_of(address)))
         }
         for address in service.addresses
     }
@@ -64,10 +64,10 @@ def entry_of(
     names: tuple[str, ...], addresses: tuple[str, ...], *, is_main: bool = True
 ) -> DnsEntry:
     """Return a DNS entry with these names and the first address of each family."""
-    by_family = {version_of(each): each for each in reversed(addresses)}
+    by_family = {version_of(address): address for address in reversed(addresses)}
     return DnsEntry(names, by_family.get(4, ""), by_family.get(6, ""), is_main=is_main)
 
 
-def _of_family(member: Member | None, version: int) -> str:
+def _address_of_family(member: Member | None, version: int) -> str:
     addresses = member.addresses if member is not None else ()
-    return next((each for each in addresses if version_of(each) == version), "")
+    return next((address for address in addresses if version_of(address) == version), "")

@@ -44,7 +44,7 @@ Path: TypeAlias = tuple[str, str, int]
 
 @dataclass(frozen=True, slots=True)
 class Associations:
-    """States and policies, wanted or present in the kernel.
+    """States and policies, desired or present in the kernel.
 
     Keys of states have the form of RFC 4106, with the salt last.
     """
@@ -69,27 +69,27 @@ class AssociationsChange:
         return bool(self.states or self.policies or self.removed_policies or self.removed_states)
 
 
-def associations(paths: Iterable[Path], keys: Iterable[OverlayKey]) -> Associations:
+def derive_associations(paths: Iterable[Path], keys: Iterable[OverlayKey]) -> Associations:
     """Return the associations for these paths (own address, peer's address, UDP port).
 
     If two peers derive the same SPI for this node (a 32-bit collision), packets of the second are
     dropped until the next key.
     """
-    newest_first = sorted(keys, key=lambda each: each.clock, reverse=True)
+    newest_first = sorted(keys, key=lambda key: key.clock, reverse=True)
     states: dict[StateKey, bytes] = {}
     policies: dict[Path, int] = {}
-    heard: set[tuple[str, int]] = set()
-    for own, peer, port in sorted(set(paths)):
-        if own == peer or not newest_first or version_of(own) != version_of(peer):
+    inbound: set[tuple[str, int]] = set()
+    for local, peer, port in sorted(set(paths)):
+        if local == peer or not newest_first or version_of(local) != version_of(peer):
             continue
         for key in newest_first:
-            spi, secret = _derive(key, peer, own)
-            if (own, spi) not in heard:
-                heard.add((own, spi))
-                states[peer, own, spi] = secret
-        spi, secret = _derive(sending_key(newest_first), own, peer)
-        states[own, peer, spi] = secret
-        policies[own, peer, port] = spi
+            spi, secret = _derive(key, peer, local)
+            if (local, spi) not in inbound:
+                inbound.add((local, spi))
+                states[peer, local, spi] = secret
+        spi, secret = _derive(sending_key(newest_first), local, peer)
+        states[local, peer, spi] = secret
+        policies[local, peer, port] = spi
     return Associations(states, policies)
 
 
@@ -98,22 +98,22 @@ def sending_key(newest_first: list[OverlayKey]) -> OverlayKey:
     return newest_first[1] if len(newest_first) > 1 else newest_first[0]
 
 
-def difference(present: Associations, wanted: Associations) -> AssociationsChange:
-    """Return the changes that turn `present` into `wanted`."""
+def difference(present: Associations, desired: Associations) -> AssociationsChange:
+    """Return the changes that turn `present` into `desired`."""
     return AssociationsChange(
-        states={key: value for key, value in wanted.states.items() if key not in present.states},
+        states={key: value for key, value in desired.states.items() if key not in present.states},
         policies={
-            path: spi for path, spi in wanted.policies.items() if present.policies.get(path) != spi
+            path: spi for path, spi in desired.policies.items() if present.policies.get(path) != spi
         },
-        removed_policies=tuple(path for path in present.policies if path not in wanted.policies),
-        removed_states=tuple(key for key in present.states if key not in wanted.states),
+        removed_policies=tuple(path for path in present.policies if path not in desired.policies),
+        removed_states=tuple(key for key in present.states if key not in desired.states),
     )
 
 
 def guard_text(table: str, vnis: Iterable[int], ports: Iterable[int]) -> str:
     """Return the transaction that lets packets of these tunnels pass only if they are encrypted.
 
-    Shape of the table, in the order of a packet's way:
+    Shape of the table, in the order in which a packet passes it:
 
         sending   marks the kernel's tunnel packets, so that they match their policy; drops packets
                   of this form that a program sends
@@ -121,9 +121,9 @@ def guard_text(table: str, vnis: Iterable[int], ports: Iterable[int]) -> str:
                   lacks the tunnel would quote decrypted data in them
         arriving  drops packets that did not arrive by one of our associations
     """
-    packets = f"udp dport {{ {_listed(ports)} }} @th,96,24 @vnis"
+    packets = f"udp dport {{ {_join(ports)} }} @th,96,24 @vnis"
     content = f"""
-set vnis {{ typeof @th,96,24; elements = {{ {_listed(vnis)} }} }}
+set vnis {{ typeof @th,96,24; elements = {{ {_join(vnis)} }} }}
 chain sending {{
     type route hook output priority mangle; policy accept;
     {packets} meta skuid 0-4294967295 drop
@@ -132,8 +132,8 @@ chain sending {{
 chain leaving {{
     type filter hook postrouting priority filter; policy accept;
     {packets} rt ipsec missing drop
-    icmp type destination-unreachable @th,240,16 {{ {_listed(ports)} }} @th,320,24 @vnis drop
-    icmpv6 type destination-unreachable @th,400,16 {{ {_listed(ports)} }} @th,480,24 @vnis drop
+    icmp type destination-unreachable @th,240,16 {{ {_join(ports)} }} @th,320,24 @vnis drop
+    icmpv6 type destination-unreachable @th,400,16 {{ {_join(ports)} }} @th,480,24 @vnis drop
 }}
 chain arrived {{
     ipsec in reqid {REQUEST_ID} return
@@ -152,13 +152,13 @@ def _derive(key: OverlayKey, source: str, target: str) -> tuple[int, bytes]:
 
     Source:  HKDF-Expand of RFC 5869 with SHA-256; the managers' key is already uniform.
     """
-    ends = f"skep esp {ip_address(source)} {ip_address(target)} {key.clock}".encode()
-    first = hmac.digest(key.secret, ends + b"\x01", hashlib.sha256)
-    second = hmac.digest(key.secret, first + ends + b"\x02", hashlib.sha256)
-    made = (first + second)[: _SPI_BYTES + _AES_BYTES + _SALT_BYTES]
-    spi = int.from_bytes(made[:_SPI_BYTES])
-    return max(spi, _FIRST_SPI), made[_SPI_BYTES:]
+    info = f"skep esp {ip_address(source)} {ip_address(target)} {key.clock}".encode()
+    first = hmac.digest(key.secret, info + b"\x01", hashlib.sha256)
+    second = hmac.digest(key.secret, first + info + b"\x02", hashlib.sha256)
+    material = (first + second)[: _SPI_BYTES + _AES_BYTES + _SALT_BYTES]
+    spi = int.from_bytes(material[:_SPI_BYTES])
+    return max(spi, _FIRST_SPI), material[_SPI_BYTES:]
 
 
-def _listed(numbers: Iterable[int]) -> str:
+def _join(numbers: Iterable[int]) -> str:
     return ", ".join(map(str, sorted(set(numbers))))

@@ -1,4 +1,4 @@
-"""The HTTP answer that tells external load balancers how many tasks of a service run here."""
+"""The HTTP health response that reports a service's local task count to load balancers."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import json
 HEAD_LIMIT_BYTES = 8192
 
 
-def answer(head: bytes, service: str, count: int) -> bytes:
+def health_response(head: bytes, service: str, count: int) -> bytes:
     """Return the response for a request head: 200 if at least one task can serve, 503 otherwise.
 
     Shape:   {"service": {"name": "web"}, "localEndpoints": 2}, for any path.

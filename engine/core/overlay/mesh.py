@@ -8,7 +8,7 @@ Shape of both tables, for each family (here 4):
     known     protocol . port of every published port; packets that no target took are refused,
               so that they leave no tracking entry that would catch later datagrams
 
-On the host, the targets are the node's own tasks, at their addresses on the bridge to the outside,
+On the host, the targets are the node's own tasks, at their addresses on `docker_gwbridge`,
 so that they see their clients' addresses. One more target, the ingress sandbox, stands for the
 tasks of all other nodes. In the sandbox, the targets are these other tasks at their addresses on
 the ingress network, reached from the sandbox's own address.
@@ -37,12 +37,12 @@ _MAPS = """
 map ports{n} {{ type inet_proto . inet_service : verdict; }}
 map slots{n} {{ typeof meta l4proto . th dport . numgen random mod 2 : {proto} daddr . th dport; }}
 """
-_OF = """
+_SIZE_CHAIN = """
 chain {chain} {{
     dnat {proto} to meta l4proto . th dport . numgen random mod {size} map @slots{n}
 }}
 """
-_LEAST_CHAINS = 8
+_MIN_CHAINS = 8
 _PUBLISHED = """
 set known { type inet_proto . inet_service; }
 chain refuse {
@@ -95,11 +95,11 @@ class MeshTable:
         self._table = table
         self._chains = _HOST if is_host else _SANDBOX
         self._slots: dict[Port, dict[int, Slots]] = {}
-        self._largest = _LEAST_CHAINS
+        self._largest = _MIN_CHAINS
 
     def rebuild(self, published: Published) -> str:
         """Return the transaction that replaces the whole table."""
-        self._slots, self._largest = {}, _LEAST_CHAINS
+        self._slots, self._largest = {}, _MIN_CHAINS
         self.change(published)
         return self._replace_table()
 
@@ -116,11 +116,11 @@ class MeshTable:
             if port not in self._slots:
                 self._slots[port] = {n: Slots() for n in _FAMILIES}
                 batch.add("known", _key(port))
-            own: dict[int, dict[str, int]] = {n: {} for n in _FAMILIES}
+            by_version: dict[int, dict[str, int]] = {n: {} for n in _FAMILIES}
             for target, weight in targets.items():
-                own[version_of(target)][target] = weight
+                by_version[version_of(target)][target] = weight
             for n, slots in self._slots[port].items():
-                change = slots.change(own[n])
+                change = slots.change(by_version[n])
                 write_slots(batch, _key(port), n, change, sizes=f"ports{n}")
                 while self._largest < change.size:
                     self._largest *= 2
@@ -133,7 +133,7 @@ class MeshTable:
 
     def targets(self, port: Port) -> set[str]:
         """Return the targets of a published port, of both families."""
-        return {each for slots in self._slots.get(port, {}).values() for each in slots.targets}
+        return {target for slots in self._slots.get(port, {}).values() for target in slots.targets}
 
     @property
     def table(self) -> str:
@@ -146,11 +146,11 @@ class MeshTable:
         return set(self._slots)
 
     def _replace_table(self) -> str:
-        """Return the transaction that replaces the table, with the present slots."""
+        """Return the transaction that replaces the table, with the current slots."""
         maps = "".join(_MAPS.format(n=n, proto=proto) for n, proto in _FAMILIES.items())
         sizes = range(1, self._largest + 1)
         chains = "".join(
-            _OF.format(n=n, size=size, proto=proto, chain=chain_of(n, size))
+            _SIZE_CHAIN.format(n=n, size=size, proto=proto, chain=chain_of(n, size))
             for n, proto in _FAMILIES.items()
             for size in sizes
         )

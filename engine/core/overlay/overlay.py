@@ -35,10 +35,10 @@ Table: TypeAlias = Mapping[Key, str]
 class EncryptionUnavailable(Unsupported):
     """The node cannot encrypt, and sends nothing unencrypted instead."""
 
-    def __init__(self, network: str, why: str) -> None:
+    def __init__(self, network: str, reason: str) -> None:
         super().__init__(
             f"the network {network} is encrypted (--opt encrypted), but this node cannot encrypt: "
-            f"{why}; no traffic is sent unencrypted instead"
+            f"{reason}; no traffic is sent unencrypted instead"
         )
 
 
@@ -90,7 +90,7 @@ class OverlayPeer(Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class KernelTables:
-    """Neighbour and forwarding entries, wanted or present in the kernel."""
+    """Neighbour and forwarding entries, desired or present in the kernel."""
 
     neighbours: Table = field(default_factory=dict)
     forwarding: Table = field(default_factory=dict)
@@ -114,13 +114,17 @@ class TablesChange:
         )
 
 
-def difference(present: KernelTables, wanted: KernelTables) -> TablesChange:
-    """Return the changes that turn `present` into `wanted`."""
+def difference(present: KernelTables, desired: KernelTables) -> TablesChange:
+    """Return the changes that turn `present` into `desired`."""
     return TablesChange(
-        neighbours=_missing(present.neighbours, wanted.neighbours),
-        forwarding=_missing(present.forwarding, wanted.forwarding),
-        removed_neighbours=tuple(key for key in present.neighbours if key not in wanted.neighbours),
-        removed_forwarding=tuple(key for key in present.forwarding if key not in wanted.forwarding),
+        neighbours=_missing(present.neighbours, desired.neighbours),
+        forwarding=_missing(present.forwarding, desired.forwarding),
+        removed_neighbours=tuple(
+            key for key in present.neighbours if key not in desired.neighbours
+        ),
+        removed_forwarding=tuple(
+            key for key in present.forwarding if key not in desired.forwarding
+        ),
     )
 
 
@@ -132,7 +136,7 @@ class PeerTable:
     """
 
     def __init__(self, tunnels: Iterable[VxlanTunnel]) -> None:
-        self._tunnels = [(ip_network(each.subnet), each.vni) for each in tunnels]
+        self._tunnels = [(ip_network(tunnel.subnet), tunnel.vni) for tunnel in tunnels]
         self._peers: dict[str, OverlayPeer] = {}
         self._nodes: Counter[str] = Counter()
         self._neighbours: dict[Key, dict[str, str]] = {}
@@ -150,21 +154,21 @@ class PeerTable:
 
     def tables(self) -> KernelTables:
         """Return the complete kernel tables."""
-        return self._part(self._neighbours, self._forwarding)
+        return self._select(self._neighbours, self._forwarding)
 
     def change(self, peers: Mapping[str, OverlayPeer | None]) -> TablesChange:
-        """Add or replace peers, remove those given as None, and return the change for the kernel.
+        """Set peers, remove the ids that map to None, and return the change for the kernel.
 
         The cost depends on the change only. Peers outside the network's subnets are ignored.
         """
-        touched = [each for id_ in peers for each in self._entries(self._peers.get(id_))]
-        touched += [each for peer in peers.values() for each in self._entries(peer)]
-        neighbours = [key for table, key, _ in touched if table is self._neighbours]
-        forwarding = [key for table, key, _ in touched if table is self._forwarding]
-        before = self._part(neighbours, forwarding)
+        affected = [entry for id_ in peers for entry in self._entries(self._peers.get(id_))]
+        affected += [entry for peer in peers.values() for entry in self._entries(peer)]
+        neighbours = [key for table, key, _ in affected if table is self._neighbours]
+        forwarding = [key for table, key, _ in affected if table is self._forwarding]
+        before = self._select(neighbours, forwarding)
         for endpoint_id, peer in peers.items():
             self._replace(endpoint_id, peer)
-        return difference(before, self._part(neighbours, forwarding))
+        return difference(before, self._select(neighbours, forwarding))
 
     def _replace(self, endpoint_id: str, peer: OverlayPeer | None) -> None:
         before = self._peers.pop(endpoint_id, None)
@@ -198,15 +202,15 @@ class PeerTable:
         parsed = ip_address(address)
         return next((vni for subnet, vni in self._tunnels if parsed in subnet), None)
 
-    def _part(self, neighbours: Iterable[Key], forwarding: Iterable[Key]) -> KernelTables:
+    def _select(self, neighbours: Iterable[Key], forwarding: Iterable[Key]) -> KernelTables:
         return KernelTables(
             {key: _last(self._neighbours[key]) for key in neighbours if key in self._neighbours},
             {key: _last(self._forwarding[key]) for key in forwarding if key in self._forwarding},
         )
 
 
-def _missing(present: Table, wanted: Table) -> Table:
-    return {key: value for key, value in wanted.items() if present.get(key) != value}
+def _missing(present: Table, desired: Table) -> Table:
+    return {key: value for key, value in desired.items() if present.get(key) != value}
 
 
 def _last(owners: Mapping[str, str]) -> str:

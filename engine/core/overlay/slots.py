@@ -53,18 +53,18 @@ class Slots:
 
     def __init__(self) -> None:
         self._targets: list[str] = []
-        self._places: dict[str, set[int]] = {}
+        self._numbers: dict[str, set[int]] = {}
 
     @property
     def targets(self) -> tuple[str, ...]:
         """The target in each slot, by number."""
         return tuple(self._targets)
 
-    def change(self, wanted: Mapping[str, int]) -> SlotChange:
+    def change(self, desired: Mapping[str, int]) -> SlotChange:
         """Set all targets and their weights; return the changed slots."""
-        changed = dict.fromkeys(self._places.keys() - wanted.keys(), 0)
-        for target, weight in wanted.items():
-            if len(self._places.get(target, ())) != weight:
+        changed = dict.fromkeys(self._numbers.keys() - desired.keys(), 0)
+        for target, weight in desired.items():
+            if len(self._numbers.get(target, ())) != weight:
                 changed[target] = weight
         return self.update(changed)
 
@@ -74,42 +74,42 @@ class Slots:
         The cost does not depend on the number of other targets.
         """
         size_before = len(self._targets)
-        was: dict[int, str] = {}
-        free = self._freed(weights, was)
+        previous: dict[int, str] = {}
+        free = self._free_surplus(weights, previous)
         for target, weight in weights.items():
-            for _ in range(weight - len(self._places.get(target, ()))):
+            for _ in range(weight - len(self._numbers.get(target, ()))):
                 self._put(free.pop(0) if free else len(self._targets), target)
         for number in reversed(free):
             last = self._targets.pop()
             if number < len(self._targets):
-                self._places[last].remove(len(self._targets))
-                was.setdefault(len(self._targets), last)
+                self._numbers[last].remove(len(self._targets))
+                previous.setdefault(len(self._targets), last)
                 self._put(number, last)
         size = len(self._targets)
-        touched = sorted({*was, *range(size_before, size)})
+        touched = sorted({*previous, *range(size_before, size)})
         return SlotChange(
             size_before=size_before,
             size=size,
             written={
                 number: self._targets[number]
                 for number in touched
-                if number < size and was.get(number) != self._targets[number]
+                if number < size and previous.get(number) != self._targets[number]
             },
             cleared=tuple(range(size, size_before)),
         )
 
-    def _freed(self, weights: Mapping[str, int], was: dict[int, str]) -> list[int]:
-        """Take surplus slots from targets; record each slot's former target in `was`."""
+    def _free_surplus(self, weights: Mapping[str, int], previous: dict[int, str]) -> list[int]:
+        """Take surplus slots from targets; record each slot's former target in `previous`."""
         free = []
         for target, weight in weights.items():
-            places = self._places.get(target, set())
-            surplus = len(places) - max(weight, 0)
-            for number in sorted(places)[: max(surplus, 0)]:
-                places.remove(number)
-                was[number] = target
+            numbers = self._numbers.get(target, set())
+            surplus = len(numbers) - max(weight, 0)
+            for number in sorted(numbers)[: max(surplus, 0)]:
+                numbers.remove(number)
+                previous[number] = target
                 free.append(number)
-            if not places:
-                self._places.pop(target, None)
+            if not numbers:
+                self._numbers.pop(target, None)
         return sorted(free)
 
     def _put(self, number: int, target: str) -> None:
@@ -117,4 +117,4 @@ class Slots:
             self._targets.append(target)
         else:
             self._targets[number] = target
-        self._places.setdefault(target, set()).add(number)
+        self._numbers.setdefault(target, set()).add(number)

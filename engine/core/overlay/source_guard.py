@@ -1,8 +1,8 @@
 """The nftables table that drops packets with a forged source address at an overlay's bridge.
 
 The managers assign each container's addresses. If a container sends from another container's
-address, or claims it by ARP or neighbour discovery, the packet stops at its link, so it can steal
-nobody's traffic on this node or another. Packets from a tunnel were checked by the sending node.
+address, or claims it by ARP or neighbour discovery, the packet stops at its link, so it cannot
+steal traffic on any node. Packets from a tunnel were checked by the sending node.
 
 A container may forward packets from outside the network's subnets: it can be a router.
 
@@ -48,8 +48,11 @@ chain claims {{
     counter drop
 }}
 """
-_EVERY = {4: ("meta protocol ip accept", "ether type arp accept"), 6: ("meta protocol ip6 accept",)}
-_BUT = {
+_ACCEPT_ALL = {
+    4: ("meta protocol ip accept", "ether type arp accept"),
+    6: ("meta protocol ip6 accept",),
+}
+_ACCEPT_EXCEPT = {
     4: ("ip saddr != {{ {0} }} accept", "arp saddr ip != {{ {0} }} accept"),
     6: ("ip6 saddr != {{ {0} }} accept",),
 }
@@ -76,7 +79,7 @@ class SourceGuard:
     def rebuild(self, sources: Mapping[str, PermittedSource]) -> str:
         """Return the transaction that replaces the whole table."""
         self._elements, self._sources = {}, {}
-        content = _CONTENT.format(others="\n    ".join(self._others()))
+        content = _CONTENT.format(others="\n    ".join(self._foreign_source_rules()))
         return replace_table_text(TABLE, content, self.change(sources), family=BRIDGE)
 
     def change(self, sources: Mapping[str, PermittedSource]) -> str:
@@ -85,37 +88,41 @@ class SourceGuard:
         for link, source in list(self._sources.items()):
             if sources.get(link) != source:
                 del self._sources[link]
-                for place, element in self._elements.pop(link):
-                    batch.delete(place, element)
+                for set_name, element in self._elements.pop(link):
+                    batch.delete(set_name, element)
         for link, source in sources.items():
             if link not in self._sources:
                 self._sources[link] = source
                 self._elements[link] = list(_elements(link, source))
-                for place, element in self._elements[link]:
-                    batch.add(place, element)
+                for set_name, element in self._elements[link]:
+                    batch.add(set_name, element)
         return batch.text()
 
     def differences(self, present: Iterable[str]) -> list[str]:
         """Return a line for each missing or unexpected element.
 
-        `present` has the elements as nft prints them, each behind its set's name.
+        `present` has the elements as nft prints them, each prefixed with its set's name.
         """
-        found = {_canonical(each) for each in present}
-        wanted = {
-            _canonical(f"{place} {element}")
-            for each in self._elements.values()
-            for place, element in each
+        actual = {_canonical(line) for line in present}
+        desired = {
+            _canonical(f"{set_name} {element}")
+            for elements in self._elements.values()
+            for set_name, element in elements
         }
-        return difference_lines(wanted, found)
+        return difference_lines(desired, actual)
 
-    def _others(self) -> Iterable[str]:
+    def _foreign_source_rules(self) -> Iterable[str]:
         """Return the rules for packets from outside the network's subnets."""
-        for version, rules in _BUT.items():
-            own = [each for each in self._subnets if version_of(each.partition("/")[0]) == version]
+        for version, rules in _ACCEPT_EXCEPT.items():
+            subnets = [
+                subnet
+                for subnet in self._subnets
+                if version_of(subnet.partition("/")[0]) == version
+            ]
             if version == 6:
-                own.append(_LINK_LOCAL)
-            for but, every in zip(rules, _EVERY[version], strict=True):
-                yield but.format(", ".join(own)) if own else every
+                subnets.append(_LINK_LOCAL)
+            for accept_except, accept_all in zip(rules, _ACCEPT_ALL[version], strict=True):
+                yield accept_except.format(", ".join(subnets)) if subnets else accept_all
 
 
 def _canonical(element: str) -> str:
@@ -129,8 +136,8 @@ def _canonical(element: str) -> str:
 def link_local_of(mac: str) -> str:
     """Return the link-local IPv6 address for a MAC address (RFC 4291, modified EUI-64)."""
     raw = bytes.fromhex(mac.replace(":", ""))
-    own = bytes([raw[0] ^ 2]) + raw[1:3] + b"\xff\xfe" + raw[3:]
-    return str(IPv6Address(b"\xfe\x80" + bytes(6) + own))
+    interface_id = bytes([raw[0] ^ 2]) + raw[1:3] + b"\xff\xfe" + raw[3:]
+    return str(IPv6Address(b"\xfe\x80" + bytes(6) + interface_id))
 
 
 def _elements(link: str, source: PermittedSource) -> Iterable[tuple[str, str]]:
@@ -138,7 +145,7 @@ def _elements(link: str, source: PermittedSource) -> Iterable[tuple[str, str]]:
     for address in source.addresses:
         if version_of(address) == 4:
             yield "own4", f"{name} . {source.mac} . {address}"
-    six = [each for each in source.addresses if version_of(each) == 6]
-    for address in [*six, link_local_of(source.mac)] if six else []:
+    ipv6_addresses = [address for address in source.addresses if version_of(address) == 6]
+    for address in [*ipv6_addresses, link_local_of(source.mac)] if ipv6_addresses else []:
         yield "own6", f"{name} . {source.mac} . {address}"
         yield "claims6", f"{name} . {int(ip_address(address)):#034x}"

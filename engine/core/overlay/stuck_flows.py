@@ -1,10 +1,10 @@
-"""Find streams without an answer, and spare those whose answer may still be on its way."""
+"""Detect stuck TCP flows, sparing flows whose reply may still be in transit."""
 
 from __future__ import annotations
 
 # An answer to a SYN takes less time than this.
 _UNANSWERED_S = 0.8
-# TCP repeats data at growing intervals: after this much silence it has tried at least four times.
+# TCP retransmits at growing intervals: after this much silence it has tried at least four times.
 _SILENT_S = 3
 _SUSPECTED_S = 60.0
 
@@ -16,24 +16,24 @@ class Suspects:
         self._since_s: dict[bytes, float] = {}
 
     def __bool__(self) -> bool:
-        """Tell whether any stream needs another look."""
+        """Return whether any stream needs another check."""
         return bool(self._since_s)
 
     def is_stuck(
-        self, key: bytes, *, is_answered: bool, unheard_s: int | None, now_s: float
+        self, key: bytes, *, is_answered: bool, unacked_s: int | None, now_s: float
     ) -> bool:
-        """Tell whether a stream's target has stopped answering.
+        """Return whether a stream's target has stopped answering.
 
-        The first time, a stream without an answer only becomes a suspect. `unheard_s` is the
+        The first time, a stream without an answer only becomes a suspect. `unacked_s` is the
         silence since the last packet of a stream with unacknowledged data, None if all data was
         acknowledged.
         """
-        if is_answered and unheard_s is None:
+        if is_answered and unacked_s is None:
             self.clear(key)
             return False
         since_s = self._since_s.setdefault(key, now_s)
-        if unheard_s is not None:
-            return unheard_s >= _SILENT_S
+        if unacked_s is not None:
+            return unacked_s >= _SILENT_S
         return now_s - since_s > _UNANSWERED_S
 
     def clear(self, key: bytes) -> None:
@@ -41,7 +41,7 @@ class Suspects:
         self._since_s.pop(key, None)
 
     def forget_old(self, now_s: float) -> None:
-        """Drop streams that have been suspected for a long time: they ended unseen."""
+        """Drop streams that have been suspected for a long time: they closed unnoticed."""
         self._since_s = {
             key: since_s for key, since_s in self._since_s.items() if now_s - since_s < _SUSPECTED_S
         }

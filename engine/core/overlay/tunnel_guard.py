@@ -61,8 +61,8 @@ class TunnelGuard:
     def rebuild(self) -> str:
         """Return the transaction that replaces the whole table."""
         batch = NftBatch(self.table)
-        for place, element in sorted(self._counts):
-            batch.add(place, element)
+        for set_name, element in sorted(self._counts):
+            batch.add(set_name, element)
         return replace_table_text(self.table, _CONTENT, batch.text())
 
     def change(
@@ -70,10 +70,12 @@ class TunnelGuard:
     ) -> str:
         """Return the transaction that lets exactly these nodes send into a network's tunnels."""
         tunnels = [f"{port} . {vni}" for vni in vnis]
-        wanted = {("tunnels", each) for each in tunnels} | {
-            (f"senders{version_of(node)}", f"{each} . {node}") for each in tunnels for node in nodes
+        desired = {("tunnels", tunnel) for tunnel in tunnels} | {
+            (f"senders{version_of(node)}", f"{tunnel} . {node}")
+            for tunnel in tunnels
+            for node in nodes
         }
-        return self._replace(network_id, frozenset(wanted))
+        return self._replace(network_id, frozenset(desired))
 
     def release(self, network_id: str) -> str:
         """Return the transaction that removes a network, if it is guarded."""
@@ -85,31 +87,31 @@ class TunnelGuard:
 
     @property
     def elements(self) -> set[str]:
-        """All elements, each behind its set's name."""
-        return {f"{place} {element}" for place, element in self._counts}
+        """All elements, each prefixed with its set's name."""
+        return {f"{set_name} {element}" for set_name, element in self._counts}
 
     @property
     def is_empty(self) -> bool:
         """Whether no network is guarded."""
         return not self._guarded
 
-    def _replace(self, network_id: str, wanted: frozenset[_Element]) -> str:
+    def _replace(self, network_id: str, desired: frozenset[_Element]) -> str:
         """Replace a network's elements.
 
         Two networks may share a VXLAN id while one of them closes, so the elements' uses are
         counted.
         """
         before = self._guarded.pop(network_id, frozenset())
-        if wanted:
-            self._guarded[network_id] = wanted
+        if desired:
+            self._guarded[network_id] = desired
         batch = NftBatch(self.table)
-        for each in sorted(wanted - before):
-            self._counts[each] += 1
-            if self._counts[each] == 1:
-                batch.add(*each)
-        for each in sorted(before - wanted):
-            self._counts[each] -= 1
-            if not self._counts[each]:
-                del self._counts[each]
-                batch.delete(*each)
+        for element in sorted(desired - before):
+            self._counts[element] += 1
+            if self._counts[element] == 1:
+                batch.add(*element)
+        for element in sorted(before - desired):
+            self._counts[element] -= 1
+            if not self._counts[element]:
+                del self._counts[element]
+                batch.delete(*element)
         return batch.text()

@@ -46,9 +46,9 @@ class GatewayTable(Struct, frozen=True):
         for element, value in before.items():
             if after.get(element) != value:
                 batch.delete(*element)
-        for (place, key), value in after.items():
-            if before.get((place, key)) != value:
-                batch.add(place, f"{key} : {value}" if value else key)
+        for (set_name, key), value in after.items():
+            if before.get((set_name, key)) != value:
+                batch.add(set_name, f"{key} : {value}" if value else key)
         return batch.text()
 
 

@@ -44,7 +44,7 @@ _MAX_PROBLEMS: Final = 10
 
 
 class HaProxy:
-    """Fulfils `Proxy`. The processes move to `cgroup`, if one is given."""
+    """Implements `Proxy`. The processes move to `cgroup`, if one is given."""
 
     def __init__(self, directory: Path, clock: Clock, cgroup: str = "") -> None:
         self._directory = directory

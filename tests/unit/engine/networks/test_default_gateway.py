@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.networks import EndpointSettings
-from engine.networks.default_gateway import by_priority, gateways, publishing
+from engine.networks.default_gateway import choose_gateways, publish_target, sort_by_priority
 from engine.networks.dns_names import dns_names, entries_of, view_of
 from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 
@@ -38,28 +38,31 @@ def test_internal_networks_rank_last_then_priority_then_name_decide() -> None:
     """As Docker 28 has it."""
     pairs = [pair("inner", internal=True, priority=9), pair("b"), pair("a"), pair("z", priority=1)]
 
-    assert [network.name for network, _ in by_priority(pairs)] == ["z", "a", "b", "inner"]
+    assert [network.name for network, _ in sort_by_priority(pairs)] == ["z", "a", "b", "inner"]
 
 
 def test_each_family_has_its_own_gateway() -> None:
     """The first network may have no IPv6."""
-    chosen = gateways([pair("a"), pair("b", ipv6="fd00::1")])
+    default_gateways = choose_gateways([pair("a"), pair("b", ipv6="fd00::1")])
 
-    assert {family: network.name for family, (network, _) in chosen.items()} == {4: "a", 6: "b"}
+    assert {family: network.name for family, (network, _) in default_gateways.items()} == {
+        4: "a",
+        6: "b",
+    }
 
 
 def test_internal_networks_lead_nowhere() -> None:
     """No default route, no published port."""
-    chosen = gateways([pair("inner", internal=True)])
+    default_gateways = choose_gateways([pair("inner", internal=True)])
 
-    assert chosen == {}
-    assert publishing(chosen).settings.EndpointID == ""
+    assert default_gateways == {}
+    assert publish_target(default_gateways).settings.EndpointID == ""
 
 
 def test_only_bridges_publish() -> None:
     """A container on macvlan is reached under its own address."""
-    assert publishing(gateways([pair("mv", bridge=False)])).settings.EndpointID == ""
-    assert publishing(gateways([pair("a")])).settings.IPAddress == "a-v4"
+    assert publish_target(choose_gateways([pair("mv", bridge=False)])).settings.EndpointID == ""
+    assert publish_target(choose_gateways([pair("a")])).settings.IPAddress == "a-v4"
 
 
 def test_names_come_once_and_the_containers_own_first() -> None:
@@ -72,7 +75,7 @@ def test_the_default_bridge_has_no_names_but_leads_outside() -> None:
     bridge, inner = pair("bridge"), pair("inner", internal=True)
     record = SandboxRecord(container_id="c1", container_name="web", endpoints=[bridge[1], inner[1]])
 
-    view = view_of(record, {each.id: each for each in (bridge[0], inner[0])})
+    view = view_of(record, {network.id: network for network in (bridge[0], inner[0])})
 
     assert view.networks == (("id-inner", "inner"),)
     assert view.may_forward

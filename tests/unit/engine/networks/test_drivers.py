@@ -13,7 +13,7 @@ from engine.networks.addresses import claim_addresses, with_mac
 from engine.networks.close_sandbox import close_sandbox
 from engine.networks.connect import connect
 from engine.networks.create import create
-from engine.networks.default_gateway import Gateways
+from engine.networks.default_gateway import DefaultGateways
 from engine.networks.disconnect import disconnect
 from engine.networks.driver import NetworkDriver
 from engine.networks.env import NetworksEnv
@@ -35,7 +35,7 @@ class Acme(NetworkDriver):
         self.calls: list[str] = []
         self.failing = ""
 
-    def options(self, wanted: NetworkCreateRequest, network_id: str) -> NetworkOptions:
+    def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
         return NetworkOptions(mtu=1400)
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
@@ -45,11 +45,15 @@ class Acme(NetworkDriver):
     async def remove(self, network: NetworkRecord) -> None:
         self._note("remove")
 
-    def address(self, network: NetworkRecord, asked: EndpointSettings) -> EndpointSettings:
-        return with_mac(claim_addresses(self._env.store, network, asked))
+    def assign_addresses(
+        self, network: NetworkRecord, requested: EndpointSettings
+    ) -> EndpointSettings:
+        return with_mac(claim_addresses(self._env.store, network, requested))
 
-    def link(self, network: NetworkRecord, endpoint: EndpointRecord, chosen: Gateways) -> LinkSpec:
-        return bridge_link(network, endpoint, chosen)
+    def link_spec(
+        self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
+    ) -> LinkSpec:
+        return bridge_link(network, endpoint, default_gateways)
 
     async def join(self, network: NetworkRecord) -> None:
         self._note("join")
@@ -57,7 +61,7 @@ class Acme(NetworkDriver):
     async def after_leave(
         self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
     ) -> None:
-        if any(each.network_name == "far" for each in endpoints):
+        if any(endpoint.network_name == "far" for endpoint in endpoints):
             self._note("left")
 
     def _note(self, name: str) -> None:
@@ -95,7 +99,7 @@ def box(*networks: str) -> SandboxRequest:
         container_id="box",
         container_name="box",
         hostname="box",
-        endpoints={each: EndpointSettings() for each in networks},
+        endpoints={network: EndpointSettings() for network in networks},
     )
 
 

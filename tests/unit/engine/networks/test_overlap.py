@@ -50,7 +50,9 @@ def box(*networks: str) -> SandboxRequest:
         container_id="box",
         container_name="box",
         hostname="box",
-        endpoints={each: given if each == "shop_net" else EndpointSettings() for each in networks},
+        endpoints={
+            network: given if network == "shop_net" else EndpointSettings() for network in networks
+        },
     )
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from api.types.networks import EndpointSettings
 from engine.networks.addresses import claim_addresses
-from engine.networks.predefined import RouterOutside
+from engine.networks.predefined import GatewayOutsideSubnet
 from engine.settings import Settings
 from tests.fakes.node import Daemon, Machine
 
@@ -26,7 +26,7 @@ async def test_another_router_than_the_host_has_the_default_route() -> None:
 
     endpoint = claim_addresses(networks, bridge, EndpointSettings())
 
-    assert ["10.9.0.1", "fd00:9::1"] == [each.gateway for each in bridge.subnets]
+    assert ["10.9.0.1", "fd00:9::1"] == [subnet.gateway for subnet in bridge.subnets]
     assert ("10.9.0.2", "fd00:9::2") == (endpoint.Gateway, endpoint.IPv6Gateway)
     assert ("10.9.0.3", "fd00:9::3") == (endpoint.IPAddress, endpoint.GlobalIPv6Address)
 
@@ -35,5 +35,5 @@ async def test_a_router_outside_of_the_subnet_is_refused() -> None:
     """Containers could not reach it."""
     settings = Settings(bip="10.9.0.1/24", default_gateway="10.8.0.2")
 
-    with pytest.raises(RouterOutside, match="is not in the default bridge"):
+    with pytest.raises(GatewayOutsideSubnet, match="is not in the default bridge"):
         await Daemon(Machine(), settings).boot()

@@ -16,7 +16,7 @@ from engine.containers.start import start
 from engine.networks.connect import connect, ensure_network_known
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.sandbox import SandboxRequest
-from engine.overlay.addresses import MacFollowsAddress
+from engine.overlay.addresses import StaticMacUnsupported
 from engine.overlay.networks import put_overlay
 from tests.fakes.cluster import SHOP, Cluster
 from tests.fakes.node import Daemon, Machine, settled
@@ -39,7 +39,7 @@ def request(*networks: str, mac: str = "") -> SandboxRequest:
         container_id="box",
         container_name="box",
         hostname="box",
-        endpoints={each: EndpointSettings(MacAddress=mac) for each in networks},
+        endpoints={network: EndpointSettings(MacAddress=mac) for network in networks},
     )
 
 
@@ -56,7 +56,7 @@ async def test_a_place_is_the_containers_until_its_sandbox_is_held(cluster: Clus
     assert set() == state.granted
     box = env.store.sandbox("box")
     assert box is not None
-    assert ["bridge", "shop_net"] == [each.network_name for each in box.endpoints]
+    assert ["bridge", "shop_net"] == [endpoint.network_name for endpoint in box.endpoints]
     assert 0 == cluster.looks
 
 
@@ -112,14 +112,14 @@ async def test_a_network_made_anew_is_found_by_its_name(cluster: Cluster) -> Non
 
     box = env.store.sandbox("box")
     assert box is not None
-    assert ["shop"] == [each.network_id for each in box.endpoints]
+    assert ["shop"] == [endpoint.network_id for endpoint in box.endpoints]
 
 
 async def test_a_mac_address_is_not_chosen_on_an_overlay_network(cluster: Cluster) -> None:
     """The other nodes would send to the one that follows from its IP address."""
     env = cluster.daemon.env.networks
 
-    with pytest.raises(MacFollowsAddress):
+    with pytest.raises(StaticMacUnsupported):
         await open_sandbox(env, request("shop_net", mac="02:42:aa:bb:cc:dd"))
 
     assert 1 == cluster.looks

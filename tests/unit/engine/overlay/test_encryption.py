@@ -73,7 +73,7 @@ async def test_a_network_is_guarded_without_peers_and_without_keys() -> None:
     async with node() as (env, kernel):
         await start(env)
 
-        assert kernel.vnis == {each.vni for each in SHOP.overlay.tunnels}
+        assert kernel.vnis == {tunnel.vni for tunnel in SHOP.overlay.tunnels}
         assert policies(kernel) == set()
 
 

@@ -60,7 +60,7 @@ async def test_ports_are_led_to_the_sandbox_in_both_families(env: OverlayEnv) ->
     box = env.networks.store.sandbox(INGRESS_SANDBOX)
     assert box is not None
     assert box.endpoints[0].settings.GlobalIPv6Address == OWN[1]
-    assert [each.count(":") > 1 for each in led_to(env)] == [False, True]
+    assert [target.count(":") > 1 for target in led_to(env)] == [False, True]
 
 
 async def test_a_kernel_without_ipv6_has_the_other_family(
@@ -73,9 +73,9 @@ async def test_a_kernel_without_ipv6_has_the_other_family(
 
     box = env.networks.store.sandbox(INGRESS_SANDBOX)
     assert box is not None
-    assert {each.settings.GlobalIPv6Address for each in box.endpoints} == {""}
+    assert {endpoint.settings.GlobalIPv6Address for endpoint in box.endpoints} == {""}
     assert not env.networks.store.get(GWBRIDGE).ipv6
-    assert [each.count(":") for each in led_to(env)] == [0]
+    assert [target.count(":") for target in led_to(env)] == [0]
 
 
 async def test_a_service_of_the_local_policy_is_not_led_elsewhere(env: OverlayEnv) -> None:
@@ -93,7 +93,7 @@ async def test_a_service_of_the_local_policy_is_not_led_elsewhere(env: OverlayEn
     await set_published(env, "mesh", {"s": service}, is_complete=True)
 
     assert [{}, {}] == [
-        dict(each["tcp", 8080])
-        for each in published_targets(env, env.networks.store.get("mesh"), [service])
+        dict(targets["tcp", 8080])
+        for targets in published_targets(env, env.networks.store.get("mesh"), [service])
     ]
     assert {90: ("web", 0)} == getattr(env.health, "told", None)

@@ -86,7 +86,7 @@ def test_fixed_ports_come_before_chosen_ones() -> None:
          "3/tcp": [PortBinding("", "9000")]}, [], publish_all=False,
     )  # fmt: skip
 
-    assert [3, 2, 1] == [each.port for each in wanted]
+    assert [3, 2, 1] == [request.port for request in wanted]
 
 
 @pytest.mark.parametrize(

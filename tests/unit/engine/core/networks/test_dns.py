@@ -150,4 +150,4 @@ def test_a_network_that_is_no_domain_is_left_out_of_names(network: str, expected
     made = DnsDirectory()
     made.put("c1", {"n1": DnsEntry(("web",), "10.1.0.2")})
 
-    assert expected == made.name_at(DnsView(networks=(("n1", network),)), "10.1.0.2")
+    assert expected == made.reverse_lookup(DnsView(networks=(("n1", network),)), "10.1.0.2")

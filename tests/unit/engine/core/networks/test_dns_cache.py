@@ -28,9 +28,9 @@ def test_the_same_question_under_another_number_has_the_same_answer(
     memory = AnswerCache()
     first, second = ask("web", A), b"\x12\x34" + ask("web", A)[2:]
 
-    answers = [memory.answer(each, directory, VIEW, 0) for each in (first, second, first)]
+    answers = [memory.answer(query, directory, VIEW, 0) for query in (first, second, first)]
 
-    assert [answer_query(each, directory, VIEW, 0) for each in (first, second, first)] == answers
+    assert [answer_query(query, directory, VIEW, 0) for query in (first, second, first)] == answers
 
 
 def test_a_change_of_names_or_view_forgets(directory: DnsDirectory) -> None:

@@ -12,9 +12,9 @@ from engine.core.networks.dns_message import (
     AAAA,
     PTR,
     A,
-    address_of_pointer,
     is_answer_to,
     pack_answer,
+    parse_ptr_name,
     parse_query,
     with_id,
 )
@@ -24,7 +24,7 @@ EDNS_4096 = b"\0" + struct.pack("!HHIH", 41, 4096, 0, 0)
 
 def ask(name: str, kind: int = A, *, more: bytes = b"", flags: int = 0x0100) -> bytes:
     """Return a question as a client sends it."""
-    labels = b"".join(bytes([len(each)]) + each.encode() for each in name.split(".") if each)
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".") if label)
     head = struct.pack("!6H", 7, flags, 1, 0, 0, 1 if more else 0)
     return head + labels + b"\0" + struct.pack("!HH", kind, 1) + more
 
@@ -39,7 +39,7 @@ def test_a_question_is_read_in_lower_case() -> None:
     query = parse_query(ask("Web.MyNet"))
 
     assert query is not None
-    assert (query.name, query.kind, query.is_standard) == ("web.mynet", A, True)
+    assert (query.name, query.qtype, query.is_standard) == ("web.mynet", A, True)
 
 
 def test_the_answer_keeps_number_question_and_wish_for_recursion() -> None:
@@ -98,7 +98,7 @@ def test_answers_are_cut_to_what_the_asker_takes() -> None:
 )
 def test_the_address_of_a_pointer(name: str, address: str) -> None:
     """RFC 1035 3.5 and RFC 3596 2.5; what is none is "" and no error."""
-    assert address_of_pointer(name) == address
+    assert parse_ptr_name(name) == address
 
 
 @pytest.mark.parametrize(
@@ -126,6 +126,6 @@ def test_garbage_never_raises(packet: bytes) -> None:
     query = parse_query(packet)
 
     if query is not None:
-        kind = query.kind
+        kind = query.qtype
         records = {A: ["10.0.0.1"], AAAA: ["fd00::1"], PTR: ["web.net"]}.get(kind, [])
         assert is_answer_to(pack_answer(query, records, limit=512), packet)

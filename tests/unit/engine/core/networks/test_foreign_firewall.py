@@ -6,7 +6,11 @@ from typing import Any
 
 import pytest
 
-from engine.core.networks.foreign_firewall import closing_text, is_foreign, opening_text
+from engine.core.networks.foreign_firewall import (
+    add_accept_rules_text,
+    is_foreign_table,
+    remove_accept_rules_text,
+)
 
 PLACE = {"family": "ip", "table": "filter"}
 PORT = {
@@ -50,7 +54,7 @@ def ruleset(*rules: list[dict[str, Any]], policy: str = "drop") -> dict[str, Any
 
 def test_a_dropping_chain_is_opened_both_ways_behind_its_rules() -> None:
     """In the form that iptables shows as its own; what a person closed stays closed."""
-    assert opening_text(ruleset(USERS, CLOSED_PORT), ["skep0"]).splitlines() == [
+    assert add_accept_rules_text(ruleset(USERS, CLOSED_PORT), ["skep0"]).splitlines() == [
         'add rule ip filter FORWARD iifname "skep0" counter accept',
         'add rule ip filter FORWARD oifname "skep0" counter accept',
     ]
@@ -59,7 +63,9 @@ def test_a_dropping_chain_is_opened_both_ways_behind_its_rules() -> None:
 @pytest.mark.parametrize("policy", ["accept", "drop"])
 @pytest.mark.parametrize("end", ENDS.values(), ids=ENDS)
 def test_a_rule_that_refuses_all_gets_ours_in_front(end: list[dict[str, Any]], policy: str) -> None:
-    assert opening_text(ruleset(CLOSED_PORT, end, policy=policy), ["skep0"]).splitlines() == [
+    assert add_accept_rules_text(
+        ruleset(CLOSED_PORT, end, policy=policy), ["skep0"]
+    ).splitlines() == [
         'insert rule ip filter FORWARD handle 8 iifname "skep0" counter accept',
         'insert rule ip filter FORWARD handle 8 oifname "skep0" counter accept',
     ]
@@ -67,7 +73,7 @@ def test_a_rule_that_refuses_all_gets_ours_in_front(end: list[dict[str, Any]], p
 
 def test_an_accepting_chain_is_left_alone() -> None:
     """Nothing is in the way but what a person chose."""
-    assert opening_text(ruleset(USERS, CLOSED_PORT, policy="accept"), ["skep0"]) == ""
+    assert add_accept_rules_text(ruleset(USERS, CLOSED_PORT, policy="accept"), ["skep0"]) == ""
 
 
 @pytest.mark.parametrize(
@@ -75,12 +81,12 @@ def test_an_accepting_chain_is_left_alone() -> None:
 )
 def test_what_is_open_is_not_opened_again(rules: tuple[list[dict[str, Any]], ...]) -> None:
     """Every change of the ruleset asks, ours too."""
-    assert opening_text(ruleset(*rules), ["skep0"]) == ""
+    assert add_accept_rules_text(ruleset(*rules), ["skep0"]) == ""
 
 
 def test_rules_that_came_later_get_in_front_of_ours() -> None:
     """The first release put ours before all others; ufw adds its own when it is switched on."""
-    assert opening_text(ruleset(OUT, IN, USERS), ["skep0"]).splitlines() == [
+    assert add_accept_rules_text(ruleset(OUT, IN, USERS), ["skep0"]).splitlines() == [
         "delete rule ip filter FORWARD handle 7",
         "delete rule ip filter FORWARD handle 8",
         'add rule ip filter FORWARD iifname "skep0" counter accept',
@@ -94,15 +100,15 @@ def test_tables_of_skep_are_not_foreign(name: str) -> None:
     present = ruleset(IN, REJECT)
     present["nftables"].append({"set": {**PLACE, "name": name}})
 
-    assert opening_text(present, ["skep0"]) == ""
-    assert closing_text(present, "skep0") == ""
+    assert add_accept_rules_text(present, ["skep0"]) == ""
+    assert remove_accept_rules_text(present, "skep0") == ""
 
 
 def test_only_our_bridges_rules_are_removed() -> None:
     """Another bridge's and other programs' stay."""
     present = ruleset(opens("iifname", "docker0"), OUT, CLOSED_PORT, policy="accept")
 
-    assert closing_text(present, "skep0") == "delete rule ip filter FORWARD handle 8"
+    assert remove_accept_rules_text(present, "skep0") == "delete rule ip filter FORWARD handle 8"
 
 
 @pytest.mark.parametrize(
@@ -125,4 +131,4 @@ def test_a_table_with_content_but_ours_is_foreign(
     items: list[dict[str, Any]], expected: bool
 ) -> None:
     """Debian's own configuration calls its table `inet filter`."""
-    assert expected == is_foreign({"nftables": items}, "filter")
+    assert expected == is_foreign_table({"nftables": items}, "filter")

@@ -51,7 +51,7 @@ def test_a_connection_without_an_answer_counts_after_some_reads() -> None:
 
     found = [made.read(counters(10, 6, 1)) for _ in range(3)]
 
-    assert [each["a", 80] for each in found] == [
+    assert [counts["a", 80] for counts in found] == [
         ConnectionCount(10, 1, 0),
         ConnectionCount(10, 1, 0),
         ConnectionCount(10, 1, 3),
@@ -64,7 +64,7 @@ def test_answers_that_are_on_their_way_at_each_read_are_no_failures() -> None:
 
     found = [made.read(counters(100 * s, 100 * s - s % 2))["a", 80] for s in range(1, 10)]
 
-    assert {each.unanswered for each in found} == {0}
+    assert {count.unanswered for count in found} == {0}
 
 
 def test_both_families_of_a_task_are_one_count() -> None:

@@ -9,7 +9,7 @@ from api.types.overlay import OverlayKey
 from engine.core.overlay.esp import (
     Associations,
     AssociationsChange,
-    associations,
+    derive_associations,
     difference,
     guard_text,
     sending_key,
@@ -21,7 +21,9 @@ KEYS = [OverlayKey(clock, bytes([clock]) * 32) for clock in range(1, 9)]
 
 def node(own: str, *peers: str, keys: list[OverlayKey] | None = None) -> Associations:
     """Return what a node has with its peers."""
-    return associations([(own, peer, 4789) for peer in peers], KEYS[:3] if keys is None else keys)
+    return derive_associations(
+        [(own, peer, 4789) for peer in peers], KEYS[:3] if keys is None else keys
+    )
 
 
 def hears(listener: Associations, sender: Associations, source: str, target: str) -> bool:
@@ -63,10 +65,12 @@ def test_each_direction_of_each_pair_has_a_key_of_its_own() -> None:
     """Under one key two counters would meet in the same nonce, and give both texts away."""
     sent = [node(A, B, C), node(B, A, C), node(C, A, B)]
 
-    keys = [each.states[(*path[:2], spi)] for each in sent for path, spi in each.policies.items()]
+    keys = [
+        sender.states[(*path[:2], spi)] for sender in sent for path, spi in sender.policies.items()
+    ]
 
     assert len(set(keys)) == len(keys) == 6
-    assert all(len(each) == 36 for each in keys)
+    assert all(len(key) == 36 for key in keys)
 
 
 def test_nothing_is_sent_by_a_key_that_is_not_sent_by_yet() -> None:
@@ -94,9 +98,9 @@ def test_changes_lead_from_any_state_to_any_other(steps: list[tuple[set[str], in
     kernel = Associations()
 
     for peers, first in steps:
-        wanted = node(A, *peers, keys=KEYS[first : first + 3])
-        kernel = applied(kernel, difference(kernel, wanted))
-        assert kernel == wanted
+        desired = node(A, *peers, keys=KEYS[first : first + 3])
+        kernel = applied(kernel, difference(kernel, desired))
+        assert kernel == desired
 
     assert not difference(kernel, kernel)
 

@@ -79,9 +79,9 @@ def test_difference_writes_what_is_other_and_deletes_what_is_too_much() -> None:
     present = KernelTables(
         {(1, "10.0.7.2"): "a"}, {(1, "a"): "198.51.100.1", (1, "b"): "198.51.100.1"}
     )
-    wanted = KernelTables({(1, "10.0.7.2"): "a"}, {(1, "a"): "198.51.100.9"})
+    desired = KernelTables({(1, "10.0.7.2"): "a"}, {(1, "a"): "198.51.100.9"})
 
-    assert difference(present, wanted) == TablesChange(
+    assert difference(present, desired) == TablesChange(
         forwarding={(1, "a"): "198.51.100.9"}, removed_forwarding=((1, "b"),)
     )
 

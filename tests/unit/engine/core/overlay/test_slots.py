@@ -20,14 +20,14 @@ def test_slots_hold_what_is_wanted_and_a_change_tells_all_that_moved(
     slots = Slots()
     seen: dict[int, str] = {}
 
-    for wanted in steps:
-        change = slots.change(wanted)
+    for desired in steps:
+        change = slots.change(desired)
         assert change.size_before == len(seen)
         for number in change.cleared:
             del seen[number]
         seen.update(change.written)
         assert tuple(seen[number] for number in range(len(seen))) == slots.targets
-        assert Counter(slots.targets) == Counter({k: v for k, v in wanted.items() if v})
+        assert Counter(slots.targets) == Counter({k: v for k, v in desired.items() if v})
 
 
 @given(st.lists(WANTED, max_size=8))

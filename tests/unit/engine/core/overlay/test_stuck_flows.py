@@ -9,7 +9,7 @@ def test_a_beginning_without_an_answer_is_stuck_at_the_second_look() -> None:
     suspects = Suspects()
 
     looks = [
-        suspects.is_stuck(b"a", is_answered=False, unheard_s=None, now_s=at) for at in (5.0, 6.0)
+        suspects.is_stuck(b"a", is_answered=False, unacked_s=None, now_s=at) for at in (5.0, 6.0)
     ]
 
     assert [False, True] == looks
@@ -18,9 +18,9 @@ def test_a_beginning_without_an_answer_is_stuck_at_the_second_look() -> None:
 def test_a_beginning_that_is_answered_meanwhile_is_not_suspected_any_more() -> None:
     suspects = Suspects()
 
-    suspects.is_stuck(b"a", is_answered=False, unheard_s=None, now_s=5.0)
+    suspects.is_stuck(b"a", is_answered=False, unacked_s=None, now_s=5.0)
     assert suspects
-    assert not suspects.is_stuck(b"a", is_answered=True, unheard_s=None, now_s=6.0)
+    assert not suspects.is_stuck(b"a", is_answered=True, unacked_s=None, now_s=6.0)
 
     assert not suspects
 
@@ -30,7 +30,7 @@ def test_data_is_under_way_until_there_was_silence_after_it() -> None:
     suspects = Suspects()
 
     looks = [
-        suspects.is_stuck(b"a", is_answered=True, unheard_s=unheard, now_s=at)
+        suspects.is_stuck(b"a", is_answered=True, unacked_s=unheard, now_s=at)
         for at, unheard in ((1.0, 0), (2.0, 2), (9.0, 1), (12.0, 3))
     ]
 
@@ -39,7 +39,7 @@ def test_data_is_under_way_until_there_was_silence_after_it() -> None:
 
 def test_what_ended_unseen_is_suspected_for_a_minute() -> None:
     suspects = Suspects()
-    suspects.is_stuck(b"a", is_answered=True, unheard_s=1, now_s=5.0)
+    suspects.is_stuck(b"a", is_answered=True, unacked_s=1, now_s=5.0)
 
     suspects.forget_old(64.0)
     assert suspects
