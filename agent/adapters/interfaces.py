@@ -11,7 +11,7 @@ from ipaddress import ip_address, ip_interface
 from agent.core.addresses import DEFAULT_PORT, Address, Interface, split_host_port
 from api.errors import Internal
 from engine.adapters.network import netlink
-from engine.adapters.network.netlink import NetlinkSocket
+from engine.adapters.network.netlink_socket import NetlinkSocket
 
 _UP, _LOOPBACK = 0x1, 0x8
 

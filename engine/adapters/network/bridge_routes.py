@@ -7,7 +7,7 @@ from collections.abc import Collection
 from ipaddress import IPv4Interface, IPv4Network, ip_interface, ip_network
 
 from engine.adapters.network import netlink
-from engine.adapters.network.netlink import NetlinkSocket
+from engine.adapters.network.netlink_socket import NetlinkSocket
 from engine.ports.network import BridgeSpec
 
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 from api.errors import Internal
 from engine.adapters.network import netlink
-from engine.adapters.network.netlink import NetlinkError, NetlinkSocket
+from engine.adapters.network.netlink_socket import NetlinkError, NetlinkSocket
 
 _GONE = {errno.ENODEV, errno.ENOENT}
 _MODULES = {"vlan": "8021q"}

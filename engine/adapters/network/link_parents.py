@@ -8,7 +8,7 @@ from pathlib import Path
 from api.errors import InvalidArgument
 from engine.adapters.network import netlink
 from engine.adapters.network.host_links import exists, require_link_kind, translate_errors
-from engine.adapters.network.netlink import NetlinkMessage, NetlinkSocket
+from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
 from engine.core.networks.link_names import DUMMY_PREFIX
 from engine.ports.network import LinkSpec
 

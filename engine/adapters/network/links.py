@@ -11,22 +11,18 @@ from ipaddress import ip_interface
 from pathlib import Path
 from typing import TypeVar
 
-import structlog
-
-from api.errors import InvalidArgument
 from engine.adapters.network import namespaces, netlink
-from engine.adapters.network.bridge_routes import BridgeRoutes
+from engine.adapters.network.bridges import HostBridges
 from engine.adapters.network.host_links import delete, exists, translate_errors
 from engine.adapters.network.link_parents import create_subinterface, ensure_parent
-from engine.adapters.network.netlink import NetlinkError, NetlinkSocket
+from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
 from engine.adapters.network.overlay_links import plug_into_overlay
+from engine.adapters.network.sandbox_routes import route_by_source, set_default_routes
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
 from engine.adapters.own_thread import in_own_thread
 from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, UserNamespace
-
-log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
@@ -34,17 +30,8 @@ _GONE = {errno.ENODEV, errno.ENOENT}
 _MAX_THREADS = 8
 _GUEST_PORT_KINDS = frozenset({"veth", "tun"})
 _LINK_REMOVAL_TIMEOUT_S = 3.0
-_SOURCE_TABLE = 100
-_MAX_DEFAULT_ROUTES = 64
 _IPV6 = Path("/proc/sys/net/ipv6")
 _FORWARDING = {4: "net/ipv4/ip_forward", 6: "net/ipv6/conf/all/forwarding"}
-
-
-class NotABridge(InvalidArgument):
-    """An interface of another kind has the name of a network's bridge."""
-
-    def __init__(self, name: str) -> None:
-        super().__init__(f"the interface {name} exists and is no bridge: choose another name")
 
 
 class KernelLinks:
@@ -56,11 +43,10 @@ class KernelLinks:
     """
 
     def __init__(self, directory: Path, *, guards_loopback: bool = True) -> None:
-        self._guards_loopback = guards_loopback
         self._directory = directory
         self._users = directory.with_name("userns")
         self._host = NetlinkSocket()
-        self._routes = BridgeRoutes(self._host)
+        self._bridges = HostBridges(self._host, guards_loopback=guards_loopback)
         self._routing = asyncio.Lock()
         self._threads = asyncio.Semaphore(_MAX_THREADS)
 
@@ -100,11 +86,11 @@ class KernelLinks:
 
     async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
         """Give a namespace these default routes and no others. Errors: Internal."""
-        await self._run(lambda: _set_default_routes(self._directory / key, routes))
+        await self._run(lambda: set_default_routes(self._directory / key, routes))
 
     async def route_by_source(self, key: str, routes: Mapping[str, DefaultRoute]) -> None:
         """Send all packets from these addresses by these routes. Errors: Internal."""
-        await self._run(lambda: _route_by_source(self._directory / key, routes))
+        await self._run(lambda: route_by_source(self._directory / key, routes))
 
     async def ensure_parent(self, name: str) -> bool:
         """Create a parent; return False if it exists. Errors: Internal, InvalidArgument."""
@@ -116,11 +102,11 @@ class KernelLinks:
 
     async def ensure_bridge(self, spec: BridgeSpec) -> None:
         """Create the bridge, or configure the existing one. Errors: Internal."""
-        await self._run(lambda: self._ensure_bridge(spec))
+        await self._run(lambda: self._bridges.ensure(spec))
 
     async def remove_bridge(self, spec: BridgeSpec) -> None:
         """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
-        await self._run(lambda: self._remove_bridge(spec))
+        await self._run(lambda: self._bridges.remove(spec))
 
     async def narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these IPv4 addresses to a bridge of ours; without any, its whole subnets.
@@ -128,7 +114,7 @@ class KernelLinks:
         Calls apply in order. Errors: Internal.
         """
         async with self._routing:
-            await self._run(lambda: self._narrow_routes(spec, addresses))
+            await self._run(lambda: self._bridges.narrow_routes(spec, addresses))
 
     def has_ipv6(self) -> bool:
         """Return whether the kernel has IPv6."""
@@ -271,73 +257,6 @@ class KernelLinks:
             unpin_namespace(self._directory / key)
             unpin_namespace(self._users / key)
 
-    def _narrow_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
-        with translate_errors(f"set the routes to the bridge {spec.name}"):
-            if exists(spec.name):
-                self._routes.narrow(spec, addresses)
-
-    def _ensure_bridge(self, spec: BridgeSpec) -> None:
-        self._routes.forget(spec)
-        with translate_errors(f"set up the bridge {spec.name}"):
-            try:
-                self._host.send(netlink.add_bridge(spec.name, spec.mac, spec.mtu))
-            except NetlinkError as error:
-                if error.errno != errno.EEXIST:
-                    raise
-                existing = self._find_link(spec)
-                if existing.kind != "bridge":
-                    raise NotABridge(spec.name) from error
-                if existing.mac != spec.mac:
-                    self._use_foreign_bridge(existing.index, spec)
-                    return
-            index = self._host.index_of(spec.name)
-            self._host.send(netlink.set_up(index))
-            has_ipv6 = any(ip_interface(address).version == 6 for address in spec.addresses)
-            write_sysctl(f"net/ipv6/conf/{spec.name}/disable_ipv6", "0" if has_ipv6 else "1")
-            write_sysctl(f"net/ipv6/conf/{spec.name}/accept_ra", "0")
-            # Packets to ports published on 127.0.0.1 leave the host with that source address.
-            localnet = "1" if self._guards_loopback else "0"
-            write_sysctl(f"net/ipv4/conf/{spec.name}/route_localnet", localnet)
-            # The host's other addresses may be a container's here: the host neither answers ARP for
-            # them on the bridge, nor sends ARP from them.
-            write_sysctl(f"net/ipv4/conf/{spec.name}/arp_ignore", "1")
-            write_sysctl(f"net/ipv4/conf/{spec.name}/arp_announce", "2")
-            self._set_addresses(index, spec)
-
-    def _find_link(self, spec: BridgeSpec) -> netlink.LinkInfo:
-        all_links = {link.name: link for link in netlink.links(self._host)}
-        return all_links.get(spec.name, netlink.LinkInfo(0, spec.name, 0))
-
-    def _use_foreign_bridge(self, index: int, spec: BridgeSpec) -> None:
-        """Use an existing foreign bridge, which may carry the host's own connection."""
-        present = {address for owner, address in netlink.addresses(self._host) if owner == index}
-        missing = set(spec.addresses) - present
-        self._host.send(
-            netlink.set_up(index), *(netlink.add_address(index, address) for address in missing)
-        )
-        if self._guards_loopback:
-            write_sysctl(f"net/ipv4/conf/{spec.name}/route_localnet", "1")
-
-    def _remove_bridge(self, spec: BridgeSpec) -> None:
-        self._routes.forget(spec)
-        with translate_errors(f"remove the bridge {spec.name}"):
-            existing = self._find_link(spec)
-        if (existing.kind, existing.mac) == ("bridge", spec.mac):
-            delete(self._host, spec.name)
-
-    def _set_addresses(self, index: int, spec: BridgeSpec) -> None:
-        present = {
-            address
-            for owner, address in netlink.addresses(self._host)
-            if owner == index and not ip_interface(address).is_link_local
-        }
-        desired = set(spec.addresses)
-        if present != desired:
-            self._host.send(
-                *(netlink.delete_address(index, address) for address in present - desired),
-                *(netlink.add_address(index, address) for address in desired - present),
-            )
-
     def _adopt(self, link: LinkSpec) -> bool:
         with translate_errors(f"put {link.host_name} back on {link.bridge}"):
             bridge = self._host.index_of(link.bridge)
@@ -394,7 +313,7 @@ class KernelLinks:
             return {link.name for link in all_links if index is not None and link.master == index}
 
 
-def _port_settings(link: LinkSpec) -> list[netlink.NetlinkMessage]:
+def _port_settings(link: LinkSpec) -> list[NetlinkMessage]:
     # The group comes first: it may replace the isolation of a port that is in use.
     group = [netlink.set_group(link.host_name, link.group)] if link.group else []
     # Hairpin: with bridge netfilter, a container's packets to its own published port return through
@@ -409,38 +328,6 @@ def _name_to_delete(link: LinkSpec) -> str:
 def _delete_inside(path: Path, name: str) -> None:
     with namespaces.inside(path, f"delete the interface {name}") as inside:
         delete(inside, name)
-
-
-def _set_default_routes(path: Path, routes: Sequence[DefaultRoute]) -> None:
-    with namespaces.inside(path, "set the container's default route") as inside:
-        for family in (socket.AF_INET, socket.AF_INET6):
-            _delete_default_routes(inside, family)
-        for route in routes:
-            index = socket.if_nametoindex(route.link)
-            inside.send(netlink.add_default_route(index, route.gateway))
-
-
-def _route_by_source(path: Path, routes: Mapping[str, DefaultRoute]) -> None:
-    ignore = {errno.EEXIST, errno.EOPNOTSUPP, errno.EAFNOSUPPORT}
-    with namespaces.inside(path, "add a routing rule") as inside:
-        for source, route in routes.items():
-            index = socket.if_nametoindex(route.link)
-            inside.send(
-                netlink.add_default_route(index, route.gateway, _SOURCE_TABLE),
-                netlink.add_source_rule(source, _SOURCE_TABLE),
-                ignore=ignore,
-            )
-
-
-def _delete_default_routes(inside: NetlinkSocket, family: int) -> None:
-    gone = {errno.ESRCH, errno.ENOENT, errno.ENETUNREACH, errno.EAFNOSUPPORT}
-    for _ in range(_MAX_DEFAULT_ROUTES):
-        try:
-            inside.send(netlink.delete_default_route(family))
-        except NetlinkError as error:
-            if error.errno in gone:
-                return
-            raise
 
 
 async def _wait_until_removed(host_name: str) -> bool:

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from engine.adapters.network.host_links import translate_errors
-from engine.adapters.network.netlink import NetlinkSocket
+from engine.adapters.network.netlink_socket import NetlinkSocket
 from engine.adapters.network.netns import enter_network
 
 

@@ -1,4 +1,4 @@
-"""Route netlink: the messages that links, addresses and routes need, and a socket to send them.
+"""Route netlink (rtnetlink): the messages for links, addresses and routes.
 
 Messages are packed here and not by a library: a library for all of netlink costs the daemon
 20 MB and 0.2 s at start, and opening a sandbox needs seven messages.
@@ -7,11 +7,8 @@ Source:  linux/rtnetlink.h, linux/if_link.h, linux/if_addr.h; rtnetlink(7).
 
 from __future__ import annotations
 
-import os
 import socket
 import struct
-import threading
-from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_interface, ip_network
 
@@ -23,14 +20,14 @@ from engine.adapters.network.netlink_attributes import (
     string,
     u32,
 )
+from engine.adapters.network.netlink_socket import GET_LINK, NetlinkMessage, NetlinkSocket
 
-_ERROR, _DONE = 2, 3
-NEW_LINK, DELETE_LINK, GET_LINK = 16, 17, 18
+NEW_LINK, DELETE_LINK = 16, 17
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
 NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
 NEW_RULE = 32
 
-_REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
+_REQUEST, _ACK = 0x1, 0x4
 _CREATE, _EXCLUSIVE = 0x400, 0x200
 _CREATE_FLAGS = _REQUEST | _ACK | _CREATE | _EXCLUSIVE
 _CHANGE_FLAGS = _REQUEST | _ACK
@@ -59,19 +56,6 @@ _IFF_UP = 1
 _TABLE_MAIN, _PROTOCOL_BOOT, _TYPE_UNICAST, _SCOPE_LINK = 254, 3, 1, 253
 _ANY_SCOPE = 255
 
-_SOL_NETLINK, _EXT_ACK = 270, 11
-_TIMEOUT_S = 20.0
-_HEADER = struct.Struct("=IHHII")
-
-
-@dataclass(frozen=True, slots=True)
-class NetlinkMessage:
-    """One request: its type, its flags, its body."""
-
-    kind: int
-    flags: int
-    body: bytes
-
 
 @dataclass(frozen=True, slots=True)
 class LinkInfo:
@@ -86,88 +70,6 @@ class LinkInfo:
     flags: int = 0
     kind: str = ""
     mac: str = ""
-
-
-class NetlinkError(OSError):
-    """The kernel refused a message; the text has the kernel's own explanation."""
-
-
-class NetlinkSocket:
-    """A socket of the network namespace in which it was created; thread-safe."""
-
-    def __init__(self, protocol: int = socket.NETLINK_ROUTE) -> None:
-        self._lock = threading.Lock()
-        self._sequence = 0
-        self._socket = socket.socket(
-            socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol
-        )
-        self._socket.bind((0, 0))
-        self._socket.setsockopt(_SOL_NETLINK, _EXT_ACK, 1)
-        self._socket.settimeout(_TIMEOUT_S)
-
-    def send(self, *messages: NetlinkMessage, ignore: Collection[int] = ()) -> None:
-        """Send messages together; return when the kernel has processed all of them, in order.
-
-        Errors:  NetlinkError of the first that failed, except with an errno in `ignore`; later ones
-                 succeed or fail independently.
-        """
-        with self._lock:
-            first = self._sequence + 1
-            packets = []
-            for message in messages:
-                self._sequence += 1
-                packets.append(_pack(message, self._sequence))
-            self._socket.send(b"".join(packets))
-            self._await_acks(first, self._sequence, ignore)
-
-    def dump(self, kind: int, body: bytes) -> list[bytes]:
-        """Return the bodies of all objects of a kind. Errors: NetlinkError."""
-        with self._lock:
-            self._sequence += 1
-            self._socket.send(_pack(NetlinkMessage(kind, _REQUEST | _DUMP, body), self._sequence))
-            bodies: list[bytes] = []
-            while True:
-                for reply_type, _, sequence, payload in _split(self._socket.recv(1 << 18)):
-                    if sequence != self._sequence:
-                        continue
-                    if reply_type == _DONE:
-                        return bodies
-                    if reply_type == _ERROR:
-                        raise _parse_error(payload, b"")
-                    bodies.append(payload)
-
-    def index_of(self, name: str) -> int:
-        """Return the index of an interface. Errors: NetlinkError, with ENODEV if there is none."""
-        body = LINK.pack(0, 0, 0, 0, 0) + attribute(_IFLA_IFNAME, string(name))
-        with self._lock:
-            self._sequence += 1
-            self._socket.send(_pack(NetlinkMessage(GET_LINK, _REQUEST, body), self._sequence))
-            while True:
-                for reply_type, flags, sequence, payload in _split(self._socket.recv(1 << 16)):
-                    if sequence != self._sequence:
-                        continue
-                    if reply_type == _ERROR:
-                        raise _parse_error(payload, _extended_ack(payload, flags))
-                    index: int = struct.unpack_from("=i", payload, 4)[0]
-                    return index
-
-    def close(self) -> None:
-        """Close the socket."""
-        self._socket.close()
-
-    def _await_acks(self, first: int, last: int, ignore: Collection[int]) -> None:
-        failure: NetlinkError | None = None
-        missing = last - first + 1
-        while missing:
-            for reply_type, flags, sequence, payload in _split(self._socket.recv(1 << 16)):
-                if reply_type != _ERROR or not first <= sequence <= last:
-                    continue  # the rest of an exchange that timed out
-                missing -= 1
-                code = -struct.unpack_from("=i", payload)[0]
-                if code and code not in ignore and failure is None:
-                    failure = _parse_error(payload, _extended_ack(payload, flags))
-        if failure is not None:
-            raise failure
 
 
 def add_bridge(name: str, mac: str, mtu: int) -> NetlinkMessage:
@@ -403,33 +305,3 @@ def _address_body(index: int, address: str) -> bytes:
 
 def _family(address: str) -> int:
     return socket.AF_INET if ip_address(address).version == 4 else socket.AF_INET6
-
-
-def _pack(message: NetlinkMessage, sequence: int) -> bytes:
-    length = _HEADER.size + len(message.body)
-    return _HEADER.pack(length, message.kind, message.flags, sequence, 0) + message.body
-
-
-def _split(packet: bytes) -> Iterator[tuple[int, int, int, bytes]]:
-    """Yield (type, flags, sequence, payload) of each message of a packet."""
-    offset = 0
-    while offset + _HEADER.size <= len(packet):
-        length, kind, flags, sequence, _ = _HEADER.unpack_from(packet, offset)
-        yield kind, flags, sequence, packet[offset + _HEADER.size : offset + length]
-        offset += length + (-length % 4)
-
-
-def _extended_ack(payload: bytes, flags: int) -> bytes:
-    """Return the kernel's explanation that may follow an error."""
-    if not flags & 0x200:  # NLM_F_ACK_TLVS
-        return b""
-    capped = bool(flags & 0x100)  # NLM_F_CAPPED: the request is echoed as a header only
-    request_length = struct.unpack_from("=I", payload, 4)[0]
-    start = 4 + (_HEADER.size if capped else request_length + (-request_length % 4))
-    return dict(attributes(payload[start:])).get(1, b"").rstrip(b"\0")
-
-
-def _parse_error(payload: bytes, explanation: bytes) -> NetlinkError:
-    number = -struct.unpack_from("=i", payload)[0]
-    detail = f" ({explanation.decode(errors='replace')})" if explanation else ""
-    return NetlinkError(number, f"{os.strerror(number)}{detail}")

@@ -12,13 +12,7 @@ from ipaddress import ip_address
 
 from msgspec import Struct
 
-from engine.adapters.network.netlink import (
-    GET_LINK,
-    NEW_LINK,
-    NetlinkMessage,
-    NetlinkSocket,
-    set_master,
-)
+from engine.adapters.network.netlink import NEW_LINK, set_master
 from engine.adapters.network.netlink_attributes import (
     LINK,
     attribute,
@@ -27,6 +21,7 @@ from engine.adapters.network.netlink_attributes import (
     string,
     u32,
 )
+from engine.adapters.network.netlink_socket import GET_LINK, NetlinkMessage, NetlinkSocket
 from engine.core.overlay.overlay import Key
 
 GONE = frozenset({errno.ENOENT, errno.ESRCH, errno.ENODEV})

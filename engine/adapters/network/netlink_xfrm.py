@@ -10,8 +10,8 @@ import struct
 from collections.abc import Iterator
 from ipaddress import ip_address
 
-from engine.adapters.network.netlink import NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netlink_attributes import attribute, attributes
+from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
 from engine.core.overlay.esp import MARK, REQUEST_ID, Path, StateKey
 
 NETLINK_XFRM = 6

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from engine.adapters.network import netlink, netlink_overlay
-from engine.adapters.network.netlink import NetlinkSocket
+from engine.adapters.network.netlink_socket import NetlinkSocket
 from engine.adapters.network.netns import enter_network
 from engine.ports.network import LinkSpec
 

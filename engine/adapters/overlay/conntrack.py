@@ -12,8 +12,8 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import NamedTuple
 
-from engine.adapters.network.netlink import NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netlink_attributes import attribute, attributes, u32
+from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
 
 _NETLINK_NETFILTER = 12
 _SUBSYSTEM = 1 << 8

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 
 from engine.adapters.network import netlink_xfrm
 from engine.adapters.network.host_links import translate_errors
-from engine.adapters.network.netlink import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netlink_overlay import GONE
+from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netlink_xfrm import NETLINK_XFRM
 from engine.adapters.network.nftables import (
     ENOENT_TEXT,

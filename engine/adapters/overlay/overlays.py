@@ -13,7 +13,7 @@ from typing import TypeVar
 
 from engine.adapters.network import namespaces, netlink, netlink_overlay
 from engine.adapters.network.host_links import delete, require_link_kind, translate_errors
-from engine.adapters.network.netlink import NetlinkError, NetlinkMessage, NetlinkSocket
+from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
 from engine.adapters.network.sysctl import write_sysctl
 from engine.adapters.own_thread import in_own_thread

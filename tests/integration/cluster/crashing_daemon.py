@@ -89,7 +89,7 @@ def _count_calls(take: Callable[..., None]) -> None:
 
     from agent.overlay.sync import OverlaySync  # noqa: PLC0415
     from engine.adapters.network import netns  # noqa: PLC0415
-    from engine.adapters.network.netlink import NetlinkSocket  # noqa: PLC0415
+    from engine.adapters.network.netlink_socket import NetlinkSocket  # noqa: PLC0415
     from engine.adapters.network.nftables import NftContext  # noqa: PLC0415
 
     event.listen(Engine, "commit", take)

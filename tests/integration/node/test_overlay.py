@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from api.types.networks import NetworkCreateRequest
-from engine.adapters.network.netlink import NetlinkSocket
+from engine.adapters.network.netlink_socket import NetlinkSocket
 from engine.core.networks.link_names import mac_of
 from engine.core.overlay.overlay import TunnelPortTaken, TunnelTaken, VxlanTunnel
 from engine.networks.create import create

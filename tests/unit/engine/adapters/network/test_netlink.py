@@ -8,12 +8,12 @@ from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
-from engine.adapters.network import netlink
+from engine.adapters.network import netlink, netlink_socket
 
 
-def decoded(kind: Any, message: netlink.NetlinkMessage) -> Any:
+def decoded(kind: Any, message: netlink_socket.NetlinkMessage) -> Any:
     """Return the message as pyroute2 reads it."""
-    packet = kind(netlink._pack(message, 1))
+    packet = kind(netlink_socket._pack(message, 1))
     packet.decode()
     return packet
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import cast
 
 from engine.adapters.network import netlink_xfrm
-from engine.adapters.network.netlink import NetlinkSocket
 from engine.adapters.network.netlink_attributes import attribute
+from engine.adapters.network.netlink_socket import NetlinkSocket
 from engine.core.overlay.esp import MARK, REQUEST_ID, Path, StateKey
 
 SECRET = bytes(range(36))
