@@ -9,7 +9,7 @@ from pathlib import Path
 from api.types.containers import Ulimit
 from api.types.resources import GenericResource
 from engine.builder.cache.core.usage import PruneRule
-from engine.builder.executor.cgroup_limits import GroupLimits
+from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.core.runtime.id_maps import IdMaps
 
 
@@ -43,7 +43,7 @@ class BuilderSettings:
     step_cpus: float = 0
     step_pids: int = 0
     build_timeout_s: int = 0
-    build_limits: GroupLimits = field(default_factory=GroupLimits)
+    build_limits: CgroupLimits = field(default_factory=CgroupLimits)
     allows_host_network: bool = True
     allows_insecure: bool = False
     rules: tuple[PruneRule, ...] | None = None

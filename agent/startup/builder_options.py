@@ -10,7 +10,7 @@ import msgspec
 
 from api.errors import InvalidArgument
 from engine.builder.cache.core.usage import PruneRule, check_filters
-from engine.builder.executor.cgroup_limits import GroupLimits
+from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.settings import BuilderSettings
 from process.durations import duration_ns
 
@@ -76,7 +76,7 @@ def builder_settings(option: BuilderOption) -> BuilderSettings:
         step_pids=option.step_pids,
         step_timeout_s=_span_ns("step-timeout", option.step_timeout) // 10**9,
         build_timeout_s=_span_ns("build-timeout", option.build_timeout) // 10**9,
-        build_limits=GroupLimits(
+        build_limits=CgroupLimits(
             memory_bytes=_memory_bytes("build-memory", option.build_memory),
             cpus=_cpus("build-cpus", option.build_cpus),
             pids=option.build_pids,

@@ -15,9 +15,9 @@ from engine.builder.linter.lint import create_linter
 from engine.builder.plan.builtin_args import INLINE_CACHE, MULTI_PLATFORM, is_enabled
 from engine.builder.plan.steps import LocalFiles, Source, StepFiles
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.requests import BuildRequest, Built, BuiltImage
+from engine.builder.requests import BuildRequest, BuildResult, BuiltImage
 from engine.builder.solver.import_cache import ImportedCache
-from engine.builder.solver.job import under_way
+from engine.builder.solver.job import start_job
 from engine.builder.solver.resolve_plan import CHECKS, checked_plan, tell_findings
 from engine.builder.solver.solve import solve
 from engine.builder.sources.base_images import BaseImages, release_base_image
@@ -30,7 +30,7 @@ from process.tasks import run_to_completion
 
 async def build(
     env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
-) -> Built:
+) -> BuildResult:
     """Return the images that were built, their layers held until `release`.
 
     A cancelled call ends the steps that run for it alone. The journal stays open: an export
@@ -47,11 +47,11 @@ async def build(
         sources.close()
         env.live.spawn(collect(env), f"build:{request.ref}")
     cache_to = tuple(each for each in request.cache_to if each.kind != INLINE)
-    return Built(
+    return BuildResult(
         dockerfile=definition.dockerfile,
         images=images[: len(request.options.platforms) or 1],
         stages=images[len(request.options.platforms) or 1 :],
-        is_list=is_enabled(request.options.build_args, MULTI_PLATFORM),
+        is_multi_platform=is_enabled(request.options.build_args, MULTI_PLATFORM),
         cache_to=cache_to,
         attestations=request.attestations,
     )
@@ -87,25 +87,25 @@ async def _build(
         folders.fetch(plan.local_paths, definition.ignored)
         imported = ImportedCache(env, client, journal)
         await imported.load(request.cache_from)
-        async with under_way(env, request.options, client, journal, directory, imported) as course:
-            trees = await solve(course, plan.steps)
-            await env.cache.note_use(course.used_layers, now_ns())
+        async with start_job(env, request.options, client, journal, directory, imported) as job:
+            trees = await solve(job, plan.steps)
+            await env.cache.record_use(job.used_layers, now_ns())
             capture = capture_provenance(request, definition, plan, images, sources, begun_ns)
             built = tuple(
                 BuiltImage(
                     target=each,
-                    tree=trees[each.rootfs_step] if each.rootfs_step else (),
-                    carries_cache=_wants_inline(request),
+                    layers=trees[each.rootfs_step] if each.rootfs_step else (),
+                    has_inline_cache=_wants_inline(request),
                     capture=capture,
-                    scan=trees[each.sbom_step] if each.sbom_step else (),
+                    sbom_layers=trees[each.sbom_step] if each.sbom_step else (),
                     bases=tuple(images.records),
                 )
                 for each in (*plan.targets, *plan.stages)
             )
             for image in built:
-                env.cache.use((*image.tree, *image.scan))
+                env.cache.acquire((*image.layers, *image.sbom_layers))
                 for base in image.bases:
-                    env.cache.use_base(base)
+                    env.cache.acquire_base(base)
             return built
     except DockerfileError as error:
         error.filename = error.filename or dockerfile.filename
@@ -123,9 +123,9 @@ def _wants_inline(request: BuildRequest) -> bool:
     )
 
 
-def release(env: BuildEnv, built: Built) -> None:
+def release(env: BuildEnv, built: BuildResult) -> None:
     """Let `prune` remove what a build gave; what an export made of it stays."""
     for image in (*built.images, *built.stages):
-        env.cache.end_use((*image.tree, *image.scan))
+        env.cache.release((*image.layers, *image.sbom_layers))
         for base in image.bases:
             release_base_image(env, base)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from engine.builder.cache.directories import CacheFolders
-from engine.builder.cache.store import BuildCache
-from engine.builder.classic.active_builds import NamedBuilds
+from engine.builder.cache.directories import CacheDirectories
+from engine.builder.cache.store import LayerCache
+from engine.builder.classic.active_builds import ActiveBuilds
 from engine.builder.executor.cgroups import BuildCgroups
 from engine.builder.executor.runc import ForegroundRunner
 from engine.builder.fileops.files import FileOps
@@ -53,10 +53,10 @@ class BuildEnv:
     runner: ForegroundRunner
     cgroups: BuildCgroups
     mounts: StepMounts
-    cache: BuildCache
-    cache_dirs: CacheFolders
+    cache: LayerCache
+    cache_dirs: CacheDirectories
     running_steps: RunningSteps
-    active_builds: NamedBuilds
+    active_builds: ActiveBuilds
     history_dir: Path
 
     @property

@@ -36,7 +36,7 @@ Exchange = Callable[[AsyncIterator[bytes]], Awaitable[AsyncIterator[bytes]]]
 
 
 @dataclass(frozen=True, slots=True)
-class Access:
+class FileAccess:
     """Owner and permission bits, with ids as inside containers."""
 
     uid: int = 0
@@ -53,7 +53,9 @@ class StepMounts:
         self._trash = Trash(data_root / "build" / "trash")
         self._trash.sweep()
 
-    async def hide(self, place: Path, secrets: Sequence[tuple[bytes, Access]]) -> list[Path]:
+    async def write_secrets(
+        self, place: Path, secrets: Sequence[tuple[bytes, FileAccess]]
+    ) -> list[Path]:
         """Mount memory on an empty directory and write secrets there, nowhere else."""
         try:
             return await finish_in_thread(self._hide, place, secrets)
@@ -61,7 +63,9 @@ class StepMounts:
             raise Internal(f"cannot keep secrets in memory: {error.strerror}") from error
 
     @asynccontextmanager
-    async def listen(self, place: Path, access: Access, exchange: Exchange) -> AsyncIterator[Path]:
+    async def listen(
+        self, place: Path, access: FileAccess, exchange: Exchange
+    ) -> AsyncIterator[Path]:
         """Answer connections to a unix socket in an empty directory; lend its path."""
         directory = os.open(place, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
@@ -78,9 +82,9 @@ class StepMounts:
         finally:
             os.close(directory)
 
-    async def make_folder(self, name: str, access: Access) -> Path:
+    async def create_cache_dir(self, name: str, access: FileAccess) -> Path:
         """Make an empty cache directory."""
-        path = self.folder(name)
+        path = self.cache_dir(name)
         try:
             path.parent.mkdir(mode=0o711, parents=True)
             path.mkdir(mode=0o700)
@@ -89,19 +93,19 @@ class StepMounts:
             raise Internal(f"cannot make the cache directory {path}: {error.strerror}") from error
         return path
 
-    def folder(self, name: str) -> Path:
+    def cache_dir(self, name: str) -> Path:
         """Return where a cache directory is, or would be."""
         return self._folders / name / "tree"
 
-    async def folder_usage(self, name: str) -> int:
+    async def cache_dir_usage(self, name: str) -> int:
         """Return the bytes of the files in a cache directory."""
-        return await asyncio.to_thread(usage_of, self.folder(name))
+        return await asyncio.to_thread(usage_of, self.cache_dir(name))
 
-    async def remove_folder(self, name: str) -> None:
+    async def remove_cache_dir(self, name: str) -> None:
         """Delete a cache directory; fine if gone."""
         await finish_in_thread(self._trash.take, self._folders / name)
 
-    async def folders(self) -> set[str]:
+    async def list_cache_dirs(self) -> set[str]:
         """Return the names of all cache directories."""
         try:
             return set(await asyncio.to_thread(os.listdir, self._folders))
@@ -112,7 +116,7 @@ class StepMounts:
         """Stop the thread that deletes."""
         self._trash.close()
 
-    def _hide(self, place: Path, secrets: Sequence[tuple[bytes, Access]]) -> list[Path]:
+    def _hide(self, place: Path, secrets: Sequence[tuple[bytes, FileAccess]]) -> list[Path]:
         try:
             mount("tmpfs", place, "tmpfs", _SAFE, "mode=700,noswap")
         except OSError as error:
@@ -127,7 +131,7 @@ class StepMounts:
             paths.append(path)
         return paths
 
-    def _grant(self, path: Path, access: Access) -> None:
+    def _grant(self, path: Path, access: FileAccess) -> None:
         owner = access.uid, access.gid
         os.chown(path, *(self._ids.outside(*owner) if self._ids else owner))
         path.chmod(access.mode)

@@ -1,4 +1,4 @@
-"""What one build is asked for, and what it gives."""
+"""The request and the result of a build."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from engine.builder.plan.steps import BuildTarget
 from engine.images.record import ImageRecord
 
 STAGE_IDS = "stages.ids"
-"""Key of the exporter response: the image ids of `Built.stages`, joined by commas."""
+"""Key of the exporter response: the image ids of `BuildResult.stages`, joined by commas."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CacheEntry:
-    """A place to take cache from or to bring it to: `registry`, `local` or `inline`."""
+    """A cache to import from or export to, of kind `registry`, `local` or `inline`."""
 
     kind: str
     attributes: Mapping[str, str] = field(default_factory=dict)
@@ -26,9 +26,9 @@ class CacheEntry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Export:
-    """Where a result goes: `moby` (the image store), `docker`, `oci`, `tar`, `local`.
+    """An exporter, of kind `moby` (the image store), `image`, `docker`, `oci`, `tar` or `local`.
 
-    `index` is its place in the client's list, by which the client knows where to write.
+    `index` is its position in the client's list; the client finds the destination by it.
     """
 
     kind: str
@@ -38,20 +38,23 @@ class Export:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildRequest:
-    """A build. `ref` names it; `dockerfile` is a file of the client's folder `dockerfile_folder`.
+    """A request to build a Dockerfile.
 
-    `context` is the address of a remote context, "" for the client's folder "context". The
-    Dockerfile is in it when `dockerfile_folder` is "context". `inputs` are results of other builds
-    by KEY, which named contexts call `input:KEY`; they are held while this one runs. `frontend` and
-    `attributes` are the client's own words for all of this, told in a provenance. `warnings`
-    name options of the request that have no effect. `parsed` is the Dockerfile, if the caller has
-    parsed it already.
+    ref: the build's ID.
+    dockerfile: a path in the client's local directory named `dockerfile_dir`. If that name is
+        "context", the Dockerfile is part of the build context.
+    context: the URL of a remote context, or "" for the client's local directory "context".
+    inputs: results of other builds by KEY, which named contexts refer to as `input:KEY`. They are
+        held while this build runs.
+    frontend, attributes: the request as the client sent it, for the provenance.
+    parsed: the Dockerfile, if the caller has already parsed it.
+    warnings: messages about options that have no effect.
     """
 
     ref: str
     options: BuildOptions = field(default_factory=BuildOptions)
     dockerfile: str = "Dockerfile"
-    dockerfile_folder: str = "dockerfile"
+    dockerfile_dir: str = "dockerfile"
     context: str = ""
     cache_from: tuple[CacheEntry, ...] = ()
     cache_to: tuple[CacheEntry, ...] = ()
@@ -65,35 +68,37 @@ class BuildRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuiltImage:
-    """A target whose tree is made: `tree` are its layers as `layers.py` knows them, base first.
+    """The solved target of a build, for one platform.
 
-    `carries_cache`: its configuration says by which steps its layers can be found. `capture` is how
-    it was made; `scan` the tree with the lists of its packages, () for none. `bases` are the images
-    that the build stood on, which may have been removed since: their layers are still here.
+    layers: its `LayerChain`, base first.
+    has_inline_cache: whether the image config gets an inline cache.
+    capture: the inputs and steps of the build, for the provenance.
+    sbom_layers: the output of the SBOM scanner, or () if there was no scan.
+    bases: the build's base images. Their layers stay even if the images are removed meanwhile.
     """
 
     target: BuildTarget
-    tree: tuple[str, ...]
-    carries_cache: bool = False
+    layers: tuple[str, ...]
+    has_inline_cache: bool = False
     capture: ProvenanceCapture | None = None
-    scan: tuple[str, ...] = ()
+    sbom_layers: tuple[str, ...] = ()
     bases: tuple[ImageRecord, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Built:
-    """What a build gave, one image for each platform; its layers are held until it is released.
+class BuildResult:
+    """The result of a build: one image per platform. Its layers are held until it is released.
 
-    `is_list`: the client wants them by platform, even a single one. `stages` are the stages before
-    the target, if the build exports them.
+    is_multi_platform: the client wants the images keyed by platform, even if there is only one.
+    stages: the stages before the target, if the build exports them.
     """
 
     dockerfile: Dockerfile
     images: tuple[BuiltImage, ...]
     cache_to: tuple[CacheEntry, ...] = ()
     attestations: AttestationOptions = field(default_factory=AttestationOptions)
-    is_list: bool = False
+    is_multi_platform: bool = False
     stages: tuple[BuiltImage, ...] = ()
 
 
-__all__ = ["CONTEXT", "BuildRequest", "Built", "BuiltImage", "CacheEntry", "Export"]
+__all__ = ["CONTEXT", "BuildRequest", "BuildResult", "BuiltImage", "CacheEntry", "Export"]

@@ -34,7 +34,7 @@ _QUESTIONS = {
 }
 
 
-async def answer(
+async def run_subrequest(
     env: BuildEnv,
     request: BuildRequest,
     client: BuildClient,

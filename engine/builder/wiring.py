@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack
 
-from engine.builder.cache.directories import CacheFolders
-from engine.builder.cache.store import BuildCache
-from engine.builder.classic.active_builds import NamedBuilds
+from engine.builder.cache.directories import CacheDirectories
+from engine.builder.cache.store import LayerCache
+from engine.builder.classic.active_builds import ActiveBuilds
 from engine.builder.env import BuildEnv
 from engine.builder.executor.cgroups import BuildCgroups
 from engine.builder.executor.runc import ForegroundRunner
@@ -55,9 +55,9 @@ def create_build_env(
         runner=ForegroundRunner(containers.settings),
         cgroups=BuildCgroups(settings.exec_root / "build-groups"),
         mounts=mounts,
-        cache=BuildCache(records, containers.images.store),
-        cache_dirs=CacheFolders(records, mounts, clock),
+        cache=LayerCache(records, containers.images.store),
+        cache_dirs=CacheDirectories(records, mounts, clock),
         running_steps=RunningSteps(containers.kernel.features().cpus),
-        active_builds=NamedBuilds(),
+        active_builds=ActiveBuilds(),
         history_dir=root / "history",
     )

@@ -72,7 +72,7 @@ def build_request(query: Query, machine: Platform) -> BuildRequest:
         options=replace(options, sbom_generator=attestations.sbom_generator),
         attestations=attestations,
         dockerfile="Dockerfile" if dockerfile in {"", "."} else dockerfile,
-        dockerfile_folder=CONTEXT if remote else "dockerfile",
+        dockerfile_dir=CONTEXT if remote else "dockerfile",
         context=remote,
         cache_from=tuple(
             CacheEntry(kind="registry", attributes={"ref": reference})

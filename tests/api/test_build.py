@@ -24,7 +24,7 @@ from api.errors import InvalidArgument, NotFound
 from api.http.app import Api
 from engine.builder.buildkit.deferred import Trace
 from engine.builder.classic import build as classic_build
-from engine.builder.classic.active_builds import NamedBuilds
+from engine.builder.classic.active_builds import ActiveBuilds
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.parse import parse_dockerfile
@@ -32,7 +32,7 @@ from engine.builder.env import BuildEnv
 from engine.builder.plan.options import StepLimits
 from engine.builder.progress.events import Vertex, VertexLog, VertexStatus
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.requests import BuildRequest, Built, Export
+from engine.builder.requests import BuildRequest, BuildResult, Export
 from engine.builder.sources.uploaded_contexts import UploadedClient
 from engine.core.images.manifest import Platform
 from engine.routes import build
@@ -101,7 +101,7 @@ class Builder:
 
     async def build(
         self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
-    ) -> Built:
+    ) -> BuildResult:
         self.requests.append(request)
         self.logins.append(await client.credentials("docker.io"))
         self.secrets.append(await client.secret("s"))
@@ -125,7 +125,7 @@ class Builder:
                 await self._run(step, journal)
         finally:
             self.ended.set()
-        return Built(dockerfile=dockerfile, images=())
+        return BuildResult(dockerfile=dockerfile, images=())
 
     async def _run(self, step: Vertex, journal: ProgressJournal) -> None:
         journal.add(replace(step, started_ns=1))
@@ -141,7 +141,7 @@ class Builder:
     async def export(
         self,
         env: BuildEnv,
-        built: Built,
+        built: BuildResult,
         exports: Sequence[Export],
         client: BuildClient,
         journal: ProgressJournal,
@@ -150,7 +150,7 @@ class Builder:
         names = ",".join(each.attributes["name"] for each in exports)
         return {"containerimage.config.digest": IMAGE, "image.name": names}
 
-    def release(self, env: BuildEnv, built: Built) -> None:
+    def release(self, env: BuildEnv, built: BuildResult) -> None:
         self.released += 1
 
 
@@ -170,7 +170,7 @@ async def client(
     app.state.build_server = Sessions(tmp_path)
     app.state.build_env = SimpleNamespace(
         uploads=Uploads(tmp_path),
-        active_builds=NamedBuilds(),
+        active_builds=ActiveBuilds(),
         clock=FakeClock(),
         images=SimpleNamespace(platform=Platform(os="linux", architecture="amd64")),
     )

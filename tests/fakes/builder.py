@@ -23,7 +23,7 @@ from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import BuildTarget
 from engine.builder.progress.events import CANCELED, Vertex, VertexLog
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.requests import BuildRequest, Built, BuiltImage, Export
+from engine.builder.requests import BuildRequest, BuildResult, BuiltImage, Export
 from engine.core.images.image_config import ImageConfigFile
 from engine.core.images.manifest import Platform
 
@@ -39,8 +39,8 @@ class FakeFolders:
         self._busy: set[Path] = set()
 
     @asynccontextmanager
-    async def lend_copy(self, key: str) -> AsyncIterator[Path]:
-        """Fulfil `Builder.lend_copy`."""
+    async def lease_local_copy(self, key: str) -> AsyncIterator[Path]:
+        """Fulfil `Builder.lease_local_copy`."""
         name = hashlib.sha256(key.encode()).hexdigest()[:16]
         path = next(
             path
@@ -109,16 +109,16 @@ class FakeBuilder:
         """Return the native platform only."""
         return [MACHINE]
 
-    def release(self, env: BuildEnv, built: Built) -> None:
+    def release(self, env: BuildEnv, built: BuildResult) -> None:
         """Record that a result was released."""
         self.was_released.set()
 
     async def build(
         self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
-    ) -> Built:
+    ) -> BuildResult:
         """Fulfil `Builder.build`."""
         self.requests.append(request)
-        read = await client.read(request.dockerfile_folder, [request.dockerfile])
+        read = await client.read(request.dockerfile_dir, [request.dockerfile])
         if request.dockerfile not in read:
             raise NotFound(f"no such file: {request.dockerfile}")
         source = read[request.dockerfile]
@@ -128,12 +128,12 @@ class FakeBuilder:
             platform=MACHINE, rootfs_step=None, config=ImageConfigFile(architecture="amd64")
         )
         file = Dockerfile(filename=request.dockerfile, source=source)
-        return Built(dockerfile=file, images=(BuiltImage(target=target, tree=()),))
+        return BuildResult(dockerfile=file, images=(BuiltImage(target=target, layers=()),))
 
     async def export(
         self,
         env: BuildEnv,
-        built: Built,
+        built: BuildResult,
         exports: Sequence[Export],
         client: BuildClient,
         journal: ProgressJournal,

@@ -12,7 +12,7 @@ from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.http2.client import Client
 from engine.builder.buildkit.http2.server import Handler, Server
 from engine.builder.buildkit.http2.status import code_of
-from engine.builder.buildkit.send_directory import send_folder
+from engine.builder.buildkit.send_directory import send_directory
 from process.tasks import cancel
 from tests.fakes.carrier import SocketCarrier
 
@@ -23,7 +23,7 @@ def folder_of(root: Path) -> Handler:
     """Return the method that sends a folder's files, whichever are asked for."""
 
     async def send(call: Call) -> None:
-        await send_folder(call, root)
+        await send_directory(call, root)
 
     return send
 

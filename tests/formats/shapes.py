@@ -21,8 +21,8 @@ from api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from api.types.cluster_networks import ClusterNetwork
 from api.types.nodes import NodeDescription
 from api.types.tasks import TaskStatus
-from engine.builder.buildkit.history import PastBuild
-from engine.builder.cache.record import CacheFolderRecord, StepRecord
+from engine.builder.buildkit.history import HistoryRecord
+from engine.builder.cache.record import CacheDirRecord, StepRecord
 from engine.builder.progress.events import Vertex, VertexLog, VertexStatus, VertexWarning
 from engine.containers.record import ContainerRecord
 from engine.images.record import ImageRecord, LayerRecord
@@ -36,9 +36,9 @@ from pki.keyring import KeyFile
 FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
     "engine.db": (
         ContainerRecord, ImageRecord, LayerRecord, NetworkRecord, SandboxRecord, VolumeRecord,
-        StepRecord, CacheFolderRecord,
+        StepRecord, CacheDirRecord,
     ),
-    "build history": (PastBuild, Vertex, VertexStatus, VertexLog, VertexWarning),
+    "build history": (HistoryRecord, Vertex, VertexStatus, VertexLog, VertexWarning),
     "migration journal": (MigrationJournal,),
     "tasks.db": (AssignedTask, TaskStatus, ClusterNetwork),
     "node.json": (SavedNodeState,),
@@ -53,6 +53,10 @@ FORMATS: Mapping[str, tuple[type[Struct], ...]] = {
 # Class names are not stored. This maps a renamed class to its name in tests/data/formats.
 RENAMED: Mapping[str, str] = {
     "LifecycleState": "State",
+    "CacheDirRecord": "CacheFolderRecord",
+    "HistoryRecord": "PastBuild",
+    "HistoryExport": "PastExport",
+    "HistoryProvenance": "PastProvenance",
     "MemberAddress": "Seat",
     "PortRequest": "Wanted",
     "VxlanTunnel": "Tunnel",

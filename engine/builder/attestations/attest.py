@@ -17,8 +17,8 @@ from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.plan.sbom_scan import LISTS
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles
-from engine.builder.requests import Built, BuiltImage
-from engine.builder.snapshots.views import viewing
+from engine.builder.requests import BuildResult, BuiltImage
+from engine.builder.snapshots.views import view_layers
 from engine.core.images.manifest import Descriptor
 from process.tasks import run_to_completion
 
@@ -26,7 +26,9 @@ _PROVENANCE = "provenance.json"
 _MODE = 0o600
 
 
-def needs_attestations(built: Built, attributes: Mapping[str, str], *, by_itself: bool) -> bool:
+def needs_attestations(
+    built: BuildResult, attributes: Mapping[str, str], *, by_itself: bool
+) -> bool:
     """Tell whether an exported image shall have attestations with it.
 
     `by_itself`: also those that buildx asks for without a word of the user; the exporter's
@@ -38,7 +40,7 @@ def needs_attestations(built: Built, attributes: Mapping[str, str], *, by_itself
     return built.attestations.provenance is not None and (by_itself if wish is None else wish)
 
 
-def is_asked_for(built: Built) -> bool:
+def is_asked_for(built: BuildResult) -> bool:
     """Tell whether a user wants attestations, and not buildx alone."""
     provenance = built.attestations.provenance
     is_wish = provenance is not None and not provenance.is_inline_only
@@ -47,7 +49,7 @@ def is_asked_for(built: Built) -> bool:
 
 async def attestations_of(
     env: BuildEnv,
-    built: Built,
+    built: BuildResult,
     image: BuiltImage,
     *,
     is_inline: bool,
@@ -58,8 +60,8 @@ async def attestations_of(
     `is_inline`: the image goes along. Errors: InvalidArgument (what the generator wrote).
     """
     found = []
-    if image.scan:
-        async with viewing(env, image.scan) as files:
+    if image.sbom_layers:
+        async with view_layers(env, image.sbom_layers) as files:
             lists = await env.files.read_directory(files, LISTS)
         found += await asyncio.to_thread(read_lists, lists)
     options = built.attestations.provenance
@@ -73,18 +75,18 @@ async def attestations_of(
 
 @asynccontextmanager
 async def mount_with_attestations(
-    env: BuildEnv, built: Built, image: BuiltImage, attributes: Mapping[str, str]
+    env: BuildEnv, built: BuildResult, image: BuiltImage, attributes: Mapping[str, str]
 ) -> AsyncIterator[FileTree]:
     """Lend an image's files, beside them a statement about all of them for each attestation.
 
     `attributes`: `attestation-prefix` is what the statements' names begin with.
-    Errors:  InvalidArgument, and those of `viewing`.
+    Errors:  InvalidArgument, and those of `view_layers`.
     """
     prefix = attributes.get("attestation-prefix", "")
     if "/" in prefix or "\0" in prefix:
         raise InvalidArgument(f"invalid attestation-prefix {prefix[:200]!r}: it is part of a name")
     found = await attestations_of(env, built, image, is_inline=False)
-    async with viewing(env, image.tree) as files:
+    async with view_layers(env, image.layers) as files:
         if not found:
             yield files
             return
@@ -99,7 +101,7 @@ async def mount_with_attestations(
     )
     tree_id = new_id()
     try:
-        root = await env.snapshotter.begin(tree_id, env.cache.places(image.tree))
+        root = await env.snapshotter.create_snapshot(tree_id, env.cache.disk_names(image.layers))
         await _write(env, documents, root_layer=NewLayer(root))
         yield FileTree(root)
     finally:

@@ -14,7 +14,7 @@ from engine.builder.attestations.core.manifest import attestation_manifest, in_o
 from engine.builder.attestations.core.purl import image_purl
 from engine.builder.attestations.core.statement import subject
 from engine.builder.env import BuildEnv
-from engine.builder.requests import Built, BuiltImage
+from engine.builder.requests import BuildResult, BuiltImage
 from engine.core.images.index_document import as_attestation, describe, encode_index
 from engine.core.images.manifest import (
     OCI_INDEX,
@@ -37,7 +37,7 @@ class Attester:
     """Attests one image that was built, in the same words for all its names."""
 
     def __init__(
-        self, env: BuildEnv, built: Built, image: BuiltImage, names: Sequence[Reference]
+        self, env: BuildEnv, built: BuildResult, image: BuiltImage, names: Sequence[Reference]
     ) -> None:
         self._env = env
         self._built = built

@@ -29,7 +29,7 @@ def capture_provenance(
         frontend=request.frontend,
         attributes=request.attributes,
         context=request.context,
-        is_local_file=not request.context or request.dockerfile_folder != CONTEXT,
+        is_local_file=not request.context or request.dockerfile_dir != CONTEXT,
         dockerfile=definition.dockerfile,
         steps=plan.steps,
         images=images.resolved,

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 from api.errors import Conflict, InvalidArgument, NotFound
 from engine.builder.buildkit.readable_refs import LookedInto
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.requests import Built, BuiltImage
+from engine.builder.requests import BuildResult, BuiltImage
 from protos.buildkit.control_pb2 import SolveRequest
 from protos.buildkit.gateway_pb2 import ReturnRequest
 
@@ -41,15 +41,15 @@ class ClientBuild:
         self.begun = asyncio.Event()
         self.has_gateway = asyncio.Event()
         self.returned: asyncio.Future[ReturnRequest] = asyncio.get_running_loop().create_future()
-        self.results: dict[str, tuple[Built, BuiltImage]] = {}
-        self.built: list[Built] = []
+        self.results: dict[str, tuple[BuildResult, BuiltImage]] = {}
+        self.built: list[BuildResult] = []
         self.files: dict[str, LookedInto] = {}
         self.lent = ExitStack()
         self.has_ended = False
         self.connections: set[int] = set()
         self._work: set[asyncio.Task[Any]] = set()
 
-    def keep(self, built: Built) -> list[str]:
+    def keep(self, built: BuildResult) -> list[str]:
         """Keep a result until the build is dropped; return a name for each of its images."""
         self.built.append(built)
         names = []
@@ -97,7 +97,7 @@ class Builds:
     its progress, and other builds stand on its results.
     """
 
-    def __init__(self, release: Callable[[Built], None]) -> None:
+    def __init__(self, release: Callable[[BuildResult], None]) -> None:
         """Begin. release: called with each result that nobody can name any more."""
         self._release = release
         self._builds: dict[str, ClientBuild] = {}
@@ -163,7 +163,7 @@ class Builds:
         if not build.connections:
             self._drop(build)
 
-    def result(self, result_id: str) -> tuple[Built, BuiltImage]:
+    def result(self, result_id: str) -> tuple[BuildResult, BuiltImage]:
         """Return a result of any of the builds. Errors: NotFound."""
         build = self._builds.get(result_id.rpartition("/")[0])
         if build is None or result_id not in build.results:

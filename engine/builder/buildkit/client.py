@@ -12,12 +12,12 @@ from api.errors import InvalidArgument, NotFound, SkepError, Unsupported
 from engine.builder.buildkit.headers import encoded
 from engine.builder.buildkit.http2.call import Call
 from engine.builder.buildkit.receive_directory import receive_folder
-from engine.builder.buildkit.send_directory import send_folder
+from engine.builder.buildkit.send_directory import send_directory
 from engine.builder.buildkit.session_auth import find_login
 from engine.builder.buildkit.session_content_store import ClientStore
 from engine.builder.buildkit.sessions import Session
 from engine.builder.buildkit.small_files import read_files
-from engine.builder.cache.directories import CacheFolders
+from engine.builder.cache.directories import CacheDirectories
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.plan.options import CONTEXT
 from engine.ports.registry import Registry
@@ -45,7 +45,7 @@ class SessionClient:
     """
 
     session: Session
-    cache_dirs: CacheFolders
+    cache_dirs: CacheDirectories
     uploaded: BuildClient | None = None
     others: Mapping[str, Session] = field(default_factory=dict)
     hints: Mapping[str, str] = field(default_factory=dict)
@@ -71,7 +71,7 @@ class SessionClient:
         shared_key = self._session_of(wanted.name).shared_key
         names = (wanted.name, self.hints.get(wanted.name, ""), shared_key, *sorted(wanted.follow))
         key = "\0".join(names)
-        async with self.cache_dirs.lend_copy(key) as root:
+        async with self.cache_dirs.lease_local_copy(key) as root:
             async with self._files(wanted) as call:
                 await receive_folder(call, root, progress)
             yield root
@@ -129,7 +129,7 @@ class SessionClient:
     async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
         """Fulfil `BuildClient.send_directory`."""
         async with self._results(exporter) as call:
-            await send_folder(call, root, folder)
+            await send_directory(call, root, folder)
 
     def content_store(self, name: str) -> Registry:
         """Fulfil `BuildClient.content_store`."""

@@ -19,7 +19,7 @@ from engine.builder.buildkit.solver import Solver, read_exports
 from engine.builder.buildkit.tunnel import Tunnel
 from engine.builder.buildkit.usage import to_filters, to_record, to_rule
 from engine.builder.buildkit.worker import builder_version, worker
-from engine.builder.cache.core.usage import fits
+from engine.builder.cache.core.usage import matches_filters
 from engine.builder.cache.prune import prune
 from engine.builder.cache.usage import usage
 from engine.builder.env import BuildEnv
@@ -123,7 +123,7 @@ class Control:
 
     async def _disk_usage(self, request: wire.DiskUsageRequest, _: Call) -> wire.DiskUsageResponse:
         filters = to_filters(request.filter)
-        found = [each for each in await usage(self._env) if fits(each, filters)]
+        found = [each for each in await usage(self._env) if matches_filters(each, filters)]
         return wire.DiskUsageResponse(record=map(to_record, found))
 
     async def _prune(

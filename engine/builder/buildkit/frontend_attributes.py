@@ -52,7 +52,7 @@ class Asked:
 
     `sessions` are those of folders that another session offers, `hints` tell apart folders of the
     same name; `upload` is the path of a context that the client got on its standard input.
-    `is_list`: the result is a list by platform, even of one.
+    `is_multi_platform`: the result is a list by platform, even of one.
     """
 
     request: BuildRequest
@@ -60,7 +60,7 @@ class Asked:
     sessions: Mapping[str, str] = field(default_factory=dict)
     hints: Mapping[str, str] = field(default_factory=dict)
     upload: str = ""
-    is_list: bool = False
+    is_multi_platform: bool = False
 
 
 def read_attributes(
@@ -89,7 +89,7 @@ def read_attributes(
                 sbom_generator=attestations.sbom_generator,
             ),
             dockerfile=attributes.get("filename") or "Dockerfile",
-            dockerfile_folder=CONTEXT if in_context else attributes.get("dockerfilekey", _FOLDER),
+            dockerfile_dir=CONTEXT if in_context else attributes.get("dockerfilekey", _FOLDER),
             context="" if upload else context,
             cache_from=_imports(attributes),
             attestations=attestations,
@@ -101,7 +101,7 @@ def read_attributes(
         sessions=_named(attributes, "local-sessionid:"),
         hints=_named(attributes, "sharedkey:localdir:"),
         upload=upload,
-        is_list=bool(
+        is_multi_platform=bool(
             attributes.get("multi-platform") and parse_bool_attribute(attributes, "multi-platform")
         ),
     )

@@ -23,14 +23,14 @@ log = structlog.get_logger(__name__)
 _KEPT = 50  # and those that users pinned
 
 
-class PastExport(msgspec.Struct, frozen=True):
+class HistoryExport(msgspec.Struct, frozen=True):
     """Where a result went."""
 
     kind: str
     attributes: dict[str, str] = {}
 
 
-class PastProvenance(msgspec.Struct, frozen=True):
+class HistoryProvenance(msgspec.Struct, frozen=True):
     """A document that says how the image for a platform came to be."""
 
     platform: str
@@ -38,7 +38,7 @@ class PastProvenance(msgspec.Struct, frozen=True):
     size: int
 
 
-class PastBuild(msgspec.Struct, frozen=True, kw_only=True):
+class HistoryRecord(msgspec.Struct, frozen=True, kw_only=True):
     """A build that has ended; `code` and `message` are those of its error, times nanoseconds.
 
     `log_digest` is of its news as clients export them, "" where that is not known. The documents
@@ -48,7 +48,7 @@ class PastBuild(msgspec.Struct, frozen=True, kw_only=True):
     ref: str
     frontend: str = ""
     attributes: dict[str, str] = {}
-    exports: list[PastExport] = []
+    exports: list[HistoryExport] = []
     response: dict[str, str] = {}
     code: int = 0
     message: str = ""
@@ -61,10 +61,10 @@ class PastBuild(msgspec.Struct, frozen=True, kw_only=True):
     warnings: int = 0
     log_digest: str = ""
     log_size: int = 0
-    provenance: list[PastProvenance] = []
+    provenance: list[HistoryProvenance] = []
 
 
-class _Stored(PastBuild, frozen=True, kw_only=True):
+class _Stored(HistoryRecord, frozen=True, kw_only=True):
     """The first line of a build's file: the build, with the documents of its provenance."""
 
     documents: list[str] = []
@@ -75,12 +75,12 @@ class BuildHistory:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._builds: dict[str, PastBuild] = {}
+        self._builds: dict[str, HistoryRecord] = {}
         self._is_loaded = False
         self._disk = asyncio.Lock()
         self.changed = Notifier()
 
-    async def all(self) -> list[PastBuild]:
+    async def all(self) -> list[HistoryRecord]:
         """Return all builds, the oldest first."""
         async with self._disk:
             if not self._is_loaded:
@@ -89,7 +89,7 @@ class BuildHistory:
         return sorted(self._builds.values(), key=lambda build: build.begun_ns)
 
     async def add(
-        self, build: PastBuild, news: Sequence[ProgressEvent], documents: Sequence[str] = ()
+        self, build: HistoryRecord, news: Sequence[ProgressEvent], documents: Sequence[str] = ()
     ) -> None:
         """Keep a build, in place of the oldest; `documents` are those of its provenance."""
         await self.all()
@@ -136,7 +136,9 @@ class BuildHistory:
                 raise NotFound(f"no such build: {ref}")
             return await asyncio.to_thread(_read, self._path(ref))
 
-    async def _put(self, build: PastBuild, documents: Sequence[str], news: Sequence[bytes]) -> None:
+    async def _put(
+        self, build: HistoryRecord, documents: Sequence[str], news: Sequence[bytes]
+    ) -> None:
         stored = _Stored(**msgspec.structs.asdict(build), documents=list(documents))
         async with self._disk:
             lines = [msgspec.json.encode(stored), *news]
@@ -144,12 +146,12 @@ class BuildHistory:
             self._builds[build.ref] = build
         self.changed.notify()
 
-    def _load(self) -> dict[str, PastBuild]:
+    def _load(self) -> dict[str, HistoryRecord]:
         found = {}
         for path in self._directory.glob("*.json.gz"):
             try:
                 with gzip.open(path) as file:
-                    build = msgspec.json.decode(file.readline(), type=PastBuild)
+                    build = msgspec.json.decode(file.readline(), type=HistoryRecord)
             except (OSError, EOFError, msgspec.MsgspecError) as error:
                 log.warning("build.history_unreadable", path=str(path), reason=str(error))
                 continue

@@ -11,7 +11,7 @@ from engine.builder.attestations.core.manifest import IN_TOTO_MEDIA_TYPE, PREDIC
 from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.attestations.core.provenance import build_provenance, predicate_type
 from engine.builder.buildkit.builds import ClientBuild
-from engine.builder.buildkit.history import PastBuild, PastProvenance
+from engine.builder.buildkit.history import HistoryProvenance, HistoryRecord
 from engine.core.images.digest import digest_of
 from engine.core.images.platform import write_platform
 from protos.buildkit.control_pb2 import BuildResultInfo, Descriptor
@@ -20,7 +20,7 @@ _FULL = ProvenanceOptions(is_full=True)
 _MOST_BYTES = 8 << 20
 
 
-def provenance_of(build: ClientBuild) -> tuple[list[PastProvenance], list[str]]:
+def provenance_of(build: ClientBuild) -> tuple[list[HistoryProvenance], list[str]]:
     """Return what is kept of each image of a build, and the documents. Takes a while."""
     found, documents = [], []
     for image in build.built[-1].images if build.built else ():
@@ -30,12 +30,12 @@ def provenance_of(build: ClientBuild) -> tuple[list[PastProvenance], list[str]]:
         content = msgspec.json.encode(told)
         if len(content) <= _MOST_BYTES:
             platform = write_platform(image.target.platform)
-            found.append(PastProvenance(platform, digest_of(content), len(content)))
+            found.append(HistoryProvenance(platform, digest_of(content), len(content)))
             documents.append(content.decode())
     return found, documents
 
 
-def to_results(build: PastBuild) -> dict[str, Any]:
+def to_results(build: HistoryRecord) -> dict[str, Any]:
     """Return the fields of a record by which clients find the documents."""
     found = {
         each.platform: BuildResultInfo(

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Mapping
 
 from api.url_credentials import redact_credentials
 from engine.builder.buildkit.builds import Builds, ClientBuild
-from engine.builder.buildkit.history import BuildHistory, PastBuild, PastExport
+from engine.builder.buildkit.history import BuildHistory, HistoryExport, HistoryRecord
 from engine.builder.buildkit.history_content import LOG_TYPE, describe
 from engine.builder.buildkit.history_provenance import provenance_of, to_results
 from engine.builder.buildkit.progress import moment
@@ -28,7 +28,7 @@ from protos.buildkit.status_pb2 import Status
 
 async def to_past(
     build: ClientBuild, outcome: Mapping[str, str] | Status, ended_ns: int
-) -> tuple[PastBuild, list[str]]:
+) -> tuple[HistoryRecord, list[str]]:
     """Return what is kept of a build, and the documents of its provenance.
 
     `outcome` is what its client was told, or its error.
@@ -39,11 +39,11 @@ async def to_past(
     )
     steps = {each.id: each for each in news if isinstance(each, Vertex)}.values()
     error = outcome if isinstance(outcome, Status) else Status()
-    past = PastBuild(
+    past = HistoryRecord(
         ref=build.ref,
         frontend=request.Frontend,
         attributes={name: redact_credentials(text) for name, text in request.FrontendAttrs.items()},
-        exports=[PastExport(each.Type, dict(each.Attrs)) for each in request.Exporters],
+        exports=[HistoryExport(each.Type, dict(each.Attrs)) for each in request.Exporters],
         response={} if isinstance(outcome, Status) else dict(outcome),
         code=error.code,
         message=redact_credentials(error.message),
@@ -60,7 +60,7 @@ async def to_past(
     return past, documents
 
 
-def to_record(build: PastBuild) -> BuildHistoryRecord:
+def to_record(build: HistoryRecord) -> BuildHistoryRecord:
     """Return a build as it is listed."""
     log = Descriptor(media_type=LOG_TYPE, digest=build.log_digest, size=build.log_size)
     return BuildHistoryRecord(

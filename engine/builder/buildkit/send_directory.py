@@ -22,13 +22,13 @@ _PIECE_BYTES = 32 << 10
 _BATCH_BYTES = 512 << 10
 
 
-async def send_folder(call: Call, root: Path, folder: str = "") -> None:
+async def send_directory(call: Call, root: Path, folder: str = "") -> None:
     """Send the list of files, then those that the client asks for; return once it has all.
 
     folder: where the client is to put them, if not at the top.
     Errors:  InvalidArgument with the client's own words, Unavailable.
     """
-    files = Folder(os.fsencode(root), os.fsencode(folder))
+    files = DirectorySender(os.fsencode(root), os.fsencode(folder))
     news = Notifier()
     sending = asyncio.create_task(_send(call, files, news))
     try:
@@ -49,7 +49,7 @@ async def send_folder(call: Call, root: Path, folder: str = "") -> None:
         await cancel(sending)
 
 
-async def _send(call: Call, folder: Folder, news: Notifier) -> None:
+async def _send(call: Call, folder: DirectorySender, news: Notifier) -> None:
     entries = folder.entries()
     while batch := await finish_in_thread(_take, entries):
         await call.send(*batch)
@@ -83,7 +83,7 @@ def _decoded(message: bytes) -> Packet:
         raise InvalidArgument("the client sent a packet that is none") from error
 
 
-class Folder:
+class DirectorySender:
     """A directory as packets, with `folder` above it. Its iterators block: they are for threads."""
 
     def __init__(self, top: bytes, folder: bytes = b"") -> None:

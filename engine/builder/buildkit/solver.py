@@ -22,9 +22,9 @@ from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import export
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import RemoteFile
-from engine.builder.requests import Built, CacheEntry, Export
+from engine.builder.requests import BuildResult, CacheEntry, Export
 from engine.builder.sources.fetch import SourceFetcher
-from engine.builder.subrequests import answer
+from engine.builder.subrequests import run_subrequest
 from engine.core.images.platform import write_platform
 from protos.buildkit.control_pb2 import CacheOptions, SolveRequest
 from protos.buildkit.gateway_pb2 import RefMap, Result
@@ -71,10 +71,12 @@ class Solver:
         )
         async with self._client(build, asked) as client:
             if asked.question:
-                pending = answer(self.env, request, client, build.journal, asked.question)
+                pending = run_subrequest(self.env, request, client, build.journal, asked.question)
                 return Result(metadata=await build.work(pending))
             built = await build.work(run_build(self.env, request, client, build.journal))
-        return _named(build, built, is_list=asked.is_list or built.is_list)
+        return _named(
+            build, built, is_multi_platform=asked.is_multi_platform or built.is_multi_platform
+        )
 
     async def fetch(self, build: ClientBuild, wanted: RemoteFiles) -> Result:
         """Fetch files that the client can read until the build ends. Errors: as `SourceFetcher`."""
@@ -104,7 +106,9 @@ class Solver:
         if not found or not (exports or found[0][0].cache_to):
             return {}
         built = replace(
-            found[0][0], images=tuple(image for _, image in found), is_list=bool(result.refs.refs)
+            found[0][0],
+            images=tuple(image for _, image in found),
+            is_multi_platform=bool(result.refs.refs),
         )
         async with self._client(build) as client:
             return await build.work(export(self.env, built, exports, client, build.journal))
@@ -115,7 +119,7 @@ class Solver:
     ) -> AsyncIterator[BuildClient]:
         """Lend the client of a build; a context that it sends as a tar is received first."""
         if not build.request.Session:
-            if asked and (asked.upload or asked.request.dockerfile_folder != CONTEXT):
+            if asked and (asked.upload or asked.request.dockerfile_dir != CONTEXT):
                 raise InvalidArgument("could not access local files without session")
             async with self.env.uploads.receive(None, {}) as without_files:
                 yield without_files
@@ -134,11 +138,11 @@ class Solver:
             yield replace(client, uploaded=uploaded)
 
 
-def _named(build: ClientBuild, built: Built, *, is_list: bool) -> Result:
+def _named(build: ClientBuild, built: BuildResult, *, is_multi_platform: bool) -> Result:
     """Return a result as clients refer to it: one image, or several by platform."""
     refs = [to_reference(name) for name in build.keep(built)]
     configs = [msgspec.json.encode(image.target.config) for image in built.images]
-    if len(refs) == 1 and not is_list:
+    if len(refs) == 1 and not is_multi_platform:
         return Result(ref=refs[0], metadata={_CONFIG: configs[0]})
     platforms = [image.target.platform for image in built.images]
     keys = [write_platform(each) for each in platforms]

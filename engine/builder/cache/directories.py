@@ -12,8 +12,8 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from engine.builder.cache.record import COPY_OF, CacheFolderRecord
-from engine.builder.mounts import Access, StepMounts
+from engine.builder.cache.record import LOCAL_COPY_PREFIX, CacheDirRecord
+from engine.builder.mounts import FileAccess, StepMounts
 from engine.ports.records import RecordChange, Records
 from process.clock import Clock
 from process.tasks import run_to_completion
@@ -21,14 +21,14 @@ from process.tasks import run_to_completion
 Fill = Callable[[Path], Awaitable[None]]
 
 
-class CacheFolders:
+class CacheDirectories:
     """All of them in memory, written through to the records."""
 
     def __init__(self, records: Records, disk: StepMounts, clock: Clock) -> None:
         self._records = records
         self._disk = disk
         self._clock = clock
-        self._folders: dict[str, CacheFolderRecord] = {}
+        self._folders: dict[str, CacheDirRecord] = {}
         self._users: Counter[str] = Counter()
         self._owned: set[str] = set()
         self._retired: set[str] = set()
@@ -41,15 +41,15 @@ class CacheFolders:
         """Read the records; delete the directories that none speaks of."""
         found = await self._records.load("build folder")
         self._folders = {
-            name: msgspec.json.decode(document, type=CacheFolderRecord)
+            name: msgspec.json.decode(document, type=CacheDirRecord)
             for name, document in found.items()
         }
-        on_disk = await self._disk.folders()
+        on_disk = await self._disk.list_cache_dirs()
         for name in on_disk - self._folders.keys():
-            await self._disk.remove_folder(name)
+            await self._disk.remove_cache_dir(name)
         await self.drop(list(self._folders.keys() - on_disk))
 
-    def all(self) -> list[CacheFolderRecord]:
+    def all(self) -> list[CacheDirRecord]:
         """Return every record, in no order."""
         return list(self._folders.values())
 
@@ -58,7 +58,7 @@ class CacheFolders:
         """Tell whether any was used since sizes were taken."""
         return bool(self._changed)
 
-    async def measured(self, age_ns: int = 0) -> list[CacheFolderRecord]:
+    async def measured(self, age_ns: int = 0) -> list[CacheDirRecord]:
         """Return every record, with sizes that are no older than this."""
         now_ns = self._clock.now_ns()
         if now_ns - self._measured_ns < age_ns:
@@ -66,7 +66,7 @@ class CacheFolders:
         self._measured_ns = now_ns
         while self._changed:
             name = self._changed.pop()
-            size = await self._disk.folder_usage(name)
+            size = await self._disk.cache_dir_usage(name)
             if (record := self._folders.get(name)) is not None and record.size != size:
                 await self._write(replace(record, size=size))
         return self.all()
@@ -77,7 +77,7 @@ class CacheFolders:
 
     @asynccontextmanager
     async def lend(
-        self, cache_id: str, sharing: str, access: Access, fill: Fill | None = None
+        self, cache_id: str, sharing: str, access: FileAccess, fill: Fill | None = None
     ) -> AsyncIterator[Path]:
         """Lend the directory of an id to a command; a new one is made as `access` says, and filled.
 
@@ -86,17 +86,17 @@ class CacheFolders:
         """
         name = await self._take(cache_id, sharing, access, fill)
         try:
-            yield self._disk.folder(name)
+            yield self._disk.cache_dir(name)
         finally:
             await run_to_completion(self._give_back(name))
 
-    def lend_copy(self, key: str) -> AbstractAsyncContextManager[Path]:
+    def lease_local_copy(self, key: str) -> AbstractAsyncContextManager[Path]:
         """Lend the copy of a client's folder; no other build has it meanwhile."""
-        return self.lend(COPY_OF + key, "private", Access())
+        return self.lend(LOCAL_COPY_PREFIX + key, "private", FileAccess())
 
     async def retire(self, cache_id: str) -> None:
         """Let nobody find the directories of an id any more; they go with their last user."""
-        names = [each.folder for each in self._with_id(cache_id)]
+        names = [each.name for each in self._with_id(cache_id)]
         self._retired.update(names)
         await self.drop([name for name in names if not self.is_used(name)])
 
@@ -108,9 +108,11 @@ class CacheFolders:
         for name in names:
             self._folders.pop(name, None)
             self._retired.discard(name)
-            await self._disk.remove_folder(name)
+            await self._disk.remove_cache_dir(name)
 
-    async def _take(self, cache_id: str, sharing: str, access: Access, fill: Fill | None) -> str:
+    async def _take(
+        self, cache_id: str, sharing: str, access: FileAccess, fill: Fill | None
+    ) -> str:
         async with self._making.setdefault(cache_id, asyncio.Lock()):
             if sharing != "private":
                 async with self._freed:
@@ -129,29 +131,29 @@ class CacheFolders:
 
     def _fit(self, cache_id: str, sharing: str) -> list[str]:
         """Return the directories of an id that a command may have now."""
-        names = [each.folder for each in self._with_id(cache_id)]
+        names = [each.name for each in self._with_id(cache_id)]
         return [name for name in names if self._is_free(name, sharing)]
 
     def _is_free(self, name: str, sharing: str) -> bool:
         return name not in self._owned and (sharing == "shared" or not self.is_used(name))
 
-    def _with_id(self, cache_id: str) -> list[CacheFolderRecord]:
+    def _with_id(self, cache_id: str) -> list[CacheDirRecord]:
         return [
             each
             for each in self._folders.values()
-            if each.cache_id == cache_id and each.folder not in self._retired
+            if each.cache_id == cache_id and each.name not in self._retired
         ]
 
-    async def _make(self, cache_id: str, access: Access, fill: Fill | None) -> str:
+    async def _make(self, cache_id: str, access: FileAccess, fill: Fill | None) -> str:
         name = secrets.token_hex(16)
         self._users[name] += 1  # a prune sees the record before this returns
         try:
-            path = await self._disk.make_folder(name, access)
+            path = await self._disk.create_cache_dir(name, access)
             if fill is not None:
                 await fill(path)
             now = self._clock.now_ns()
             await self._write(
-                CacheFolderRecord(folder=name, cache_id=cache_id, created_ns=now, used_ns=now)
+                CacheDirRecord(name=name, cache_id=cache_id, created_ns=now, used_ns=now)
             )
         except BaseException:
             del self._users[name]
@@ -171,7 +173,7 @@ class CacheFolders:
         async with self._freed:
             self._freed.notify_all()
 
-    async def _write(self, record: CacheFolderRecord) -> None:
-        self._folders[record.folder] = record
+    async def _write(self, record: CacheDirRecord) -> None:
+        self._folders[record.name] = record
         document = msgspec.json.encode(record)
-        await self._records.apply([RecordChange("build folder", record.folder, document)])
+        await self._records.apply([RecordChange("build folder", record.name, document)])

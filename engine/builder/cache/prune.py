@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from engine.builder.cache.core.usage import (
-    FOLDERS,
+    DIRECTORY_KINDS,
     REGULAR,
     CacheUsage,
     PruneRule,
@@ -45,7 +45,7 @@ async def collect(env: BuildEnv) -> None:
     env.cache.has_grown = False
     rules = env.settings.current.builder.rules
     if rules is None:
-        rules = (default_rule((await env.snapshotter.space()).total_bytes),)
+        rules = (default_rule((await env.snapshotter.disk_space()).total_bytes),)
     for rule in rules:
         await _prune(env, rule, _SIZES_NS)
 
@@ -53,10 +53,10 @@ async def collect(env: BuildEnv) -> None:
 async def _prune(env: BuildEnv, rule: PruneRule, age_ns: int = 0) -> list[CacheUsage]:
     entries = await usage(env, age_ns)
     now_ns = env.clock.now_ns()
-    gone = plan_prune(entries, rule, now_ns, (await env.snapshotter.space()).free_bytes)
+    gone = plan_prune(entries, rule, now_ns, (await env.snapshotter.disk_space()).free_bytes)
     await drop(env, [each.id for each in gone if each.kind == REGULAR])
-    await env.cache_dirs.drop([each.id for each in gone if each.kind in FOLDERS])
-    env.sources.remove([each.id for each in gone if each.kind not in {REGULAR, *FOLDERS}])
+    await env.cache_dirs.drop([each.id for each in gone if each.kind in DIRECTORY_KINDS])
+    env.sources.remove([each.id for each in gone if each.kind not in {REGULAR, *DIRECTORY_KINDS}])
     return gone
 
 

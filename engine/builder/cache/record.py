@@ -1,22 +1,25 @@
-"""What the builder keeps between builds."""
+"""The stored records of the build cache."""
 
 from __future__ import annotations
 
 from msgspec import Struct, field
 
-Tree = tuple[str, ...]
+LayerChain = tuple[str, ...]
 """A stack of layers, base first: chain IDs for image layers, cache record IDs for built ones."""
 
 
 class StepRecord(Struct, frozen=True, kw_only=True):
-    """The layer that a step made, and the cache keys by which later builds find it.
+    """A layer that a step produced, and the cache keys that lead to it.
 
-    `id` names the layer, `sha256:` and 64 random hex digits. Once an image needed it, `diff_id` and
-    `chain_id` are its names there, and the last is where its files are. `below` are the layers that
-    it stands on, base first: chain ids of images, and ids of other records; `sources` are the trees
-    of other steps that were read, in the same form. `name` is the step's, as clients were shown it;
-    `size` is in bytes, times are since the epoch.
-    An image without a name has its layers here, too: `id` is the chain id then, `blob` their blob.
+    id: `sha256:` and 64 random hex digits.
+    name: the step's name in progress output.
+    below: the parent layers, as a `LayerChain`.
+    sources: the layer chains of the other steps that this step read.
+    size: in bytes, or -1 until it is measured. Times are since the epoch.
+    diff_id, chain_id: set once an image contains the layer, which is then stored by its chain ID.
+
+    The layers of an unnamed image have records too. Their `id` is the chain ID, and `blob` is the
+    digest of their blob.
     """
 
     id: str
@@ -33,22 +36,23 @@ class StepRecord(Struct, frozen=True, kw_only=True):
     blob: str = ""
 
     @property
-    def place(self) -> str:
-        """The name by which the layer is on disk."""
+    def disk_name(self) -> str:
+        """The name under which the layer is stored on disk."""
         return self.chain_id or self.id
 
 
-COPY_OF = "copy of\0"  # no id of a mount has such a character
+LOCAL_COPY_PREFIX = "copy of\0"  # the ID of a cache mount never contains NUL
 
 
-class CacheFolderRecord(Struct, frozen=True, kw_only=True):
-    """A directory that is kept from build to build; `folder` is its name on disk.
+class CacheDirRecord(Struct, frozen=True, kw_only=True):
+    """A directory that persists between builds; `name` is its name on disk.
 
-    `cache_id` is the `id=` of a `RUN --mount=type=cache`, or `COPY_OF` and which folder of which
-    client it is a copy of. Several may have the same id: each is for one build at a time then.
+    `cache_id` is the `id=` of a `RUN --mount=type=cache`. For the copy of a client's local
+    directory, it is `LOCAL_COPY_PREFIX` and a key for that client and directory. Several records
+    may have the same ID; each then serves one build at a time.
     """
 
-    folder: str
+    name: str = field(name="folder")
     cache_id: str
     size: int = 0
     created_ns: int = 0

@@ -25,7 +25,7 @@ async def restore(env: BuildEnv) -> None:
     lost = [
         record.id
         for record in env.cache.all()
-        if not all(map(snapshotter.has_layer, env.cache.places([*record.below, record.id])))
+        if not all(map(snapshotter.has_layer, env.cache.disk_names([*record.below, record.id])))
     ]
     if lost:
         log.warning("build.layers_lost", count=len(lost))
@@ -36,7 +36,7 @@ async def restore(env: BuildEnv) -> None:
 async def _settle(env: BuildEnv, record: StepRecord) -> None:
     """See to it that a layer is where its record says: the record was written first."""
     images = env.images
-    if record.id != record.place and images.snapshotter.has_layer(record.id):
+    if record.id != record.disk_name and images.snapshotter.has_layer(record.id):
         if images.snapshotter.has_layer(record.chain_id):
             await images.snapshotter.remove_layer(record.id)
         else:

@@ -19,7 +19,7 @@ from engine.ports.records import RecordChange, Records
 _USE_NS = 60 * 10**9
 
 
-class BuildCache:
+class LayerCache:
     """All of it in memory, written through to the records.
 
     It holds the layers that it has and those below them in the image store, so that no removal of
@@ -63,9 +63,9 @@ class BuildCache:
         """Return what a step with this cache key made."""
         return self._steps.get(self._by_key.get(key, ""))
 
-    def places(self, tree: Sequence[str]) -> list[str]:
+    def disk_names(self, tree: Sequence[str]) -> list[str]:
         """Return the names by which a tree's layers are on disk; valid until the next await."""
-        return [self._steps[each].place if each in self._steps else each for each in tree]
+        return [self._steps[each].disk_name if each in self._steps else each for each in tree]
 
     def add(self, record: StepRecord) -> None:
         """Remember a record; its keys lead to it from now on, and to no other.
@@ -106,7 +106,7 @@ class BuildCache:
         """Let readers see what `write_ahead` wrote."""
         self._set(record)
 
-    async def note_use(self, layer_ids: Iterable[str], now_ns: int) -> None:
+    async def record_use(self, layer_ids: Iterable[str], now_ns: int) -> None:
         """Count a use of each; on disk the time of the last one may be a minute old."""
         late = []
         for layer_id in layer_ids:
@@ -133,7 +133,7 @@ class BuildCache:
         for record in gone:
             self._noted_ns.pop(record.id, None)
             self._images.let_go(_held(record))
-            freed += [record.place, *record.below]
+            freed += [record.disk_name, *record.below]
             for key in record.keys:
                 if self._by_key.get(key) == record.id:
                     del self._by_key[key]
@@ -147,35 +147,35 @@ class BuildCache:
         return list(dict.fromkeys(freed))
 
     @contextmanager
-    def using(self, layer_ids: Iterable[str]) -> Iterator[None]:
+    def hold(self, layer_ids: Iterable[str]) -> Iterator[None]:
         """Keep layers from being removed inside the block."""
         used = list(layer_ids)
-        self.use(used)
+        self.acquire(used)
         try:
             yield
         finally:
-            self.end_use(used)
+            self.release(used)
 
-    def use(self, layer_ids: Iterable[str]) -> None:
-        """Keep layers from being removed until `end_use`."""
+    def acquire(self, layer_ids: Iterable[str]) -> None:
+        """Keep layers from being removed until `release`."""
         used = list(layer_ids)
         self._users.update(used)
         self._images.hold(used)
 
-    def end_use(self, layer_ids: Iterable[str]) -> None:
-        """Undo `use`."""
+    def release(self, layer_ids: Iterable[str]) -> None:
+        """Undo `acquire`."""
         used = list(layer_ids)
         self._users.subtract(used)
         self._users += Counter()
         self._images.let_go(used)
 
-    def use_base(self, image: ImageRecord) -> None:
-        """Keep all of an image that a build stands on until `end_use_of_base`."""
+    def acquire_base(self, image: ImageRecord) -> None:
+        """Keep all of an image that a build stands on until `release_base`."""
         self.bases.append(image)
         self._images.hold([*image.blobs, *image.chain_ids, image.id])
 
-    def end_use_of_base(self, image: ImageRecord) -> None:
-        """Undo `use_base`."""
+    def release_base(self, image: ImageRecord) -> None:
+        """Undo `acquire_base`."""
         self.bases.remove(image)
         self._images.let_go([*image.blobs, *image.chain_ids, image.id])
 
@@ -209,4 +209,4 @@ class BuildCache:
 
 
 def _held(record: StepRecord) -> list[str]:
-    return [record.id, record.place, *record.below, *([record.blob] if record.blob else [])]
+    return [record.id, record.disk_name, *record.below, *([record.blob] if record.blob else [])]

@@ -29,7 +29,7 @@ class _Upload:
     is_read: asyncio.Event = field(default_factory=asyncio.Event)
 
 
-class NamedBuilds:
+class ActiveBuilds:
     """Knows the task of each build, so that other requests can cancel it or bring its files."""
 
     def __init__(self) -> None:

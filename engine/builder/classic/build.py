@@ -13,7 +13,7 @@ from api.errors import InvalidArgument, SkepError
 from engine.builder.build import build, release
 from engine.builder.classic.clients import BuildSessions, FilesAndSession
 from engine.builder.classic.output import ClassicOutput
-from engine.builder.classic.progress import Answers, Teller, teller_of
+from engine.builder.classic.progress import ProgressWriter, Teller, teller_of
 from engine.builder.client import BuildClient, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import Dockerfile
@@ -59,7 +59,7 @@ async def build_classic(
     sessions: BuildSessions,
     order: ClassicOrder,
     chunks: AsyncIterator[bytes],
-    answers: Answers,
+    answers: ProgressWriter,
 ) -> None:
     """Build from a context that arrives, and tell the client what happens.
 
@@ -112,7 +112,7 @@ async def _dockerfile(client: BuildClient, request: BuildRequest) -> Dockerfile 
         return None
     name = request.dockerfile
     names = dockerfile_names(name)
-    found = await client.read(request.dockerfile_folder, names)
+    found = await client.read(request.dockerfile_dir, names)
     if not found:
         raise InvalidArgument(f"Cannot locate specified Dockerfile: {name[:200]}")
     return await parse_in_thread(request, found[name if name in found else names[-1]])

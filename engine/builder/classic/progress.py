@@ -17,7 +17,7 @@ _IMAGE_ID = "moby.image.id"
 _SHORT_ID = slice(len("sha256:"), len("sha256:") + 12)
 
 
-class Answers(Protocol):
+class ProgressWriter(Protocol):
     """Lines to a client."""
 
     def step(self, status: str, item: str) -> None:
@@ -47,7 +47,7 @@ class Teller(Protocol):
 
 
 def teller_of(
-    answers: Answers,
+    answers: ProgressWriter,
     output: ClassicOutput,
     trace: Trace | None,
     *,
@@ -70,7 +70,7 @@ def _image_id(response: Mapping[str, str]) -> str:
 class _Talking:
     """Tells in the words of the first builder."""
 
-    def __init__(self, answers: Answers, output: ClassicOutput) -> None:
+    def __init__(self, answers: ProgressWriter, output: ClassicOutput) -> None:
         self._answers = answers
         self._output = output
 
@@ -106,7 +106,7 @@ class _Talking:
 class _Quiet:
     """Tells the id alone, and everything only when the build fails."""
 
-    def __init__(self, answers: Answers, output: ClassicOutput) -> None:
+    def __init__(self, answers: ProgressWriter, output: ClassicOutput) -> None:
         self._answers = answers
         self._output = output
         self._kept: list[str] = []
@@ -126,7 +126,7 @@ class _Quiet:
 class _Tracing:
     """Tells in BuildKit's form."""
 
-    def __init__(self, answers: Answers, trace: Trace) -> None:
+    def __init__(self, answers: ProgressWriter, trace: Trace) -> None:
         self._answers = answers
         self._trace = trace
 

@@ -11,7 +11,7 @@ SWAP_FILES = frozenset({"memory.memsw.limit_in_bytes", "memory.swap.max"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GroupLimits:
+class CgroupLimits:
     """0 is no limit. Swap counts as memory."""
 
     memory_bytes: int = 0
@@ -19,7 +19,7 @@ class GroupLimits:
     pids: int = 0
 
 
-def limit_files(limits: GroupLimits, *, is_unified: bool) -> dict[str, str]:
+def limit_files(limits: CgroupLimits, *, is_unified: bool) -> dict[str, str]:
     """Return the texts to write, in order, by file name; a name begins with its controller.
 
     Source:  the kernel's admin guide: cgroup-v2.rst, cgroup-v1/memory.rst, sched-bwc.rst.

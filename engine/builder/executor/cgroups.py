@@ -11,7 +11,7 @@ import structlog
 
 from api.errors import Internal
 from engine.adapters.runtime.cgroup import MOUNT, hierarchies, is_unified
-from engine.builder.executor.cgroup_limits import SWAP_FILES, GroupLimits, limit_files
+from engine.builder.executor.cgroup_limits import SWAP_FILES, CgroupLimits, limit_files
 from process.tasks import finish_in_thread
 
 log = structlog.get_logger(__name__)
@@ -28,7 +28,7 @@ class BuildCgroups:
         self._notes = notes
 
     @asynccontextmanager
-    async def lend(self, path: str, limits: GroupLimits) -> AsyncIterator[None]:
+    async def lend(self, path: str, limits: CgroupLimits) -> AsyncIterator[None]:
         """Fulfil `BuildGroups.lend`."""
         note = self._notes / Path(path).name
         try:
@@ -47,7 +47,7 @@ class BuildCgroups:
                 _remove(note)
 
 
-def _create(note: Path, group: Path, limits: GroupLimits) -> None:
+def _create(note: Path, group: Path, limits: CgroupLimits) -> None:
     try:
         note.parent.mkdir(mode=0o700, exist_ok=True)
         note.symlink_to(group)

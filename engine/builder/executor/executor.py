@@ -19,7 +19,7 @@ from process.tasks import run_to_completion
 
 
 @dataclass(frozen=True, slots=True)
-class Executor:
+class RunExecutor:
     """The host configuration, network sandboxes and inputs of one build's RUN steps.
 
     `open_source` returns the files of a source other than a step; they stay valid until the build
@@ -41,7 +41,7 @@ async def start_executor(
     options: BuildOptions,
     client: BuildClient,
     open_source: Callable[[Source], Awaitable[FileTree]],
-) -> AsyncIterator[Executor]:
+) -> AsyncIterator[RunExecutor]:
     """Yield an executor for one build, then close its sandboxes and remove its cgroup.
 
     Errors:  InvalidArgument (limits, extra hosts), Forbidden (a missing entitlement), Internal.
@@ -49,6 +49,6 @@ async def start_executor(
     sandboxes = Sandboxes(env.containers)
     async with in_own_group(env, host_config_of(env.containers, options)) as host_config:
         try:
-            yield Executor(env, options, client, open_source, host_config, sandboxes)
+            yield RunExecutor(env, options, client, open_source, host_config, sandboxes)
         finally:
             await run_to_completion(sandboxes.close())

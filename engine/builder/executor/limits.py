@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from api.errors import Expired
 from api.types.containers import HostConfig
 from engine.builder.env import BuildEnv
-from engine.builder.executor.cgroup_limits import GroupLimits
+from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.containers.host_checks import cgroup_of
 
 
@@ -23,7 +23,7 @@ async def in_own_group(env: BuildEnv, host: HostConfig) -> AsyncIterator[HostCon
     A build without limits needs no group. Errors: Internal.
     """
     limits = env.settings.current.builder.build_limits
-    if limits == GroupLimits():
+    if limits == CgroupLimits():
         yield host
         return
     path = cgroup_of(env.containers, host, f"build-{secrets.token_hex(16)}")

@@ -9,12 +9,12 @@ from pathlib import Path
 
 from api.errors import InvalidArgument
 from api.ids import new_id
-from engine.builder.cache.record import Tree
-from engine.builder.executor.executor import Executor
+from engine.builder.cache.record import LayerChain
+from engine.builder.executor.executor import RunExecutor
 from engine.builder.fileops.file_tree import FileTree, NewLayer
-from engine.builder.mounts import Access
+from engine.builder.mounts import FileAccess
 from engine.builder.plan.steps import CopyFiles, CopyPart, Mount, Source, StepFiles
-from engine.builder.snapshots.mount_points import Place
+from engine.builder.snapshots.mount_points import MountPoint
 from engine.core.runtime.oci_mounts import SpecMount
 
 _AGENT = "SSH_AUTH_SOCK"
@@ -25,13 +25,13 @@ class Shown:
     """Mounts for the runtime, the places in the tree that they need, and variables."""
 
     mounts: list[SpecMount] = field(default_factory=list)
-    places: list[Place] = field(default_factory=list)
+    places: list[MountPoint] = field(default_factory=list)
     variables: list[str] = field(default_factory=list)
 
     def add(self, mount: SpecMount, *, is_file: bool) -> None:
         """Add a mount with its place."""
         self.mounts.append(mount)
-        self.places.append(Place(mount.destination, is_file))
+        self.places.append(MountPoint(mount.destination, is_file))
 
 
 class _Making:
@@ -39,9 +39,9 @@ class _Making:
 
     def __init__(
         self,
-        executor: Executor,
+        executor: RunExecutor,
         key: str,
-        trees: Mapping[str, Tree],
+        trees: Mapping[str, LayerChain],
         undo: AsyncExitStack,
         *,
         is_anew: bool,
@@ -90,16 +90,18 @@ class _Making:
         else:
             base = (await self._executor.open_source(source)).root
             if writable:
-                base = await self._env.snapshotter.begin_over(self._scratch(), base)
+                base = await self._env.snapshotter.create_over_directory(self._scratch(), base)
         if path.strip("/") in {"", "."}:
             return base
         return await self._pins.pin(self._key, self._number(), base, path, is_root=True)
 
-    async def _tree(self, tree: Tree, *, writable: bool) -> Path:
+    async def _tree(self, tree: LayerChain, *, writable: bool) -> Path:
         if writable:
-            return await self._env.snapshotter.begin(self._scratch(), self._env.cache.places(tree))
+            return await self._env.snapshotter.create_snapshot(
+                self._scratch(), self._env.cache.disk_names(tree)
+            )
         view = await self._pins.create_mount_point(self._key, self._number())
-        reading = self._env.snapshotter.reading(self._env.cache.places(tree), view)
+        reading = self._env.snapshotter.open_layers(self._env.cache.disk_names(tree), view)
         await self._undo.enter_async_context(reading)
         return view
 
@@ -119,7 +121,7 @@ class _Making:
             ids = self._env.settings.current.id_maps
             await self._env.files.copy([files], copy, NewLayer(folder), ids)
 
-        access = Access(mount.uid, mount.gid, mount.mode)
+        access = FileAccess(mount.uid, mount.gid, mount.mode)
         lent = self._env.cache_dirs.lend(
             cache_id, mount.sharing, access, fill if mount.source is not None else None
         )
@@ -138,8 +140,8 @@ class _Making:
             self.shown.variables.append(f"{mount.variable}={value}")
         if mount.target:
             place = await self._pins.create_mount_point(self._key, self._number())
-            access = Access(mount.uid, mount.gid, mount.mode)
-            (path,) = await self._env.mounts.hide(place, [(content, access)])
+            access = FileAccess(mount.uid, mount.gid, mount.mode)
+            (path,) = await self._env.mounts.write_secrets(place, [(content, access)])
             spec = SpecMount(destination=mount.target, source=str(path), read_only=True)
             self.shown.add(spec, is_file=True)
 
@@ -154,7 +156,7 @@ class _Making:
             return await self._executor.client.forward_ssh_agent(agent_id, sent)
 
         place = await self._pins.create_mount_point(self._key, self._number())
-        access = Access(mount.uid, mount.gid, mount.mode)
+        access = FileAccess(mount.uid, mount.gid, mount.mode)
         listening = self._env.mounts.listen(place, access, exchange)
         path = await self._undo.enter_async_context(listening)
         spec = SpecMount(destination=mount.target, source=str(path), read_only=False)
@@ -174,10 +176,10 @@ class _Making:
 
 
 async def show(
-    executor: Executor,
+    executor: RunExecutor,
     key: str,
     mounts: Sequence[Mount],
-    trees: Mapping[str, Tree],
+    trees: Mapping[str, LayerChain],
     undo: AsyncExitStack,
     *,
     is_anew: bool = False,

@@ -11,15 +11,15 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from api.errors import Expired
-from engine.builder.cache.record import Tree
+from engine.builder.cache.record import LayerChain
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.executor.emulation import Heard, explain
-from engine.builder.executor.executor import Executor
+from engine.builder.executor.executor import RunExecutor
 from engine.builder.executor.run_mounts import Shown, show
 from engine.builder.executor.runc import Output, StepOrder
 from engine.builder.executor.step_container import container_of, etc_files, spec_of
 from engine.builder.plan.steps import RunCommand
-from engine.builder.snapshots.mount_points import Place
+from engine.builder.snapshots.mount_points import MountPoint
 from engine.containers.oci_spec import MountedRootfs, find_user
 from engine.containers.record import ContainerRecord
 from engine.containers.teardown import runtime_of
@@ -31,15 +31,15 @@ from process.tasks import run_to_completion
 
 _ETC = ("hosts", "resolv.conf")
 # Mount points that are kept out of the layer. As with BuildKit, /dev, /proc and /sys are not.
-_PLACES = tuple(Place(f"/etc/{name}", is_file=True) for name in _ETC)
+_PLACES = tuple(MountPoint(f"/etc/{name}", is_file=True) for name in _ETC)
 
 
 async def run_command(
-    executor: Executor,
+    executor: RunExecutor,
     tree_id: str,
-    below: Tree,
+    below: LayerChain,
     command: RunCommand,
-    trees: Mapping[str, Tree],
+    trees: Mapping[str, LayerChain],
     output: Output,
     *,
     is_anew: bool = False,
@@ -59,8 +59,10 @@ async def run_command(
         # Not before: a cache directory may have to be waited for.
         await undo.enter_async_context(executor.env.running_steps.slots)
         sandbox = await undo.enter_async_context(executor.sandboxes.lend(container))
-        layers = executor.env.cache.places(below)
-        root = await executor.env.snapshotter.begin(tree_id, layers, [*_PLACES, *shown.places])
+        layers = executor.env.cache.disk_names(below)
+        root = await executor.env.snapshotter.create_snapshot(
+            tree_id, layers, [*_PLACES, *shown.places]
+        )
         rooted = MountedRootfs(root, await _user(executor, container, root))
         heard = Heard(output)
         try:
@@ -75,7 +77,7 @@ async def run_command(
         raise StepFailed(f"process {words} did not complete successfully: exit code: {code}", code)
 
 
-async def _user(executor: Executor, container: ContainerRecord, root: Path) -> User:
+async def _user(executor: RunExecutor, container: ContainerRecord, root: Path) -> User:
     """Return who runs the command; without a word it is root, whatever the tree's files say."""
     if not container.config.User:
         return User()
@@ -83,7 +85,7 @@ async def _user(executor: Executor, container: ContainerRecord, root: Path) -> U
 
 
 async def _run(
-    executor: Executor,
+    executor: RunExecutor,
     container: ContainerRecord,
     rooted: MountedRootfs,
     sandbox: Sandbox | None,
@@ -120,7 +122,7 @@ async def _run(
         await run_to_completion(_clean(executor, order))
 
 
-async def _clean(executor: Executor, order: StepOrder) -> None:
+async def _clean(executor: RunExecutor, order: StepOrder) -> None:
     containers = executor.env.containers
     await containers.runtime.delete(order.runtime, order.container_id)
     await containers.bundles.remove(order.container_id)

@@ -22,7 +22,7 @@ from engine.builder.plan.export_options import (
     manifest_annotations,
     parse_bool_attribute,
 )
-from engine.builder.requests import Built, BuiltImage, Export
+from engine.builder.requests import BuildResult, BuiltImage, Export
 from engine.builder.sources.blob_stores import open_client_store
 from engine.core.images.manifest import Descriptor
 from engine.images.env import ImagesEnv
@@ -38,7 +38,7 @@ _FOLDER = "export"  # as clients call it
 
 async def export_archive(
     env: BuildEnv,
-    built: Built,
+    built: BuildResult,
     names: Sequence[Reference],
     asked: Export,
     client: BuildClient,
@@ -91,7 +91,7 @@ async def _image(
     env: BuildEnv, built: BuiltImage, packing: str, held: ExitStack, made: list[str]
 ) -> ImageRecord:
     """Return an image that is in no store, its layers in the wanted form; `made` gets its blobs."""
-    layers = [blob for _, blob in await image_layers(env, built.tree, held)]
+    layers = [blob for _, blob in await image_layers(env, built.layers, held)]
     config = await write_config(env, built, layers, held)
     made.append(config)
     if not packing and layers_to_decompress(env.images, layers):

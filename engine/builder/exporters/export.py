@@ -28,7 +28,7 @@ from engine.builder.plan.export_options import (
 from engine.builder.progress.events import Vertex
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.progress.report import StatusLines, report_step, vertex_id
-from engine.builder.requests import STAGE_IDS, Built, Export
+from engine.builder.requests import STAGE_IDS, BuildResult, Export
 from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.image_names import new_name
 from engine.core.images.manifest import OCI_MANIFEST, Platform
@@ -47,7 +47,7 @@ _TITLES = {
 
 async def export(
     env: BuildEnv,
-    built: Built,
+    built: BuildResult,
     exports: Sequence[Export],
     client: BuildClient,
     journal: ProgressJournal,
@@ -71,7 +71,7 @@ async def export(
 
 
 async def _export(
-    env: BuildEnv, built: Built, asked: Export, client: BuildClient, lines: StatusLines
+    env: BuildEnv, built: BuildResult, asked: Export, client: BuildClient, lines: StatusLines
 ) -> dict[str, str]:
     if asked.kind in {"moby", "image"}:
         return await _to_store(env, built, asked, client, lines)
@@ -88,7 +88,7 @@ async def _export(
     return {}
 
 
-def _with_epoch(built: Built, asked: Export) -> Built:
+def _with_epoch(built: BuildResult, asked: Export) -> BuildResult:
     """Return the result with the exporter's `source-date-epoch`, which overrides the argument."""
     epoch_s = parse_epoch_s(asked.attributes.get("source-date-epoch", ""), "source-date-epoch")
     if epoch_s is None or asked.kind in {"local", "tar"}:
@@ -98,7 +98,7 @@ def _with_epoch(built: Built, asked: Export) -> Built:
 
 
 async def _to_store(
-    env: BuildEnv, built: Built, asked: Export, client: BuildClient, lines: StatusLines
+    env: BuildEnv, built: BuildResult, asked: Export, client: BuildClient, lines: StatusLines
 ) -> dict[str, str]:
     """Make images of the result; push them if that is asked for."""
     names, attributes = _names(asked), asked.attributes

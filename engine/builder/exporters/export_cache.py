@@ -23,7 +23,7 @@ from engine.builder.exporters.compression import GZIP, PLAIN, packed, packing_of
 from engine.builder.exporters.layers import image_layers
 from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.progress.report import StatusLines
-from engine.builder.requests import Built, CacheEntry
+from engine.builder.requests import BuildResult, CacheEntry
 from engine.builder.sources.blob_stores import (
     RemoteBlobStore,
     open_client_store,
@@ -50,7 +50,7 @@ def with_cache(env: BuildEnv, tree: Sequence[str], diff_ids: Sequence[str], conf
 
 
 async def export_cache(
-    env: BuildEnv, built: Built, entry: CacheEntry, client: BuildClient, lines: StatusLines
+    env: BuildEnv, built: BuildResult, entry: CacheEntry, client: BuildClient, lines: StatusLines
 ) -> dict[str, str]:
     """Bring a cache to a registry, or to a folder of the client, which is told its manifest.
 
@@ -107,7 +107,7 @@ class _Layers:
 
 async def _send(
     env: BuildEnv,
-    built: Built,
+    built: BuildResult,
     attributes: Mapping[str, str],
     place: RemoteBlobStore,
     lines: StatusLines,
@@ -172,9 +172,9 @@ async def _send_layer(
     return Descriptor(mediaType=f"{OCI_LAYER}{ending}", digest=digest, size=size)
 
 
-def _trees(env: BuildEnv, built: Built, *, with_sources: bool) -> list[tuple[str, ...]]:
+def _trees(env: BuildEnv, built: BuildResult, *, with_sources: bool) -> list[tuple[str, ...]]:
     """Return the trees of the images, and those that their steps read, and so on."""
-    found = dict.fromkeys(image.tree for image in built.images)
+    found = dict.fromkeys(image.layers for image in built.images)
     pending = list(found) if with_sources else []
     while pending:
         for layer_id in pending.pop():

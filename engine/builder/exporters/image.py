@@ -39,7 +39,7 @@ async def export_image(
     """
     images = env.images
     say("exporting layers")
-    known = _known_diff_ids(env, built.tree)
+    known = _known_diff_ids(env, built.layers)
     image = None
     if known is not None:
         image = images.store.find(digest_of(await _document(env, built, known)))
@@ -63,7 +63,7 @@ async def _register(env: BuildEnv, built: BuiltImage) -> ImageRecord:
     chains: list[str] = []
     try:
         with ExitStack() as held:
-            found = await image_layers(env, built.tree, held)
+            found = await image_layers(env, built.layers, held)
             blobs += [blob.digest for _, blob in found]
             chains += [layer.chain_id for layer, _ in found]
             config_digest = await write_config(env, built, [blob for _, blob in found], held)
@@ -101,7 +101,7 @@ def _known_diff_ids(env: BuildEnv, tree: Sequence[str]) -> list[str] | None:
 
 
 async def _document(env: BuildEnv, built: BuiltImage, diff_ids: Sequence[str]) -> bytes:
-    records = [env.cache.get(each) for each in built.tree]
+    records = [env.cache.get(each) for each in built.layers]
     made = [_utc(record.created_ns) if record else "" for record in records]
     epoch_s = built.target.epoch_s
     epoch = "" if epoch_s is None else _utc(epoch_s * _SECOND_NS)
@@ -109,8 +109,8 @@ async def _document(env: BuildEnv, built: BuiltImage, diff_ids: Sequence[str]) -
     document = await asyncio.to_thread(
         lambda: encode_config(finished(built.target.config, diff_ids, made, epoch))
     )
-    if built.carries_cache:
-        return with_cache(env, built.tree, diff_ids, document)
+    if built.has_inline_cache:
+        return with_cache(env, built.layers, diff_ids, document)
     return document
 
 

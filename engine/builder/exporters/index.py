@@ -14,7 +14,7 @@ from engine.builder.env import BuildEnv
 from engine.builder.exporters.compression import GZIP, packed
 from engine.builder.exporters.image import Say, export_image
 from engine.builder.plan.export_options import index_annotations, manifest_annotations
-from engine.builder.requests import Built
+from engine.builder.requests import BuildResult
 from engine.core.images.platform import fits
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
@@ -28,7 +28,7 @@ from engine.images.upload import layer_kind
 
 async def export_index(
     env: BuildEnv,
-    built: Built,
+    built: BuildResult,
     names: Sequence[Reference],
     say: Say,
     attributes: Mapping[str, str],
@@ -62,7 +62,7 @@ async def export_index(
 
 async def index_of(
     env: BuildEnv,
-    built: Built,
+    built: BuildResult,
     listed: Sequence[ImageRecord],
     names: Sequence[Reference],
     held: ExitStack,

@@ -67,7 +67,9 @@ async def _blob(env: BuildEnv, layer_id: str, held: ExitStack) -> LayerBlob:
 
 async def _pack(env: BuildEnv, record: StepRecord, held: ExitStack) -> LayerBlob:
     images = env.images
-    async with env.snapshotter.reading(env.cache.places([*record.below, record.id])) as layers:
+    async with env.snapshotter.open_layers(
+        env.cache.disk_names([*record.below, record.id])
+    ) as layers:
         upper, *lowers = reversed(layers)
         paths = LayerPaths(upper, lowers, (), env.packed_ids)
         digest = ""

@@ -10,13 +10,15 @@ from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.core.tars import joined
 from engine.builder.plan.export_options import parse_bool_attribute
-from engine.builder.requests import Built, BuiltImage, Export
-from engine.builder.snapshots.views import viewing
+from engine.builder.requests import BuildResult, BuiltImage, Export
+from engine.builder.snapshots.views import view_layers
 from engine.core.images.platform import write_platform
 from engine.ports.archiver import StoppedRootfs
 
 
-async def export_folder(env: BuildEnv, built: Built, asked: Export, client: BuildClient) -> None:
+async def export_folder(
+    env: BuildEnv, built: BuildResult, asked: Export, client: BuildClient
+) -> None:
     """Send all files; those of several platforms each to a folder of its platform.
 
     `asked.attributes`: `platform-split=false` sends all to one folder.
@@ -27,14 +29,14 @@ async def export_folder(env: BuildEnv, built: Built, asked: Export, client: Buil
             await client.send_directory(asked.index, files.root, folder)
 
 
-async def export_tar(env: BuildEnv, built: Built, asked: Export, client: BuildClient) -> None:
+async def export_tar(env: BuildEnv, built: BuildResult, asked: Export, client: BuildClient) -> None:
     """Send all files in one tar, as `export_folder` places them. Errors: the same."""
     placed = await _placed(env, built, asked.attributes)
     await client.send_tar(asked.index, joined(_tar(env, built, asked, *each) for each in placed))
 
 
 async def _tar(
-    env: BuildEnv, built: Built, asked: Export, image: BuiltImage, folder: str
+    env: BuildEnv, built: BuildResult, asked: Export, image: BuiltImage, folder: str
 ) -> AsyncGenerator[bytes, None]:
     trees = env.archiver
     async with mount_with_attestations(env, built, image, asked.attributes) as files:
@@ -51,11 +53,11 @@ async def _tar(
 
 
 async def _placed(
-    env: BuildEnv, built: Built, attributes: Mapping[str, str]
+    env: BuildEnv, built: BuildResult, attributes: Mapping[str, str]
 ) -> Sequence[tuple[BuiltImage, str]]:
     """Return each image with the name of its folder, `linux_arm_v7`, "" for none."""
     split = parse_bool_attribute(attributes, "platform-split")
-    if built.is_list if split is None else split:
+    if built.is_multi_platform if split is None else split:
         return [
             (each, write_platform(each.target.platform).replace("/", "_")) for each in built.images
         ]
@@ -64,12 +66,12 @@ async def _placed(
     return [(each, "") for each in built.images]
 
 
-async def _check_apart(env: BuildEnv, built: Built) -> None:
+async def _check_apart(env: BuildEnv, built: BuildResult) -> None:
     """Refuse files of several platforms that would replace one another. Errors: Conflict."""
     owners: dict[str, str] = {}
     for image in built.images:
         platform = write_platform(image.target.platform)
-        async with viewing(env, image.tree) as files:
+        async with view_layers(env, image.layers) as files:
             found = await env.files.checksums(files)
         for path in found:
             if path in owners:

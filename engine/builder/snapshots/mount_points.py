@@ -23,14 +23,16 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class MountPoint:
     """A path in a tree that will be a mount point."""
 
     path: str
     is_file: bool = False
 
 
-def make_places(root: Path, places: Path, wanted: Sequence[Place], owner: tuple[int, int]) -> bool:
+def create_mount_points(
+    root: Path, places: Path, wanted: Sequence[MountPoint], owner: tuple[int, int]
+) -> bool:
     """Create the mount points that the mounted tree lacks in `places`; return whether any was made.
 
     Errors:  OSError.
@@ -90,7 +92,7 @@ def _make(
     places: Path,
     present: Sequence[str],
     missing: Sequence[str],
-    place: Place,
+    place: MountPoint,
     owner: tuple[int, int],
 ) -> None:
     if ".." in missing:

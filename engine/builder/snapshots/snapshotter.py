@@ -19,7 +19,7 @@ from engine.adapters.images.overlayfs import OverlaySnapshotter, staging_in
 from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.mounts import detach
 from engine.builder.fileops.file_tree import NewLayer
-from engine.builder.snapshots.mount_points import Place, make_places
+from engine.builder.snapshots.mount_points import MountPoint, create_mount_points
 from engine.core.images.manifest import MAX_LAYERS
 from process.linux import mount
 from process.tasks import run_to_completion
@@ -28,7 +28,7 @@ _VOLATILE = ",volatile"
 
 
 @dataclass(frozen=True, slots=True)
-class Space:
+class DiskSpace:
     """A disk's total and free bytes."""
 
     total_bytes: int
@@ -42,8 +42,8 @@ class StepSnapshotter(OverlaySnapshotter):
     they go on, for a build that a power cut ends is made again.
     """
 
-    async def begin(
-        self, tree_id: str, layers: Sequence[str], places: Sequence[Place] = ()
+    async def create_snapshot(
+        self, tree_id: str, layers: Sequence[str], places: Sequence[MountPoint] = ()
     ) -> Path:
         """Make and mount an empty writable tree over the layers, base first; return its root."""
         links = await self._prepare_step(tree_id, layers)
@@ -54,7 +54,7 @@ class StepSnapshotter(OverlaySnapshotter):
             raise
         return self.root(tree_id)
 
-    async def begin_layer(self, tree_id: str, layers: Sequence[str]) -> NewLayer:
+    async def create_unmounted(self, tree_id: str, layers: Sequence[str]) -> NewLayer:
         """Make a tree that is written without a mount; what is below is shown read-only."""
         links = await self._prepare_step(tree_id, layers)
         below = self.root(tree_id)
@@ -65,7 +65,7 @@ class StepSnapshotter(OverlaySnapshotter):
             raise
         return NewLayer(self._roots / tree_id / "upper", below if links else None)
 
-    async def begin_over(self, tree_id: str, folder: Path) -> Path:
+    async def create_over_directory(self, tree_id: str, folder: Path) -> Path:
         """Make and mount a writable tree over a directory of the host; return its root."""
         await self._prepare(tree_id, [], ())
         try:
@@ -75,7 +75,7 @@ class StepSnapshotter(OverlaySnapshotter):
             raise
         return self.root(tree_id)
 
-    async def finish(self, tree_id: str, layer_id: str) -> None:
+    async def commit(self, tree_id: str, layer_id: str) -> None:
         """Make a layer of a tree by renaming what it holds; nothing is copied."""
         try:
             await self._run(self._finish, tree_id, layer_id)
@@ -92,18 +92,18 @@ class StepSnapshotter(OverlaySnapshotter):
         await self._run(self._rename, layer_id, chain_id, self._link(layer_id))
         self._known[chain_id] = self._known.pop(layer_id)
 
-    async def space(self) -> Space:
+    async def disk_space(self) -> DiskSpace:
         """Return the size of the disk that layers are on."""
         found = await self._run(os.statvfs, self._layers)
-        return Space(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)
+        return DiskSpace(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)
 
     async def layer_usage(self, layer_id: str) -> int:
         """Return the bytes of a layer's files."""
-        async with self.reading([layer_id]) as (path,):
+        async with self.open_layers([layer_id]) as (path,):
             return await self._run(usage_of, path)
 
     @asynccontextmanager
-    async def reading(
+    async def open_layers(
         self, layers: Sequence[str], view: Path | None = None
     ) -> AsyncIterator[list[Path]]:
         """Lend the directories of layers by open descriptors, which outlast a rename."""
@@ -131,11 +131,11 @@ class StepSnapshotter(OverlaySnapshotter):
         await self._prepare(tree_id, links, ())
         return links
 
-    def _mount_step(self, tree_id: str, links: Sequence[str], places: Sequence[Place]) -> None:
+    def _mount_step(self, tree_id: str, links: Sequence[str], places: Sequence[MountPoint]) -> None:
         lower = [f"l/{link}" for link in links] or [self._empty()]
         self._mount_volatile(tree_id, lower)
         tree = self._roots / tree_id
-        if places and make_places(tree / "merged", tree / "places", places, self._owner):
+        if places and create_mount_points(tree / "merged", tree / "places", places, self._owner):
             detach(tree / "merged")
             self._mount_volatile(tree_id, [f"../roots/{tree_id}/places", *lower])
 

@@ -11,12 +11,12 @@ from engine.builder.fileops.file_tree import FileTree
 
 
 @asynccontextmanager
-async def viewing(env: BuildEnv, tree: Sequence[str]) -> AsyncIterator[FileTree]:
+async def view_layers(env: BuildEnv, tree: Sequence[str]) -> AsyncIterator[FileTree]:
     """Lend a read-only mount of a tree. Errors: NotFound (a layer), Internal."""
     key = new_id()
     view = await env.pins.create_mount_point(key, 0)
     try:
-        async with env.snapshotter.reading(env.cache.places(tree), view) as layers:
+        async with env.snapshotter.open_layers(env.cache.disk_names(tree), view) as layers:
             yield FileTree(view, tuple(reversed(layers)))
     finally:
         await env.pins.release(key)

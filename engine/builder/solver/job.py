@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.executor.executor import Executor, start_executor
+from engine.builder.executor.executor import RunExecutor, start_executor
 from engine.builder.executor.limits import in_time
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import BuildOptions
@@ -18,7 +18,7 @@ from engine.builder.solver.import_cache import ImportedCache
 
 
 @dataclass(frozen=True, slots=True)
-class Course:
+class BuildJob:
     """One running build.
 
     `open_source` returns the files of a source other than a step; they stay valid until the build
@@ -29,21 +29,21 @@ class Course:
     env: BuildEnv
     options: BuildOptions
     journal: ProgressJournal
-    executor: Executor
+    executor: RunExecutor
     open_source: Callable[[Source], Awaitable[FileTree]]
     imported_cache: ImportedCache | None = None
     used_layers: list[str] = field(default_factory=list)
 
 
 @asynccontextmanager
-async def under_way(
+async def start_job(
     env: BuildEnv,
     options: BuildOptions,
     client: BuildClient,
     journal: ProgressJournal,
     open_source: Callable[[Source], Awaitable[FileTree]],
     imported_cache: ImportedCache | None = None,
-) -> AsyncIterator[Course]:
+) -> AsyncIterator[BuildJob]:
     """Yield a new job, then release its layers and stop its executor.
 
     Errors:  InvalidArgument (limits, extra hosts), Forbidden (a missing entitlement),
@@ -51,9 +51,9 @@ async def under_way(
     """
     with env.running_steps.counting():
         async with start_executor(env, options, client, open_source) as executor:
-            course = Course(env, options, journal, executor, open_source, imported_cache)
+            job = BuildJob(env, options, journal, executor, open_source, imported_cache)
             try:
                 async with in_time(env):
-                    yield course
+                    yield job
             finally:
-                env.cache.end_use(course.used_layers)
+                env.cache.release(job.used_layers)

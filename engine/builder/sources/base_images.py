@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from api.errors import NoSuchImage, NotFound, SkepError
 from api.references import parse_normalized
-from engine.builder.cache.core.keys import tree_word
+from engine.builder.cache.core.keys import layers_digest
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
@@ -59,7 +59,7 @@ class BaseImages:
         """Let the images be removed."""
         for image in self.records:
             release_base_image(self._build, image)
-        self._build.cache.end_use(self._used)
+        self._build.cache.release(self._used)
         self.records, self._used = [], []
 
     async def _located(self, wanted: ImageRequest) -> BaseImage:
@@ -81,7 +81,7 @@ class BaseImages:
                 return found
             image = None if self._request.options.pull else self._here(wanted)
             image = image or await self._pulled(wanted, step)
-            self._build.cache.use_base(image)
+            self._build.cache.acquire_base(image)
             self.records.append(image)
             document = await asyncio.to_thread(self._env.blobs.read, image.id)
         return BaseImage(
@@ -109,7 +109,7 @@ class BaseImages:
 
 def release_base_image(env: BuildEnv, image: ImageRecord) -> None:
     """Let an image be removed; delete what is left of it if it was removed meanwhile."""
-    env.cache.end_use_of_base(image)
+    env.cache.release_base(image)
     if image not in env.cache.bases and env.images.store.find(image.id) is None:
         env.live.spawn(_delete_rest(env, image), f"base:{image.id}")
 
@@ -164,7 +164,7 @@ def _of_build(inputs: Mapping[str, BuiltImage], key: str) -> BaseImage:
     built = inputs[key]
     return BaseImage(
         reference=f"{_INPUT}{key}",
-        digest=tree_word(built.tree),
-        chain_ids=built.tree,
+        digest=layers_digest(built.layers),
+        chain_ids=built.layers,
         config=built.target.config,
     )

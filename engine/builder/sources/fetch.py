@@ -16,7 +16,7 @@ from api.url_credentials import redact_credentials
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.mounts import Access
+from engine.builder.mounts import FileAccess
 from engine.builder.plan.git_url import GitUrl, is_http_url, parse_git_url
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
 from engine.builder.progress.events import Vertex, VertexStatus
@@ -187,7 +187,7 @@ class SourceFetcher:
         async def exchange(sent: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             return await self._client.forward_ssh_agent(_AGENT, sent)
 
-        listening = self._env.mounts.listen(place, Access(mode=0o600), exchange)
+        listening = self._env.mounts.listen(place, FileAccess(mode=0o600), exchange)
         return await undo.enter_async_context(listening)
 
 

@@ -39,11 +39,11 @@ async def find_in_layout(
     config = read_config(await place.fetch_blob(manifest.config, MAX_CONFIG_BYTES))
     plans = plan_layers(manifest, config.rootfs.diff_ids, lambda _: False, images.blobs.has)
     chains = [plan.chain_id for plan in plans]
-    env.cache.use(chains)
+    env.cache.acquire(chains)
     try:
         await _fetch(env, place, plans, wanted.reference, progress)
     except BaseException:
-        env.cache.end_use(chains)
+        env.cache.release(chains)
         await release(images, [plan.blob.digest for plan in plans], chains)
         raise
     return BaseImage(
@@ -72,7 +72,7 @@ async def _fetch(
                 diff_id=plan.diff_id, chain_id=plan.chain_id, blob=plan.blob.digest,
             )  # fmt: skip
             cache.add(record)
-    await cache.note_use(chains, images.clock.now_ns())
+    await cache.record_use(chains, images.clock.now_ns())
     await cache.write()
 
 

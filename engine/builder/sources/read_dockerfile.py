@@ -68,7 +68,7 @@ async def read_definition(
 
     title = f"[internal] load build definition from {name}"
     found, ignoring = await asyncio.gather(
-        read(title, "transferring dockerfile:", request.dockerfile_folder, [*names, own_ignore]),
+        read(title, "transferring dockerfile:", request.dockerfile_dir, [*names, own_ignore]),
         read_context_ignore(),
     )
     content = found.get(name, found.get(names[-1]))

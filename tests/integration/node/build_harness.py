@@ -31,8 +31,8 @@ from engine.builder.plan.steps import (
 )
 from engine.builder.progress.events import Vertex, VertexLog
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.requests import BuildRequest, Built, Export
-from engine.builder.solver.job import Course, under_way
+from engine.builder.requests import BuildRequest, BuildResult, Export
+from engine.builder.solver.job import BuildJob, start_job
 from engine.builder.solver.solve import solve
 from engine.images.load import load
 from engine.images.record import ImageRecord
@@ -125,7 +125,7 @@ class Bed:
         return Chain(tuple(image.chain_ids), stage)
 
     @asynccontextmanager
-    async def course(self, **options: Any) -> AsyncIterator[Course]:
+    async def job(self, **options: Any) -> AsyncIterator[BuildJob]:
         """Begin a build, with a journal of its own."""
         self.journal = ProgressJournal()
 
@@ -134,13 +134,13 @@ class Bed:
             return FileTree(self.client.folders[source.name])
 
         asked = BuildOptions(**options)
-        async with under_way(self.env, asked, self.client, self.journal, directory) as course:
-            yield course
+        async with start_job(self.env, asked, self.client, self.journal, directory) as job:
+            yield job
 
     async def solve(self, *chains: Chain, **options: Any) -> dict[str, tuple[str, ...]]:
         """Make all steps of some stages."""
-        async with self.course(**options) as course:
-            return await solve(course, [step for chain in chains for step in chain.steps])
+        async with self.job(**options) as job:
+            return await solve(job, [step for chain in chains for step in chain.steps])
 
     def request(self, dockerfile: str, **options: Any) -> BuildRequest:
         """Return the request to build a Dockerfile; "context" is the client's folder."""
@@ -151,7 +151,7 @@ class Bed:
         return BuildRequest(ref="r", options=BuildOptions(**options))
 
     @asynccontextmanager
-    async def built(self, dockerfile: str, **options: Any) -> AsyncIterator[Built]:
+    async def built(self, dockerfile: str, **options: Any) -> AsyncIterator[BuildResult]:
         """Lend what a Dockerfile gives."""
         request = self.request(dockerfile, **options)
         built = await build(self.env, request, self.client, self.journal)
@@ -183,7 +183,7 @@ class Bed:
 
     def layer(self, tree: tuple[str, ...]) -> Path:
         """Return where the files of a tree's last layer are."""
-        (name,) = self.env.cache.places(tree[-1:])
+        (name,) = self.env.cache.disk_names(tree[-1:])
         return self.env.snapshotter.layer_path(name)
 
     def files(self, tree: tuple[str, ...]) -> list[str]:

@@ -95,9 +95,9 @@ async def test_an_unrecorded_layer_goes_with_the_interrupted_step_above_it(root:
     """A step begins before the record of the previous step is on disk."""
     layer = f"sha256:{'a' * 64}"
     bed = await open_bed(settings_in(root))
-    await bed.env.snapshotter.begin("first", [])
-    await bed.env.snapshotter.finish("first", layer)
-    await bed.env.snapshotter.begin("second", [layer])
+    await bed.env.snapshotter.create_snapshot("first", [])
+    await bed.env.snapshotter.commit("first", layer)
+    await bed.env.snapshotter.create_snapshot("second", [layer])
     await bed.stop()
 
     bed = await open_bed(settings_in(root))

@@ -19,8 +19,8 @@ from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.exporters.export import export
 from engine.builder.progress.events import VertexWarning
 from engine.builder.requests import Export
-from engine.builder.snapshots.views import viewing
-from engine.builder.subrequests import answer
+from engine.builder.snapshots.views import view_layers
+from engine.builder.subrequests import run_subrequest
 from engine.core.images.digest import blob_member
 from engine.images.load import load
 from engine.images.remove import remove
@@ -148,7 +148,9 @@ async def test_equal_layers_of_other_builds_are_one(bed: Bed) -> None:
     again = await bed.build(dockerfile, no_cache=())
 
     assert first.chain_ids == again.chain_ids
-    layers = [each.place for each in bed.env.cache.all() if each.place == first.chain_ids[-1]]
+    layers = [
+        each.disk_name for each in bed.env.cache.all() if each.disk_name == first.chain_ids[-1]
+    ]
     assert 2 == len(layers)
 
 
@@ -258,7 +260,7 @@ async def test_questions_are_answered_without_a_build(
 ) -> None:
     request = bed.request("FROM busybox AS last\nARG V=1\nRUN echo $V\nCMD echo hi")
 
-    found = await answer(bed.env, request, bed.client, bed.journal, question)
+    found = await run_subrequest(bed.env, request, bed.client, bed.journal, question)
 
     assert expected in found["result.json"]
     assert (b"1" if "lint" in question else b"0") == found["result.statuscode"]
@@ -324,7 +326,7 @@ async def test_layer_stays_readable_while_an_export_finds_it_to_be_a_double(bed:
     first = await bed.build(dockerfile.format(1))
     async with (
         bed.built(dockerfile.format(2)) as built,
-        viewing(bed.env, built.images[0].tree) as view,
+        view_layers(bed.env, built.images[0].layers) as view,
     ):
         second = await bed.build(dockerfile.format(2))
 
@@ -349,4 +351,4 @@ async def test_a_command_on_scratch_leaves_the_runtimes_directories(bed: Bed) ->
     dockerfile = 'FROM scratch\nCOPY --from=busybox /bin/busybox /true\nRUN ["/true"]\n'
 
     async with bed.built(dockerfile) as built:
-        assert ["dev", "proc", "sys"] == bed.files(built.images[0].tree)
+        assert ["dev", "proc", "sys"] == bed.files(built.images[0].layers)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.executor.cgroup_limits import GroupLimits
+from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.builder.plan.options import StepLimits
 from engine.settings import BuilderSettings
 from tests.integration.node.build_harness import Bed, Chain, build_bed
@@ -29,7 +29,7 @@ def groups(pattern: str) -> list[Path]:
 
 async def test_steps_share_the_memory_of_their_build() -> None:
     hold = "dd if=/dev/zero of=/dev/shm/held bs=1M count=40"
-    operator = BuilderSettings(build_limits=GroupLimits(memory_bytes=64 << 20))
+    operator = BuilderSettings(build_limits=CgroupLimits(memory_bytes=64 << 20))
     async with build_bed(builder=operator) as bed:
         await bed.solve(bed.chain().run(hold))
 
@@ -41,7 +41,7 @@ async def test_steps_share_the_memory_of_their_build() -> None:
 
 async def test_steps_share_the_processes_of_their_build() -> None:
     fork = "for n in $(seq 40); do sleep 1000 & done"
-    async with build_bed(builder=BuilderSettings(build_limits=GroupLimits(pids=70))) as bed:
+    async with build_bed(builder=BuilderSettings(build_limits=CgroupLimits(pids=70))) as bed:
         await bed.solve(bed.chain().run(fork))
 
         with pytest.raises(DockerfileError, match="exit code"):
@@ -51,11 +51,11 @@ async def test_steps_share_the_processes_of_their_build() -> None:
 
 
 async def test_a_client_gets_no_more_processors_than_the_build_has() -> None:
-    async with build_bed(builder=BuilderSettings(build_limits=GroupLimits(cpus=0.5))) as bed:
+    async with build_bed(builder=BuilderSettings(build_limits=CgroupLimits(cpus=0.5))) as bed:
         await bed.solve(bed.chain().run("true"), limits=StepLimits(cpu_quota_us=200_000))
 
-        async with bed.course() as course:
-            group = course.executor.host_config.CgroupParent.lstrip("/")
+        async with bed.job() as job:
+            group = job.executor.host_config.CgroupParent.lstrip("/")
             files = [*groups(f"{group}/cpu.max"), *groups(f"{group}/cpu.cfs_quota_us")]
             assert {"50000"} == {file.read_text().split()[0] for file in files}
 

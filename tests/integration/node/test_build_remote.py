@@ -77,7 +77,7 @@ async def test_failed_download_names_its_line(bed: Bed, site: Site) -> None:
 
 async def output_of(bed: Bed, context: str) -> str:
     """Return what the commands of a remote context's Dockerfile print."""
-    request = replace(bed.request(""), context=context, dockerfile_folder="context")
+    request = replace(bed.request(""), context=context, dockerfile_dir="context")
     release(bed.env, await build(bed.env, request, bed.client, bed.journal))
     return bed.output()
 
@@ -105,7 +105,7 @@ async def test_provenance_has_the_digests_of_what_came(
 ) -> None:
     address, file = f"{server.url}/made.git", site.url("/a.bin")
     commit = server.commit("made.git", {"Dockerfile": f"FROM scratch\nADD {file} /\nCOPY . /\n"})
-    request = replace(bed.request(""), context=address, dockerfile_folder="context")
+    request = replace(bed.request(""), context=address, dockerfile_dir="context")
     built = await build(bed.env, request, bed.client, bed.journal)
     release(bed.env, built)
 

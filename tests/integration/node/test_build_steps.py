@@ -162,7 +162,7 @@ async def test_a_rebuilt_but_equal_file_of_a_stage_keeps_its_copies(bed: Bed) ->
 async def test_equal_steps_of_two_builds_run_once(bed: Bed) -> None:
     stage = bed.chain().run("echo once; sleep 1; cat /proc/sys/kernel/random/uuid > /id")
 
-    async with bed.course() as one, bed.course() as other:
+    async with bed.job() as one, bed.job() as other:
         first, second = await asyncio.gather(solve(one, stage.steps), solve(other, stage.steps))
 
     assert first == second
@@ -276,8 +276,8 @@ async def test_a_command_talks_to_the_clients_agent(bed: Bed, tmp_path: Path) ->
     writer.write(b"which keys?")
     answer = await reader.read(100)
     writer.close()
-    (folder,) = [each.folder for each in bed.env.cache_dirs.all() if each.cache_id == "signs"]
-    (bed.env.mounts.folder(folder) / "end").touch()
+    (folder,) = [each.name for each in bed.env.cache_dirs.all() if each.cache_id == "signs"]
+    (bed.env.mounts.cache_dir(folder) / "end").touch()
     await building
 
     assert b"keys" == answer

@@ -11,7 +11,7 @@ from typing import Any
 
 from api.url_credentials import redact_credentials
 from engine.builder.attestations.core.capture import ProvenanceCapture, steps_for
-from engine.builder.cache.core.keys import reads_of
+from engine.builder.cache.core.keys import inputs_of
 from engine.builder.plan.steps import (
     Action,
     BaseImage,
@@ -63,7 +63,7 @@ class StepList:
         return {"locations": self._locations, "infos": [info]}
 
     def _add(self, step: BuildStep) -> None:
-        read = [self._number(part.source) for part in reads_of(step.action)]
+        read = [self._number(part.source) for part in inputs_of(step.action)]
         below = [self._numbers[StepFiles(step.base)]] if step.base else []
         # Each input once, the step's own tree first.
         inputs = list(dict.fromkeys([*below, *read]))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from engine.builder.cache.core.keys import reads_of
+from engine.builder.cache.core.keys import inputs_of
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.plan.steps import BaseImage, BuildStep, BuildTarget, ImageRequest, StepFiles
 from engine.core.images.manifest import Platform
@@ -44,7 +44,7 @@ def steps_for(steps: Sequence[BuildStep], ends: Iterable[str | None]) -> list[Bu
     for step in reversed(steps):
         if step.id in needed:
             found.append(step)
-            read = [part.source for part in reads_of(step.action)]
+            read = [part.source for part in inputs_of(step.action)]
             needed |= {each.step for each in read if isinstance(each, StepFiles)}
             needed |= {step.base} if step.base else set()
     return found[::-1]

@@ -9,7 +9,7 @@ from typing import Any
 from api.url_credentials import redact_credentials
 from engine.builder.attestations.core.capture import ProvenanceCapture, steps_for
 from engine.builder.attestations.core.purl import image_purl
-from engine.builder.cache.core.keys import reads_of
+from engine.builder.cache.core.keys import inputs_of
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import (
     BaseImage,
@@ -81,7 +81,7 @@ def _gather(found: MadeFrom, capture: ProvenanceCapture, target: BuildTarget) ->
         else:
             found.materials[_address(capture, wanted)] = image.digest
     for step in steps:
-        for part in reads_of(step.action):
+        for part in inputs_of(step.action):
             _add_source(found, capture, part.source)
         if isinstance(step.action, RunCommand):
             _add_command(found, capture, step.action)

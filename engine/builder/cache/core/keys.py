@@ -1,7 +1,7 @@
 """Cache keys: digests of what a step does and reads. Equal keys mean equal results.
 
 What a step reads is told by `reads`, a word for each source in order: the digest of what is read,
-or `tree_word` for the tree of another step, which names it without a look at its files.
+or `layers_digest` for the tree of another step, which names it without a look at its files.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from engine.builder.plan.steps import (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Surroundings:
+class RunEnvironment:
     """What all commands of a build find around them: hosts (name, address), network, host name."""
 
     add_hosts: tuple[tuple[str, str], ...] = ()
@@ -33,7 +33,7 @@ class Surroundings:
     hostname: str = ""
 
 
-def reads_of(action: Action) -> tuple[CopyPart, ...]:
+def inputs_of(action: Action) -> tuple[CopyPart, ...]:
     """Return what an action reads beside its own tree, in the order of `reads`."""
     match action:
         case CopyFiles(parts=parts):
@@ -48,18 +48,18 @@ def reads_of(action: Action) -> tuple[CopyPart, ...]:
             return ()
 
 
-def tree_word(tree: Sequence[str]) -> str:
+def layers_digest(tree: Sequence[str]) -> str:
     """Return the name of a tree: of all its layers, base first."""
     return _digest("tree", tuple(tree))
 
 
-def inline_word(source: InlineFiles) -> str:
+def inline_digest(source: InlineFiles) -> str:
     """Return the digest of here-documents."""
     return _digest("inline", [(name, hashlib.sha256(text).digest()) for name, text in source.files])
 
 
 def cache_key(
-    tree: Sequence[str], action: Action, reads: Sequence[str], surroundings: Surroundings
+    tree: Sequence[str], action: Action, reads: Sequence[str], surroundings: RunEnvironment
 ) -> str:
     """Return the key of an action on a tree.
 

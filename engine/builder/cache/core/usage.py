@@ -12,7 +12,7 @@ from api.errors import InvalidArgument
 REGULAR = "regular"  # a step's layer
 CACHE_MOUNT = "exec.cachemount"
 LOCAL_FILES = "source.local"  # the copy of a client's folder
-FOLDERS = frozenset({CACHE_MOUNT, LOCAL_FILES})
+DIRECTORY_KINDS = frozenset({CACHE_MOUNT, LOCAL_FILES})
 
 _FLAGS = ("inuse", "shared", "private", "mutable", "immutable")
 _TEXTS = ("id", "parent", "parents", "type", "description")
@@ -40,7 +40,7 @@ class CacheUsage:
     @property
     def is_mutable(self) -> bool:
         """Tell whether builds go on writing to it."""
-        return self.kind in FOLDERS
+        return self.kind in DIRECTORY_KINDS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,7 +77,7 @@ def check_filters(filters: Mapping[str, Collection[str]]) -> None:
             raise InvalidArgument(f"invalid filter '{name}'")
 
 
-def fits(entry: CacheUsage, filters: Mapping[str, Collection[str]]) -> bool:
+def matches_filters(entry: CacheUsage, filters: Mapping[str, Collection[str]]) -> bool:
     """Tell whether an entry has one of the values of each filter; a flag without value is true."""
     return all(_has(entry, name, values) for name, values in filters.items())
 
@@ -126,7 +126,7 @@ def _kept_bytes(rule: PruneRule, total: int, free_bytes: int) -> int | None:
 def _may_go(entry: CacheUsage, rule: PruneRule, now_ns: int) -> bool:
     if entry.is_in_use or (entry.is_shared and not rule.all):
         return False
-    return now_ns - entry.used_ns >= rule.keep_ns and fits(entry, rule.filters)
+    return now_ns - entry.used_ns >= rule.keep_ns and matches_filters(entry, rule.filters)
 
 
 def _has(entry: CacheUsage, name: str, values: Collection[str]) -> bool:

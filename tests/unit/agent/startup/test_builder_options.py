@@ -8,7 +8,7 @@ import pytest
 
 from agent.startup.config import InvalidConfiguration, make_config
 from engine.builder.cache.core.usage import PruneRule
-from engine.builder.executor.cgroup_limits import GroupLimits
+from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.settings import BuilderSettings
 
 HOUR_NS = 3600 * 10**9
@@ -63,7 +63,7 @@ def test_a_whole_build_has_limits_of_its_own() -> None:
         **{"build-timeout": "2h", "build-memory": "8GB", "build-cpus": 1.5, "build-pids": 900}
     )
 
-    limits = GroupLimits(memory_bytes=8 * GB, cpus=1.5, pids=900)
+    limits = CgroupLimits(memory_bytes=8 * GB, cpus=1.5, pids=900)
     assert BuilderSettings(build_timeout_s=7200, build_limits=limits) == found
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from engine.builder.cache.core.keys import Surroundings, cache_key
+from engine.builder.cache.core.keys import RunEnvironment, cache_key
 from engine.builder.fileops import jobs
 from engine.builder.plan.state import step_id
 from engine.builder.plan.steps import (
@@ -63,7 +63,7 @@ CONTENT_HASH = "sha256:5399380852f042127515d2da7f6193369a8bc2dc15798e98bb14d21d5
 
 @pytest.mark.parametrize("instruction", ACTIONS)
 def test_cache_key_is_stable(instruction: str) -> None:
-    key = cache_key(["sha256:a"], ACTIONS[instruction], ["sha256:b"], Surroundings())
+    key = cache_key(["sha256:a"], ACTIONS[instruction], ["sha256:b"], RunEnvironment())
 
     assert key == CACHE_KEYS[instruction]
 

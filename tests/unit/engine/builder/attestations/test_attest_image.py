@@ -16,7 +16,7 @@ from engine.builder.attestations.attest_image import Attester
 from engine.builder.attestations.core.capture import ProvenanceCapture
 from engine.builder.attestations.core.options import AttestationOptions, ProvenanceOptions
 from engine.builder.dockerfile.parse import parse_dockerfile
-from engine.builder.requests import Built, BuiltImage
+from engine.builder.requests import BuildResult, BuiltImage
 from engine.core.images.manifest import DOCKER_MANIFEST, OCI_INDEX
 from engine.core.images.push_plan import encode_manifest, make_manifest
 from engine.images.upload import Target
@@ -59,8 +59,8 @@ async def pushed(shelf: Shelf, attestations: AttestationOptions) -> tuple[bytes,
         ref="r", frontend="dockerfile.v0", attributes={}, dockerfile=file, steps=plan.steps,
         images=images, machine=MACHINE,
     )  # fmt: skip
-    image = BuiltImage(target=plan.targets[0], tree=(), capture=capture)
-    built = Built(dockerfile=file, images=(image,), attestations=attestations)
+    image = BuiltImage(target=plan.targets[0], layers=(), capture=capture)
+    built = BuildResult(dockerfile=file, images=(image,), attestations=attestations)
     env = SimpleNamespace(
         containers=SimpleNamespace(images=SimpleNamespace(registry=shelf), clock=FakeClock())
     )

@@ -12,7 +12,7 @@ import pytest
 from api.errors import InvalidArgument
 from engine.builder.buildkit.file_modes import to_go
 from engine.builder.buildkit.file_sync import BadListing, FolderSync
-from engine.builder.buildkit.send_directory import Folder
+from engine.builder.buildkit.send_directory import DirectorySender
 from protos.buildkit.files_pb2 import Packet, Stat
 
 END = Packet(type=Packet.PACKET_STAT)
@@ -49,7 +49,7 @@ def copy(tmp_path: Path) -> Path:
 
 def bring(source: Path, copy: Path) -> list[str]:
     """Transfer a folder; return the names of the files that were asked for."""
-    folder, sync = Folder(os.fsencode(source)), FolderSync(os.fsencode(copy))
+    folder, sync = DirectorySender(os.fsencode(source)), FolderSync(os.fsencode(copy))
     listed = list(folder.entries())
     answers = sync.take([*listed, END.SerializeToString()])
     asked = [Packet.FromString(answer) for answer in answers]
@@ -128,7 +128,7 @@ def test_changes_are_brought_and_nothing_else(source: Path, copy: Path) -> None:
 
 
 def test_half_received_file_is_asked_for_again(source: Path, copy: Path) -> None:
-    folder, sync = Folder(os.fsencode(source)), FolderSync(os.fsencode(copy))
+    folder, sync = DirectorySender(os.fsencode(source)), FolderSync(os.fsencode(copy))
     sync.take([*folder.entries(), END.SerializeToString()])
     sync.take([Packet(type=Packet.PACKET_DATA, ID=2, data=b"deep").SerializeToString()])
     sync.close()

@@ -95,7 +95,7 @@ def test_context_and_the_place_of_the_dockerfile(
 ) -> None:
     asked = read(attributes)
 
-    found = (asked.request.context, asked.request.dockerfile_folder, asked.upload)
+    found = (asked.request.context, asked.request.dockerfile_dir, asked.upload)
     assert (context, folder, upload) == found
 
 

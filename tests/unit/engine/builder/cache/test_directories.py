@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from engine.builder.cache.directories import CacheFolders
-from engine.builder.mounts import Access
+from engine.builder.cache.directories import CacheDirectories
+from engine.builder.mounts import FileAccess
 from tests.fakes.clock import FakeClock
 from tests.fakes.records import FakeRecords
 
@@ -20,20 +20,20 @@ class Disk:
     def __init__(self) -> None:
         self.names: set[str] = set()
 
-    async def make_folder(self, name: str, _access: Access) -> Path:
+    async def create_cache_dir(self, name: str, _access: FileAccess) -> Path:
         self.names.add(name)
         return Path(name)
 
-    def folder(self, name: str) -> Path:
+    def cache_dir(self, name: str) -> Path:
         return Path(name)
 
-    async def folder_usage(self, _name: str) -> int:
+    async def cache_dir_usage(self, _name: str) -> int:
         return 7
 
-    async def remove_folder(self, name: str) -> None:
+    async def remove_cache_dir(self, name: str) -> None:
         self.names.discard(name)
 
-    async def folders(self) -> set[str]:
+    async def list_cache_dirs(self) -> set[str]:
         return set(self.names)
 
 
@@ -42,11 +42,11 @@ class Bed:
 
     def __init__(self) -> None:
         self.disk, self.records = Disk(), FakeRecords()
-        self.folders = CacheFolders(self.records, self.disk, FakeClock())
+        self.folders = CacheDirectories(self.records, self.disk, FakeClock())
 
     async def lend(self, stack: AsyncExitStack, sharing: str = "shared") -> Path:
         """Lend the directory "c" until the stack is left."""
-        return await stack.enter_async_context(self.folders.lend("c", sharing, Access()))
+        return await stack.enter_async_context(self.folders.lend("c", sharing, FileAccess()))
 
 
 async def test_shared_ones_have_many_users_and_stay() -> None:
@@ -104,7 +104,7 @@ async def test_one_that_could_not_be_filled_is_not_kept() -> None:
         raise OSError("disk full")
 
     with pytest.raises(OSError, match="disk full"):
-        async with bed.folders.lend("c", "shared", Access(), fill):
+        async with bed.folders.lend("c", "shared", FileAccess(), fill):
             pass
 
     assert (set(), []) == (bed.disk.names, bed.folders.all())
@@ -118,10 +118,10 @@ async def test_records_and_disk_are_brought_together_at_the_start() -> None:
     bed.disk.names.remove(str(lost))
     bed.disk.names.add("stray")
 
-    again = CacheFolders(bed.records, bed.disk, FakeClock())
+    again = CacheDirectories(bed.records, bed.disk, FakeClock())
     await again.load()
 
-    assert [str(kept)] == [each.folder for each in again.all()]
+    assert [str(kept)] == [each.name for each in again.all()]
     assert {str(kept)} == bed.disk.names
 
 
@@ -144,7 +144,7 @@ async def test_prune_never_deletes_a_directory_that_is_being_lent(exists: bool) 
         await apply(changes)
 
     async def prune() -> None:
-        await bed.folders.drop([each.folder for each in bed.folders.all()])
+        await bed.folders.drop([each.name for each in bed.folders.all()])
 
     bed.records.apply = slow_apply
     async with AsyncExitStack() as stack:

@@ -6,7 +6,7 @@ import pytest
 
 from api.errors import Internal
 from engine.builder.cache.record import StepRecord
-from engine.builder.cache.store import BuildCache
+from engine.builder.cache.store import LayerCache
 from engine.images.store import ImageStore
 from tests.fakes.records import FakeRecords
 
@@ -19,12 +19,12 @@ class Beds:
     def __init__(self) -> None:
         self.records = FakeRecords()
         self.images = ImageStore(self.records)
-        self.cache = BuildCache(self.records, self.images)
+        self.cache = LayerCache(self.records, self.images)
 
-    async def restarted(self) -> BuildCache:
+    async def restarted(self) -> LayerCache:
         """Return the cache of the next daemon."""
         self.images = ImageStore(self.records)
-        self.cache = BuildCache(self.records, self.images)
+        self.cache = LayerCache(self.records, self.images)
         await self.cache.load()
         return self.cache
 
@@ -73,7 +73,7 @@ async def test_a_layer_in_use_is_not_dropped() -> None:
     for name in ("used", "free"):
         bed.cache.add(step(name, "base"))
 
-    with bed.cache.using(["used"]):
+    with bed.cache.hold(["used"]):
         freed = await bed.cache.drop(["used", "free"])
 
     assert ["free", "base"] == freed
@@ -85,7 +85,7 @@ async def test_a_layer_that_an_image_needed_is_where_images_have_it() -> None:
     bed = Beds()
     bed.cache.add(StepRecord(id="one", chain_id="chain", diff_id="diff"))
 
-    assert ["base", "chain"] == bed.cache.places(["base", "one"])
+    assert ["base", "chain"] == bed.cache.disk_names(["base", "one"])
 
 
 async def test_uses_are_written_once_a_minute() -> None:
@@ -96,6 +96,6 @@ async def test_uses_are_written_once_a_minute() -> None:
     bed.records.on_apply = lambda: writes.append(None)
 
     for moment in (MINUTE_NS, MINUTE_NS + 1, 2 * MINUTE_NS):
-        await bed.cache.note_use(["one", "unknown"], moment)
+        await bed.cache.record_use(["one", "unknown"], moment)
 
     assert (2, 3) == (len(writes), bed.cache.all()[0].uses)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from engine.builder.executor.cgroup_limits import GroupLimits, limit_files
+from engine.builder.executor.cgroup_limits import CgroupLimits, limit_files
 
-ALL = GroupLimits(memory_bytes=1 << 30, cpus=1.5, pids=99)
+ALL = CgroupLimits(memory_bytes=1 << 30, cpus=1.5, pids=99)
 
 
 def test_version_2_counts_swap_apart() -> None:
@@ -28,4 +28,4 @@ def test_version_1_gets_memory_before_its_sum_with_swap() -> None:
 
 
 def test_only_limits_that_are_set_are_written() -> None:
-    assert {"pids.max": "5"} == limit_files(GroupLimits(pids=5), is_unified=True)
+    assert {"pids.max": "5"} == limit_files(CgroupLimits(pids=5), is_unified=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from engine.builder.cache.core.keys import reads_of
+from engine.builder.cache.core.keys import inputs_of
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.plan.steps import BuildPlan, StepFiles
 from tests.examples import scaled
@@ -76,7 +76,9 @@ def test_steps_stand_on_steps_before_them(text: str):
     seen: set[str] = set()
     for step in plan.steps if plan else ():
         needed = {
-            part.source.step for part in reads_of(step.action) if isinstance(part.source, StepFiles)
+            part.source.step
+            for part in inputs_of(step.action)
+            if isinstance(part.source, StepFiles)
         }
         assert needed | ({step.base} if step.base else set()) <= seen
         assert step.id not in seen

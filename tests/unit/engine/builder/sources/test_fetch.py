@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.mounts import Access
+from engine.builder.mounts import FileAccess
 from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
 from engine.builder.progress.events import Vertex, VertexStatus
@@ -41,7 +41,9 @@ class Bed:
         self.sources = SourceFetcher(env, self.client, self.journal)
 
     @asynccontextmanager
-    async def listen(self, place: Path, access: Access, exchange: object) -> AsyncIterator[Path]:
+    async def listen(
+        self, place: Path, access: FileAccess, exchange: object
+    ) -> AsyncIterator[Path]:
         """Lend a socket's path, as `StepMounts` does."""
         yield place / "agent"
 

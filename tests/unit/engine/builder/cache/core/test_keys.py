@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from engine.builder.cache.core.keys import Surroundings, cache_key, reads_of, tree_word
+from engine.builder.cache.core.keys import RunEnvironment, cache_key, inputs_of, layers_digest
 from engine.builder.plan.steps import (
     CopyFiles,
     CopyPart,
@@ -20,7 +20,7 @@ from engine.builder.plan.steps import (
 )
 
 TREE = ("sha256:a", "sha256:b")
-AROUND = Surroundings()
+AROUND = RunEnvironment()
 BIND = Mount(kind="bind", target="/src", source=StepFiles("s"), source_path="/out")
 RUN = RunCommand(arguments=("make",), environment=("A=b",), mounts=(BIND,))
 COPY = CopyFiles(parts=(CopyPart(source=LocalFiles("context"), paths=("f",)),), destination="/f")
@@ -45,9 +45,9 @@ def test_a_command_runs_again_when_something_of_it_changes(changed: dict[str, An
 
 
 @pytest.mark.parametrize(
-    "around", [Surroundings(add_hosts=(("h", "10.0.0.1"),)), Surroundings(network="none")]
+    "around", [RunEnvironment(add_hosts=(("h", "10.0.0.1"),)), RunEnvironment(network="none")]
 )
-def test_hosts_and_networks_run_commands_again_and_no_copies(around: Surroundings) -> None:
+def test_hosts_and_networks_run_commands_again_and_no_copies(around: RunEnvironment) -> None:
     assert cache_key(TREE, RUN, ["w"], AROUND) != cache_key(TREE, RUN, ["w"], around)
     assert cache_key(TREE, COPY, ["w"], AROUND) == cache_key(TREE, COPY, ["w"], around)
 
@@ -81,12 +81,12 @@ def test_where_another_steps_files_come_from_does_not_count_but_by_their_word() 
 
 
 def test_reads_are_told_in_order() -> None:
-    assert (CopyPart(source=StepFiles("s"), paths=("/out",)),) == reads_of(RUN)
-    assert COPY.parts == reads_of(COPY)
-    assert () == reads_of(MakeDirectory(path="/x")) + reads_of(
+    assert (CopyPart(source=StepFiles("s"), paths=("/out",)),) == inputs_of(RUN)
+    assert COPY.parts == inputs_of(COPY)
+    assert () == inputs_of(MakeDirectory(path="/x")) + inputs_of(
         UseImage(reference="r", chain_ids=())
     )
 
 
 def test_trees_with_other_layers_have_other_words() -> None:
-    assert 3 == len({tree_word(TREE), tree_word(TREE[::-1]), tree_word(())})
+    assert 3 == len({layers_digest(TREE), layers_digest(TREE[::-1]), layers_digest(())})

@@ -13,7 +13,7 @@ from engine.builder.cache.core.usage import (
     PruneRule,
     check_filters,
     default_rule,
-    fits,
+    matches_filters,
     plan_prune,
     reclaimed_bytes,
 )
@@ -82,7 +82,7 @@ def test_what_images_share_goes_only_if_asked_for_and_wins_no_space() -> None:
     ],
 )
 def test_filters(name: str, value: str, expected: list[CacheUsage]) -> None:
-    assert expected == [each for each in ALL if fits(each, {name: [value]})]
+    assert expected == [each for each in ALL if matches_filters(each, {name: [value]})]
 
 
 def test_an_unknown_filter_is_refused() -> None:
