@@ -1,4 +1,4 @@
-"""Settings of the engine; the agent reads them from file and flags."""
+"""Engine settings, which the agent reads from daemon.json and flags."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ class RuntimeBinary:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuilderSettings:
-    """Limits of the builder; 0 is none. A step is a command of a Dockerfile, a build all of them.
+    """Builder limits; 0 means unlimited. A step is one Dockerfile command.
 
-    All `rules` are applied to the cache after each build; None means a rule that depends on the
-    size of the disk. Clients may give steps the host's network and all privileges only if the
-    operator allows it.
+    `rules` are the GC policy, applied to the cache after each build; None selects a default that
+    depends on the disk size. Clients may use host networking and insecure mode only if the operator
+    allows these entitlements.
     """
 
     step_timeout_s: int = 0
@@ -49,7 +49,7 @@ class BuilderSettings:
     rules: tuple[PruneRule, ...] | None = None
 
 
-# Values of `bridge`: for no default network, and the default.
+# Values of `bridge`: "none" disables the default network.
 NO_BRIDGE = "none"
 DEFAULT_BRIDGE = "skep0"
 
@@ -63,7 +63,7 @@ DEFAULT_POOLS = (
 class Settings:
     """The engine's configuration; names follow daemon.json, paths are absolute.
 
-    `id_maps` are the maps that `userns_remap` gives on this machine, and `api_sockets` the real
+    `id_maps` are the ID maps that `userns_remap` resolves to, and `api_sockets` the real
     paths of the API's unix sockets; both are determined at the daemon's start.
     """
 
@@ -136,8 +136,8 @@ class Settings:
     @property
     def firewall_families(self) -> frozenset[int]:
         """Return the IP versions, 4 and 6, for which the host's firewall gets rules."""
-        wanted = {4: self.iptables, 6: self.ip6tables}
-        return frozenset(family for family, is_wanted in wanted.items() if is_wanted)
+        enabled = {4: self.iptables, 6: self.ip6tables}
+        return frozenset(family for family, is_enabled in enabled.items() if is_enabled)
 
 
 def containers_root(settings: Settings) -> tuple[int, int]:
@@ -146,7 +146,7 @@ def containers_root(settings: Settings) -> tuple[int, int]:
 
 
 class LiveSettings:
-    """The present settings; a reload replaces `current`, so read it at each use."""
+    """The current settings. A reload replaces `current`, so read it at each use."""
 
     def __init__(self, current: Settings) -> None:
         self.current = current

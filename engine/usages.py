@@ -1,4 +1,4 @@
-"""The disk usage of each kind of object, computed on request."""
+"""Provide the disk usage of each object type for `docker system df`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _HEALTH_SINCE = (1, 52)
 def usage_providers(
     env: ContainersEnv, build: BuildEnv
 ) -> Mapping[UsageKind, Callable[[Version], Awaitable[Usage]]]:
-    """Return a function for each kind that computes its usage."""
+    """Return, for each object type, a function that computes its disk usage."""
 
     async def images(version: Version) -> Usage:
         rows = list_images(env.images, {}, shared_size=True, version=version)
@@ -38,7 +38,7 @@ def usage_providers(
         return sum_volumes(await volume_usage(env.volumes))
 
     async def build_cache(_: Version) -> Usage:
-        return sum_build_cache([_shown(each) for each in await build_usage(build)])
+        return sum_build_cache([_to_build_cache(entry) for entry in await build_usage(build)])
 
     return {
         "image": images,
@@ -48,7 +48,7 @@ def usage_providers(
     }
 
 
-def _shown(entry: CacheUsage) -> BuildCache:
+def _to_build_cache(entry: CacheUsage) -> BuildCache:
     return BuildCache(
         ID=entry.id,
         Parents=list(entry.parents) or None,

@@ -1,4 +1,4 @@
-"""The engine's root: the only place that chooses adapters and connects the engine's parts."""
+"""The engine's wiring: the only module that chooses adapters and connects the parts."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ from engine.routes import (
     exec as execs,
 )
 from engine.settings import LiveSettings, containers_root
-from engine.system.env import Counts, SystemEnv
+from engine.system.env import ObjectCounts, SystemEnv
 from engine.usages import usage_providers
 from engine.volumes.env import VolumesEnv
 from engine.volumes.restore import restore as restore_volumes
@@ -116,7 +116,7 @@ _ROUTES = (
 
 @dataclass(frozen=True, slots=True)
 class Engine:
-    """A running engine: created by `start`, offered to clients by `install`, ended by `stop`."""
+    """A running engine. `start` creates it, `install` adds its routes, `stop` shuts it down."""
 
     containers: ContainersEnv
     overlay: OverlayEnv
@@ -137,20 +137,20 @@ class Engine:
             app.include_router(routes.router)
 
     async def stop(self) -> None:
-        """End all work; containers continue to run if live-restore is on."""
+        """Stop all background work; containers keep running if live-restore is on."""
         await self.resources.aclose()
 
 
 async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) -> Engine:
     """Start the engine: repair its files and the kernel's state, and adopt running containers.
 
-    `cluster` provides what clients see of the node's place in a cluster.
+    `cluster` provides the node's swarm status for `/info` and `/_ping`.
 
     Errors:  Internal if a directory, the records, the bridge or the firewall cannot be set up;
              nothing is left open then.
     """
     async with AsyncExitStack() as resources:
-        engine = await _compose(settings, resources, cluster or NoCluster())
+        engine = await _create_engine(settings, resources, cluster or NoCluster())
         env = engine.containers
         await engine.build.cache.load()  # keep its content when leftovers are deleted
         await restore_images(env.images)
@@ -161,7 +161,7 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
         await restore_containers(env)
         await adopt_gateway(engine.overlay)
         await engine.build.cgroups.sweep()
-        await release_unused_layers(env.images)  # trees of interrupted steps held them until now
+        await release_unused_layers(env.images)  # interrupted build steps held them until now
         resources.push_async_callback(engine.build.running_steps.close)
         log.info(
             "engine.ready", containers=len(env.store.all()), images=len(env.images.store.all())
@@ -169,50 +169,53 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
         return replace(engine, resources=resources.pop_all())
 
 
-async def _compose(
+async def _create_engine(
     settings: LiveSettings, resources: AsyncExitStack, cluster: ClusterProvider
 ) -> Engine:
-    roots = settings.current
-    for directory in (roots.data_root, roots.exec_root):
+    current = settings.current
+    for directory in (current.data_root, current.exec_root):
         directory.mkdir(mode=0o711, parents=True, exist_ok=True)
     records = await open_records(
-        roots.data_root / "engine.db", [roots.data_root / "images", roots.data_root / "layers"]
+        current.data_root / "engine.db",
+        [current.data_root / "images", current.data_root / "layers"],
     )
     resources.push_async_callback(records.close)
     clock = SystemClock()
     events = EventBus(clock)
     host = LinuxHost(settings)
     store = ContainerStore(records)
-    networks = _networks(settings, resources, records, events)
-    overlay = _overlay(settings, resources, networks)
-    images = _images(settings, resources, records, events, clock, store, await host.info())
-    volumes = _volumes(settings, resources, records, events, clock)
-    nouns = _containers(resources, store, images, volumes, networks)
-    builder = create_build_env(nouns, resources, records)
+    networks = _create_networks_env(settings, resources, records, events)
+    overlay = _create_overlay_env(settings, resources, networks)
+    images = _create_images_env(
+        settings, resources, records, events, clock, store, await host.info()
+    )
+    volumes = _create_volumes_env(settings, resources, records, events, clock)
+    containers_env = _create_containers_env(resources, store, images, volumes, networks)
+    builder = create_build_env(containers_env, resources, records)
     system = SystemEnv(
         settings=settings,
         events=events,
         clock=clock,
         host=host,
         version=own_version(),
-        counts=lambda: _counts(nouns),
-        usages=usage_providers(nouns, builder),
+        counts=lambda: _count_objects(containers_env),
+        usages=usage_providers(containers_env, builder),
         cluster=cluster,
     )
-    return Engine(nouns, overlay, builder, DeferredBuildServer(builder), system, resources)
+    return Engine(containers_env, overlay, builder, DeferredBuildServer(builder), system, resources)
 
 
-def _images(
+def _create_images_env(
     settings: LiveSettings,
     resources: AsyncExitStack,
     records: Records,
     events: EventBus,
     clock: Clock,
     containers: ContainerStore,
-    machine: HostInfo,
+    host_info: HostInfo,
 ) -> ImagesEnv:
-    roots = settings.current
-    snapshotter = StepSnapshotter(roots.data_root, roots.id_maps)
+    current = settings.current
+    snapshotter = StepSnapshotter(current.data_root, current.id_maps)
     resources.callback(snapshotter.close)
     registry = DeferredRegistry(settings)
     resources.push_async_callback(registry.close)
@@ -223,7 +226,7 @@ def _images(
     return ImagesEnv(
         settings=settings,
         store=ImageStore(records),
-        blobs=FileBlobStore(roots.data_root),
+        blobs=FileBlobStore(current.data_root),
         snapshotter=snapshotter,
         events=events,
         clock=clock,
@@ -231,35 +234,35 @@ def _images(
         registry=registry,
         transfers=transfers,
         uploads=uploads,
-        platform=Platform(os="linux", architecture=machine.platform),
+        platform=Platform(os="linux", architecture=host_info.platform),
     )
 
 
-def _volumes(
+def _create_volumes_env(
     settings: LiveSettings,
     resources: AsyncExitStack,
     records: Records,
     events: EventBus,
     clock: Clock,
 ) -> VolumesEnv:
-    roots = settings.current
-    disk = LocalVolumeDisk(roots.data_root / "volumes", containers_root(roots))
+    current = settings.current
+    disk = LocalVolumeDisk(current.data_root / "volumes", containers_root(current))
     resources.push_async_callback(disk.close)
-    pins = BoundPaths(roots.exec_root / "mounts")
+    pins = BoundPaths(current.exec_root / "mounts")
     return VolumesEnv(VolumeStore(records), disk, events, clock, pins)
 
 
-def _networks(
+def _create_networks_env(
     settings: LiveSettings,
     resources: AsyncExitStack,
     records: Records,
     events: EventBus,
 ) -> NetworksEnv:
-    roots = settings.current
-    families = roots.firewall_families
-    links = KernelLinks(roots.exec_root / "netns", guards_loopback=4 in families)
+    current = settings.current
+    families = current.firewall_families
+    links = KernelLinks(current.exec_root / "netns", guards_loopback=4 in families)
     resources.callback(links.close)
-    table = roots.firewall_table
+    table = current.firewall_table
     firewall = Nftables(table, families) if families else NoFirewall(table)
     resources.callback(firewall.close)
     reservations = BoundPorts()
@@ -277,12 +280,12 @@ def _networks(
     )
 
 
-def _overlay(
+def _create_overlay_env(
     settings: LiveSettings, resources: AsyncExitStack, networks: NetworksEnv
 ) -> OverlayEnv:
-    """Return the environment of overlay networks, and add the drivers of all kinds."""
-    roots = settings.current
-    overlays = KernelOverlayNamespaces(roots.exec_root / "overlay")
+    """Return the environment of overlay networks, and register all network drivers."""
+    current = settings.current
+    overlays = KernelOverlayNamespaces(current.exec_root / "overlay")
     resources.callback(overlays.close_socket)
     nft = SandboxNft()
     resources.callback(nft.close_all)
@@ -299,18 +302,18 @@ def _overlay(
         namespaces=overlays,
         nft=nft,
         flows=KernelFlows(),
-        encryption=KernelEsp(f"{roots.firewall_table}-esp"),
+        encryption=KernelEsp(f"{current.firewall_table}-esp"),
         state=OverlayState(),
         health=health,
     )
-    env.state.load_gateway = lambda: asyncio.to_thread(_gateway, env)
+    env.state.load_gateway = lambda: asyncio.to_thread(_create_gateway, env)
     resources.push_async_callback(detach_gateway, env)
     add_builtin_drivers(networks, env.flows)
     networks.drivers.add("overlay", OverlayDriver(env))
     return env
 
 
-def _gateway(env: OverlayEnv) -> NodeGateway:
+def _create_gateway(env: OverlayEnv) -> NodeGateway:
     """Return the HTTP gateway. Its modules are imported here, since most nodes have none."""
     from engine.gateway.gateway import Gateway  # noqa: PLC0415
     from engine.gateway.haproxy.proxy import HaProxy  # noqa: PLC0415
@@ -320,7 +323,7 @@ def _gateway(env: OverlayEnv) -> NodeGateway:
     return Gateway(env, proxy, clock)
 
 
-def _containers(
+def _create_containers_env(
     resources: AsyncExitStack,
     store: ContainerStore,
     images: ImagesEnv,
@@ -328,13 +331,13 @@ def _containers(
     networks: NetworksEnv,
 ) -> ContainersEnv:
     settings = images.settings
-    roots = settings.current
-    owner = containers_root(roots)
+    current = settings.current
+    owner = containers_root(current)
     rootfs = RootfsFiles(owner)
-    renaming = threading.Lock()
-    logs = DiskLogFiles(renaming)
+    rename_lock = threading.Lock()
+    logs = DiskLogFiles(rename_lock)
     resources.callback(logs.close)
-    rotator = DiskLogRotator(renaming)
+    rotator = DiskLogRotator(rename_lock)
     resources.callback(rotator.close)
     delivery = LogServers()
     resources.callback(delivery.close)
@@ -351,7 +354,7 @@ def _containers(
         runtime=Runc(settings),
         rootfs=rootfs,
         bundles=BundleDirectories(settings),
-        files=DiskContainerFiles(roots.data_root, owner=owner),
+        files=DiskContainerFiles(current.data_root, owner=owner),
         kernel=LinuxKernel(),
         logs=logs,
         log_rotator=rotator,
@@ -362,11 +365,11 @@ def _containers(
     )
 
 
-def _counts(env: ContainersEnv) -> Counts:
+def _count_objects(env: ContainersEnv) -> ObjectCounts:
     statuses = [record.state.status for record in env.store.all()]
     running = sum(status in {Status.RUNNING, Status.RESTARTING} for status in statuses)
     paused = statuses.count(Status.PAUSED)
-    return Counts(
+    return ObjectCounts(
         running=running,
         paused=paused,
         stopped=len(statuses) - running - paused,

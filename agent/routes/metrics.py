@@ -15,7 +15,7 @@ from agent.core.swarm_status import has_control
 from agent.ports.manager_api import ManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
 from api.errors import SkepError
-from engine.system.env import Counts
+from engine.system.env import ObjectCounts
 
 log = structlog.get_logger(__name__)
 
@@ -30,7 +30,7 @@ class NodeMetrics:
     """An ASGI application with two pages, `/metrics` and `/traefik`."""
 
     data_root: Path
-    counts: Callable[[], Counts]
+    counts: Callable[[], ObjectCounts]
     membership: SwarmMembership
     manager: ManagerClient
 

@@ -12,7 +12,7 @@ from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from engine.system.env import Counts
+from engine.system.env import ObjectCounts
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
@@ -22,7 +22,7 @@ class NodeCollector(Collector):
     """Collects the metrics of one scrape. `certificate_end_s` is 0 outside a swarm."""
 
     data_root: Path
-    counts: Counts
+    counts: ObjectCounts
     certificate_end_s: float
 
     def render(self) -> bytes:

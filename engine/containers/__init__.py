@@ -1,1 +1,1 @@
-"""Verbs on containers, one per file."""
+"""Container operations, one per file."""

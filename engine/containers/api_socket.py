@@ -1,4 +1,4 @@
-"""Give containers the daemon's API socket: in place of Docker's, and again after a restart."""
+"""Mount the daemon's API socket in containers instead of Docker's; remount it after a restart."""
 
 from __future__ import annotations
 
@@ -21,25 +21,30 @@ log = structlog.get_logger(__name__)
 async def redirect_docker_socket(
     env: ContainersEnv, mounts: list[MountRecord], *, is_task: bool
 ) -> tuple[list[MountRecord], list[str]]:
-    """Return the mounts with the daemon's socket in place of Docker's, and warnings.
+    """Return the mounts with Docker's socket replaced by the daemon's, and warnings.
 
-    A task always gets the daemon's socket: a service must see the same engine on every node. A
-    plain container keeps the socket of another engine on this host, as its user may mean that one.
+    A task always gets the daemon's socket, because a service must see the same engine on every
+    node. A standalone container keeps the socket of another engine on this host: its user may have
+    intended that.
     """
-    own = env.settings.current.api_sockets
-    asked = sorted({mount.source for mount in mounts if is_docker_socket(mount)})
-    if not own or not asked:
+    own_sockets = env.settings.current.api_sockets
+    sources = sorted({mount.source for mount in mounts if is_docker_socket(mount)})
+    if not own_sockets or not sources:
         return mounts, []
-    present = await env.files.resolve_sockets(asked)
-    foreign = [] if is_task else [path for path, real in present.items() if real not in own]
-    replaced = {path for path in asked if path not in foreign and present.get(path) not in own}
+    real_paths = await env.files.resolve_sockets(sources)
+    foreign = (
+        [] if is_task else [path for path, real in real_paths.items() if real not in own_sockets]
+    )
+    replaced = {
+        path for path in sources if path not in foreign and real_paths.get(path) not in own_sockets
+    }
     redirected = [
-        with_socket(mount, own[0])
+        with_socket(mount, own_sockets[0])
         if is_docker_socket(mount) and mount.source in replaced
         else mount
         for mount in mounts
     ]
-    return redirected, [other_engine_warning(path, own[0]) for path in foreign]
+    return redirected, [other_engine_warning(path, own_sockets[0]) for path in foreign]
 
 
 async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> None:
@@ -47,13 +52,13 @@ async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> No
 
     A bind mount holds an inode, and each start of the daemon binds a new one.
     """
-    own = env.settings.current.api_sockets
-    binds = [mount for mount in record.mounts if may_be_socket(mount, own)]
+    own_sockets = env.settings.current.api_sockets
+    binds = [mount for mount in record.mounts if may_be_socket(mount, own_sockets)]
     if not binds:
         return
     sockets = await env.files.resolve_sockets([mount.source for mount in binds])
     for mount in binds:
-        if sockets.get(mount.source) not in own:
+        if sockets.get(mount.source) not in own_sockets:
             continue
         try:
             await env.files.remount_socket(

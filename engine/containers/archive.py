@@ -31,12 +31,11 @@ Result = TypeVar("Result")
 log = structlog.get_logger(__name__)
 
 _DRAIN_S = 30.0
-_KIND, _DIRECTORY = 0o170000, 0o040000
 
 
 @dataclass(frozen=True, slots=True)
 class PutOptions:
-    """Options of `put_archive`: refuse to replace a directory by a file; set the owner."""
+    """The `noOverwriteDirNonDir` and `copyUIDGID` options of `put_archive`."""
 
     no_overwrite_dir_non_dir: bool = False
     copy_uid_gid: bool = False
@@ -45,41 +44,41 @@ class PutOptions:
 async def path_stat(env: ContainersEnv, ref: str, path: str) -> str:
     """Return the stat header of a path. Errors: NoSuchContainer, NoFileInContainer."""
     record = env.store.resolve(ref)
-    place = absolute_path(path)
+    absolute = absolute_path(path)
     async with rootfs_view(env, record) as view:
-        facts = await _found(env.archiver.stat(view, place), path, ref)
-    return _header(place, facts)
+        info = await _translate_missing(env.archiver.stat(view, absolute), path, ref)
+    return _stat_header(absolute, info)
 
 
 async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, AsyncIterator[bytes]]:
     """Return the stat header of a path, and the path as a tar.
 
-    Errors:  NoSuchContainer, NoFileInContainer, InvalidArgument (a path behind a file).
+    Errors:  NoSuchContainer, NoFileInContainer, InvalidArgument (a parent is not a directory).
     """
     record = env.store.resolve(ref)
-    place = absolute_path(path)
-    name = base_name(place)
+    absolute = absolute_path(path)
+    name = base_name(absolute)
     trees = env.archiver
-    (facts, chunks), stack = await read_and_hold(
-        env, record, lambda view: _found(trees.pack(view, place, name), path, ref)
+    (info, chunks), stack = await read_and_hold(
+        env, record, lambda view: _translate_missing(trees.pack(view, absolute, name), path, ref)
     )
     publish_event(env, record, "archive-path", path=path)
-    return _header(place, facts), RootfsChunks(chunks, stack)
+    return _stat_header(absolute, info), RootfsChunks(chunks, stack)
 
 
 async def put_archive(
     env: ContainersEnv, ref: str, path: str, chunks: AsyncIterator[bytes], options: PutOptions
 ) -> None:
-    """Unpack a tar into a directory of a container.
+    """Extract a tar into a directory of a container.
 
-    Errors:  NoSuchContainer, NoFileInContainer, InvalidArgument (no directory, no tar),
-             RootReadOnly, TreeReadOnly, Internal (no space).
+    Errors:  NoSuchContainer, NoFileInContainer, InvalidArgument (not a directory, not a tar),
+             RootReadOnly, TargetReadOnly, Internal (no space).
     """
     record = env.store.resolve(ref)
     try:
         await _put(env, record, ref, absolute_path(path), chunks, options)
     except SkepError:
-        await _drop(chunks)
+        await _drain_body(chunks)
         raise
     publish_event(env, record, "extract-to-dir", path=path)
 
@@ -97,9 +96,9 @@ async def _put(
         if options.copy_uid_gid and record.config.User:
             user = await find_user(env, view.root, record.config.User, None)
             owner = (user.uid, user.gid)
-        order = ExtractRequest(path, options.no_overwrite_dir_non_dir, owner)
+        request = ExtractRequest(path, options.no_overwrite_dir_non_dir, owner)
         try:
-            await _found(env.archiver.extract(view, order, chunks), path, ref)
+            await _translate_missing(env.archiver.extract(view, request, chunks), path, ref)
         except TargetReadOnly as error:
             if _is_in_mount(record, path):
                 raise
@@ -107,26 +106,26 @@ async def _put(
 
 
 def _is_in_mount(record: ContainerRecord, path: str) -> bool:
-    places = (mount.destination for mount in record.mounts)
-    return any(f"{path}/".startswith(f"{place}/") for place in places)
+    destinations = (mount.destination for mount in record.mounts)
+    return any(f"{path}/".startswith(f"{destination}/") for destination in destinations)
 
 
-async def _drop(chunks: AsyncIterator[bytes]) -> None:
-    """Read the rest of the client's body: clients only then read the answer."""
+async def _drain_body(chunks: AsyncIterator[bytes]) -> None:
+    """Discard the rest of the request body; clients read the response only after sending it."""
     try:
         async with asyncio.timeout(_DRAIN_S):
             async for _ in chunks:
                 pass
-    except Exception as error:  # the answer is an error in any case
+    except Exception as error:  # the response is an error in any case
         log.debug("container.upload_dropped", reason=repr(error))
 
 
-async def _found(work: Awaitable[Result], path: str, ref: str) -> Result:
+async def _translate_missing(work: Awaitable[Result], path: str, ref: str) -> Result:
     try:
         return await work
     except PathMissing as error:
         raise NoFileInContainer(path, ref) from error
 
 
-def _header(place: str, facts: FileInfo) -> str:
-    return stat_header(base_name(place), facts.size, facts.mode, facts.mtime_ns, facts.link_target)
+def _stat_header(absolute: str, info: FileInfo) -> str:
+    return stat_header(base_name(absolute), info.size, info.mode, info.mtime_ns, info.link_target)

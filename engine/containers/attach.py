@@ -1,4 +1,4 @@
-"""POST /containers/{id}/attach: connect a client to the stdio of a container's first process."""
+"""POST /containers/{id}/attach: connect a client to the stdio of a container's init process."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _EXIT_TIMEOUT_S = 5.0
 
 
 class AttachQuery(Struct, frozen=True, kw_only=True):
-    """The client's request: past output (`logs`), new output (`stream`), and the wanted streams.
+    """An attach request: past output (`logs`), live output (`stream`), and the streams to use.
 
     Without `framed`, output is raw even without a terminal.
     """
@@ -46,14 +46,14 @@ class AttachQuery(Struct, frozen=True, kw_only=True):
 
 
 class AttachSession(Struct, frozen=True):
-    """An accepted attach; `serve` runs until the output ends or the client leaves."""
+    """An accepted attach request; `serve` runs until the output ends or the client disconnects."""
 
     tty: bool
     serve: Callable[[Duplex], Awaitable[None]]
 
 
 async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> AttachSession:
-    """Check a request to attach, and return the attachment to serve.
+    """Validate an attach request, and return the session to serve.
 
     The container need not run yet: the client then gets its output from the first byte on.
     Errors:  NoSuchContainer, Conflict (paused, restarting), InvalidArgument (detach keys),
@@ -89,37 +89,37 @@ async def _serve(
     streams: StreamConfig,
     client: Duplex,
 ) -> None:
-    async with AsyncExitStack() as leaving:
+    async with AsyncExitStack() as stack:
         stream: MonitorStream | None = None
         if query.stream:
             publish_event(env, record, "attach")
             exited = env.live.of(record.id).exited.subscribe()
-            leaving.callback(exited.cancel)
-            stream = await _join(env, record.id, client)
+            stack.callback(exited.cancel)
+            stream = await _connect(env, record.id, client)
             if stream is None:
                 return
-            leaving.callback(stream.close)
-            leaving.enter_context(env.live.of(record.id).reading())
-        output = await leaving.enter_async_context(
-            aclosing(_output(env, record, query, streams, stream))
+            stack.callback(stream.close)
+            stack.enter_context(env.live.of(record.id).reading())
+        output = await stack.enter_async_context(
+            aclosing(_stream_output(env, record, query, streams, stream))
         )
         ending = await copy_streams(client, output, stream, streams)
         if ending is StreamEnd.OUTPUT_ENDED and query.stream and not exited.done():
             # The client asks for the exit code as soon as the stream ends.
-            ends: list[Awaitable[object]] = [
+            conditions: list[Awaitable[object]] = [
                 exited,
                 client.closed(),
-                _until_stopped(env, record.id),
+                _wait_until_stopped(env, record.id),
             ]
             with suppress(TimeoutError):
                 async with asyncio.timeout(_EXIT_TIMEOUT_S):
-                    await wait_first(*ends)
+                    await wait_first(*conditions)
     if ending is StreamEnd.DETACHED:
         publish_event(env, record, "detach")
     log.debug("container.attach_ended", container_id=record.id, ending=ending.name)
 
 
-async def _until_stopped(env: ContainersEnv, container_id: str) -> None:
+async def _wait_until_stopped(env: ContainersEnv, container_id: str) -> None:
     """Return once the container has no process; a failed start ends a stream without an exit."""
     live = env.live.of(container_id)
     async with live.lock:
@@ -130,7 +130,7 @@ async def _until_stopped(env: ContainersEnv, container_id: str) -> None:
     await exited
 
 
-async def _output(
+async def _stream_output(
     env: ContainersEnv,
     record: ContainerRecord,
     query: AttachQuery,
@@ -149,14 +149,14 @@ async def _output(
         return
     if not (streams.stdout or streams.stderr):
         return
-    wanted = LogQuery(stdout=streams.stdout, stderr=streams.stderr, raw=streams.raw)
-    draining = asyncio.create_task(_drain(stream)) if stream is not None else None
+    log_query = LogQuery(stdout=streams.stdout, stderr=streams.stderr, raw=streams.raw)
+    drain_task = asyncio.create_task(_drain(stream)) if stream is not None else None
     try:
-        async for data in await open_log(env, record, wanted, follow=query.stream):
+        async for data in await open_log(env, record, log_query, follow=query.stream):
             yield data
     finally:
-        if draining is not None:
-            draining.cancel()
+        if drain_task is not None:
+            drain_task.cancel()
 
 
 async def _drain(stream: MonitorStream) -> None:
@@ -164,8 +164,8 @@ async def _drain(stream: MonitorStream) -> None:
         pass
 
 
-async def _join(env: ContainersEnv, container_id: str, client: Duplex) -> MonitorStream | None:
-    """Connect to the process, once it has started; return None if the client leaves before."""
+async def _connect(env: ContainersEnv, container_id: str, client: Duplex) -> MonitorStream | None:
+    """Connect to the process once it has started; return None if the client disconnects first."""
     live = env.live.of(container_id)
     record = env.store.find(container_id)
     if record is not None and record.state.has_process and live.monitored is not None:
@@ -173,22 +173,22 @@ async def _join(env: ContainersEnv, container_id: str, client: Duplex) -> Monito
     waiter = _StartWaiter()
     live.attachers.append(waiter)
     removed = live.removed.subscribe()
-    leaving = asyncio.create_task(client.closed())
-    late = asyncio.create_task(_join_late(env, live, container_id, waiter))
-    waited: set[asyncio.Future[Any]] = {waiter.stream, removed, leaving}
+    disconnected = asyncio.create_task(client.closed())
+    late_task = asyncio.create_task(_connect_late(env, live, container_id, waiter))
+    futures: set[asyncio.Future[Any]] = {waiter.stream, removed, disconnected}
     try:
-        await asyncio.wait(waited, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
         return waiter.take()
     finally:
-        waiter.give_up()
+        waiter.cancel()
         if waiter in live.attachers:
             live.attachers.remove(waiter)
         removed.cancel()
-        leaving.cancel()
-        late.cancel()
+        disconnected.cancel()
+        late_task.cancel()
 
 
-async def _join_late(
+async def _connect_late(
     env: ContainersEnv, live: LiveContainer, container_id: str, waiter: _StartWaiter
 ) -> None:
     """Connect a client that arrived during a start, after its attachers were connected."""
@@ -197,18 +197,18 @@ async def _join_late(
     async with live.lock:
         record, monitored = env.store.find(container_id), live.monitored
     if record is not None and record.state.has_process and monitored is not None:
-        await waiter.connected(lambda: env.monitor.attach(monitored.directory))
+        await waiter.on_created(lambda: env.monitor.attach(monitored.directory))
 
 
 class _StartWaiter:
-    """An entry in the container's list of attachers, until the next start."""
+    """An `Attacher` that waits for the container's next start."""
 
     def __init__(self) -> None:
         self.stream: asyncio.Future[MonitorStream] = asyncio.get_running_loop().create_future()
         self._taken = False
 
-    async def connected(self, open_stream: OpenStream) -> None:
-        """Open the stream of the present start, unless the client has left."""
+    async def on_created(self, open_stream: OpenStream) -> None:
+        """Open the stream of the starting process, unless the client has disconnected."""
         if self.stream.done():
             return
         stream = await open_stream()
@@ -224,7 +224,7 @@ class _StartWaiter:
         self._taken = True
         return self.stream.result()
 
-    def give_up(self) -> None:
+    def cancel(self) -> None:
         """Refuse further streams; close one that was not taken."""
         if not self.stream.done():
             self.stream.cancel()

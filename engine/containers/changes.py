@@ -1,4 +1,4 @@
-"""List the files that a container has changed."""
+"""List the changes to a container's filesystem, for `docker diff`."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ async def changes(env: ContainersEnv, ref: str) -> list[FilesystemChange] | None
     Errors:  NoSuchContainer.
     """
     record = env.store.resolve(ref)
-    found = await env.archiver.changes(layer_paths(env, record))
-    return [FilesystemChange(each.path, each.kind) for each in found] or None
+    file_changes = await env.archiver.changes(layer_paths(env, record))
+    return [FilesystemChange(change.path, change.kind) for change in file_changes] or None
 
 
 def layer_paths(env: ContainersEnv, record: ContainerRecord) -> LayerPaths:

@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class CommitRequest:
-    """The client's request. Fields of `config` override the container's, except empty ones.
+    """A commit request. Non-empty fields of `config` override the container's.
 
     `apply_changes` applies the Dockerfile instructions of `--change` to the config. The route
     supplies it, because the Dockerfile parser belongs to a higher layer.
@@ -42,7 +42,7 @@ class CommitRequest:
 
 
 async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
-    """Return the new image's id; with `pause` the container is frozen meanwhile.
+    """Commit the container and return the new image's id; `pause` freezes it meanwhile.
 
     Errors:  NoSuchContainer, NoSuchImage, InvalidArgument (name, changes), Internal (disk).
     """
@@ -50,7 +50,7 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
     config = record.config
     if request.config is not None and request.config != ContainerConfig():
         config = merge(request.config, config)
-    order = CommitOrder(
+    spec = CommitOrder(
         parent_id=record.image_id,
         config=request.apply_changes(config),
         command=" ".join(record.config.Cmd or []),
@@ -58,31 +58,31 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
         author=request.author,
         comment=request.comment,
     )
-    async with _standing_still(env, record, wanted=request.pause):
+    async with _paused(env, record, should_pause=request.pause):
         paths = layer_paths(env, record)
         image = await commit_image(
-            env.images, order, lambda file: env.archiver.write_changes(paths, file)
+            env.images, spec, lambda file: env.archiver.write_changes(paths, file)
         )
-    about = {"comment": request.comment, "imageID": image.id, "imageRef": order.reference}
-    publish_event(env, record, "commit", **about)
+    attributes = {"comment": request.comment, "imageID": image.id, "imageRef": spec.reference}
+    publish_event(env, record, "commit", **attributes)
     return image.id
 
 
 @asynccontextmanager
-async def _standing_still(
-    env: ContainersEnv, record: ContainerRecord, *, wanted: bool
+async def _paused(
+    env: ContainersEnv, record: ContainerRecord, *, should_pause: bool
 ) -> AsyncIterator[None]:
-    if not wanted or record.state.status is not Status.RUNNING:
+    if not should_pause or record.state.status is not Status.RUNNING:
         yield
         return
     await pause(env, record.id)
     try:
         yield
     finally:
-        await run_to_completion(_go_on(env, record.id))
+        await run_to_completion(_resume(env, record.id))
 
 
-async def _go_on(env: ContainersEnv, container_id: str) -> None:
+async def _resume(env: ContainersEnv, container_id: str) -> None:
     try:
         await unpause(env, container_id)
     except SkepError as error:

@@ -38,30 +38,30 @@ class BeingRemoved(Conflict):
         )
 
 
-async def connect(env: ContainersEnv, ref: str, wanted: NetworkConnectRequest) -> None:
-    """Connect a container: at once if it runs, otherwise at its next start.
+async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) -> None:
+    """Connect a container: immediately if it is running, otherwise at its next start.
 
     Errors:  NoSuchNetwork, NoSuchContainer, SharesNetwork, HostNetwork, NoneNetwork, BeingRemoved,
              those of `engine.networks.connect`.
     """
-    found = env.store.resolve(wanted.Container)
-    await ensure_network_known(env.networks, found.id, found.name, ref)
+    container = env.store.resolve(request.Container)
+    await ensure_network_known(env.networks, container.id, container.name, ref)
     network = env.networks.store.get(ref)
-    asked = wanted.EndpointConfig or EndpointSettings()
-    async with env.live.of(found.id).lock:
-        record = env.store.get(found.id)
+    settings = request.EndpointConfig or EndpointSettings()
+    async with env.live.of(container.id).lock:
+        record = env.store.get(container.id)
         check_changeable(record)
-        check_endpoint_settings(env.networks, network, asked)
-        if set(record.asked_endpoints) == {"none"}:
+        check_endpoint_settings(env.networks, network, settings)
+        if set(record.requested_endpoints) == {"none"}:
             raise NoneNetwork
         name = env.networks.store.reference(network)
-        asked_endpoints = {**record.asked_endpoints, name: asked}
-        changed = replace(record, asked_endpoints=asked_endpoints)
+        requested = {**record.requested_endpoints, name: settings}
+        changed = replace(record, requested_endpoints=requested)
         if not record.state.has_process:
-            endpoints = {**record.endpoints, name: replace(asked, NetworkID=network.id)}
+            endpoints = {**record.endpoints, name: replace(settings, NetworkID=network.id)}
             await env.store.put(replace(changed, endpoints=endpoints))
             return
-        sandbox = await plug(env.networks, record.id, network.id, asked)
+        sandbox = await plug(env.networks, record.id, network.id, settings)
         changed = replace(changed, endpoints=sandbox.endpoints, ports=sandbox.ports)
         try:
             await record_networks(env, record, changed)

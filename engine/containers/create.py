@@ -21,7 +21,7 @@ from api.types.containers import (
     LogConfig,
 )
 from engine.containers.api_socket import redirect_docker_socket
-from engine.containers.endpoints import requested_endpoints, requests_only_none
+from engine.containers.endpoints import requests_only_none, resolve_endpoints
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
 from engine.containers.host_checks import check_host, default_cgroupns_mode
@@ -71,70 +71,73 @@ async def create(
     is_task: bool = False,
     shallow_read_only: bool = False,
 ) -> ContainerCreateResponse:
-    """Create a container, completely or not at all.
+    """Create a container atomically.
 
-    `files` maps paths in the container to files of the host, mounted read-only and not shown by
-    inspect. An image for another platform gives a warning, unless `platform` requests it.
-    With `shallow_read_only`, the mounts inside read-only binds stay writable.
-    `is_task`: the container belongs to a service; see `redirect_docker_socket`.
+    `files` maps container paths to host files, which are mounted read-only and hidden from inspect.
+    An image for another platform causes a warning, unless `platform` requests that platform.
+    With `shallow_read_only`, submounts of read-only binds stay writable.
+    `is_task` marks a service's container; see `redirect_docker_socket`.
 
-    The record is durable before anything else is created, and the writable tree comes last: a
-    record without a tree is an interrupted creation, which the next start of the daemon undoes.
+    The record is persisted first and the writable layer is created last. A record without a layer
+    is therefore an interrupted create, which the daemon rolls back at its next start.
+
     Errors:  InvalidArgument, NoSuchImage, NameInUse, Internal; NotFound if the image exists, but
              not for the platform: clients then pull it.
     """
     container_id = new_id()
     async with AsyncExitStack() as undo:
-        taken = _take_name(env, name, container_id)
-        undo.callback(env.store.release_name, taken, container_id)
-        machine = env.images.platform
-        asked = [parse_platform(platform, machine)] if platform else []
-        image = choose_image(env.images, request.Image, *asked)
+        reserved_name = _reserve_name(env, name, container_id)
+        undo.callback(env.store.release_name, reserved_name, container_id)
+        host_platform = env.images.platform
+        platforms = [parse_platform(platform, host_platform)] if platform else []
+        image = choose_image(env.images, request.Image, *platforms)
         platform_warnings = (
-            [] if asked or fits(image.platform, machine) else [_platform_warning(image, machine)]
+            []
+            if platforms or fits(image.platform, host_platform)
+            else [_platform_warning(image, host_platform)]
         )
         undo.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
-        record, warnings = await _make_record(
+        record, warnings = await _build_record(
             env,
             request,
             image,
             container_id,
-            taken,
+            reserved_name,
             is_task=is_task,
             shallow_read_only=shallow_read_only,
         )
         record = replace(record, mounts=with_hidden_files(record.mounts, files or {}))
-        await _make(env, record, undo)
+        await _create_resources(env, record, undo)
         env.store.set(record)
         undo.pop_all()
     publish_event(env, record, "create")
     return ContainerCreateResponse(container_id, [*platform_warnings, *warnings])
 
 
-def _platform_warning(image: ImageRecord, machine: Platform) -> str:
-    """Return the warning that an image is for another platform than the machine's."""
+def _platform_warning(image: ImageRecord, host: Platform) -> str:
+    """Return the warning that the image's platform differs from the host's."""
     return (
         f"The requested image's platform ({write_platform(image.platform)}) does not match the "
-        f"detected host platform ({write_platform(machine)}) and no specific platform was requested"
+        f"detected host platform ({write_platform(host)}) and no specific platform was requested"
     )
 
 
-def _take_name(env: ContainersEnv, name: str, container_id: str) -> str:
+def _reserve_name(env: ContainersEnv, name: str, container_id: str) -> str:
     if name:
-        wanted = check_name(name)
-        env.store.reserve_name(wanted, container_id)
-        return wanted
+        requested = check_name(name)
+        env.store.reserve_name(requested, container_id)
+        return requested
     for attempt in range(64):
-        drawn = random_name(secrets.randbelow, attempt)
+        candidate = random_name(secrets.randbelow, attempt)
         try:
-            env.store.reserve_name(drawn, container_id)
+            env.store.reserve_name(candidate, container_id)
         except NameInUse:
             continue
-        return drawn
+        return candidate
     raise Conflict("no free name was found: choose a name for the container")
 
 
-async def _make_record(
+async def _build_record(
     env: ContainersEnv,
     request: ContainerCreateRequest,
     image: ImageRecord,
@@ -144,13 +147,13 @@ async def _make_record(
     is_task: bool,
     shallow_read_only: bool,
 ) -> tuple[ContainerRecord, list[str]]:
-    """Return the record for a request, its image and the settings; create nothing."""
-    asked = convert(to_builtins(request), ContainerConfig)
+    """Build the record from the request, its image and the daemon's settings."""
+    requested = convert(to_builtins(request), ContainerConfig)
     host_config = _with_defaults(env, request.HostConfig or HostConfig())
     if host_config.NetworkMode == "bridge" and requests_only_none(request.NetworkingConfig):
         host_config = replace(host_config, NetworkMode="none")
-    create_checks.check(asked, host_config)
-    config = merge(asked, image.config)
+    create_checks.check(requested, host_config)
+    config = merge(requested, image.config)
     config = replace(config, WorkingDir=config.WorkingDir and check_cwd(config.WorkingDir))
     create_checks.check(replace(config, Hostname=""), host_config)
     host_config, warnings = check_host(env, host_config)
@@ -161,9 +164,9 @@ async def _make_record(
     warnings += [*socket_warnings, *await _check_sources(env, mounts)]
     host_config = _with_joined_ids(env, host_config)
     check_links(env, host_config)
-    endpoints = requested_endpoints(env, asked, host_config, request.NetworkingConfig)
-    is_own = host_config.NetworkMode != "host"
-    if host_config.PortBindings and is_own and not may_publish(env.networks, endpoints):
+    endpoints = resolve_endpoints(env, requested, host_config, request.NetworkingConfig)
+    has_own_network = host_config.NetworkMode != "host"
+    if host_config.PortBindings and has_own_network and not may_publish(env.networks, endpoints):
         warnings.append("Published ports are discarded: no network of the container publishes any")
     path, args = command_line(config)
     log_path = env.files.directory(container_id) / f"{container_id}.log"
@@ -174,14 +177,14 @@ async def _make_record(
         image_id=image.id,
         image_ref=request.Image,
         chain_ids=image.chain_ids,
-        config=replace(config, Hostname=_hostname(env, config, host_config, container_id)),
+        config=replace(config, Hostname=_choose_hostname(env, config, host_config, container_id)),
         host_config=host_config,
         path=path,
         args=args,
         state=LifecycleState(),
         mounts=mounts,
         endpoints=endpoints,
-        asked_endpoints=endpoints,
+        requested_endpoints=endpoints,
         log_path="" if host_config.LogConfig.Type == "none" else str(log_path),
         runtime=host_config.Runtime,
     )
@@ -205,17 +208,19 @@ def _plan_mounts(
             check_data_root_propagation(mount, data_root)
         return with_shallow_read_only(mount) if shallow_read_only else mount
 
-    others = {ref: _other(env, ref).mounts for ref in volumes_from_names(host_config)}
-    mounts = _named(plan_mounts(host_config, config.Volumes, others, adjust))
-    return [_with_image(env, mount) for mount in mounts]
+    others = {ref: _resolve_referenced(env, ref).mounts for ref in volumes_from_names(host_config)}
+    mounts = _name_anonymous_volumes(plan_mounts(host_config, config.Volumes, others, adjust))
+    return [_resolve_image_mount(env, mount) for mount in mounts]
 
 
-async def _make(env: ContainersEnv, record: ContainerRecord, undo: AsyncExitStack) -> None:
+async def _create_resources(
+    env: ContainersEnv, record: ContainerRecord, undo: AsyncExitStack
+) -> None:
     undo.push_async_callback(env.store.drop, record.id)
     await env.store.write(record)
     for mount in record.mounts:
         if mount.volume:
-            await _make_volume(env, record.id, mount, undo)
+            await _create_volume(env, record.id, mount, undo)
     undo.push_async_callback(env.images.snapshotter.remove, record.id)
     await env.images.snapshotter.prepare(record.id, record.chain_ids)
     views = [chain for mount in record.mounts for chain in mount.chain_ids]
@@ -223,7 +228,7 @@ async def _make(env: ContainersEnv, record: ContainerRecord, undo: AsyncExitStac
         await env.images.snapshotter.hold(record.id, views)
 
 
-async def _make_volume(
+async def _create_volume(
     env: ContainersEnv, container_id: str, mount: MountRecord, undo: AsyncExitStack
 ) -> None:
     labels = dict(mount.volume_labels or {})
@@ -238,19 +243,19 @@ async def _make_volume(
         labels=labels or None,
     )
     if is_new:
-        undo.push_async_callback(_take_back_volume, env, mount.volume)
+        undo.push_async_callback(_roll_back_volume, env, mount.volume)
     acquire(env.volumes, mount.volume, container_id)
     undo.callback(release, env.volumes, mount.volume, container_id)
 
 
-async def _take_back_volume(env: ContainersEnv, name: str) -> None:
+async def _roll_back_volume(env: ContainersEnv, name: str) -> None:
     try:
         await remove_volume(env.volumes, name, force=True)
     except SkepError as error:
         log.warning("container.volume_left", volume=name, reason=error.message)
 
 
-def _named(mounts: list[MountRecord]) -> list[MountRecord]:
+def _name_anonymous_volumes(mounts: list[MountRecord]) -> list[MountRecord]:
     # Anonymous volumes get their names here, so that the record has them before they exist.
     return [
         replace(mount, volume=new_id()) if mount.kind == "volume" and not mount.volume else mount
@@ -258,7 +263,7 @@ def _named(mounts: list[MountRecord]) -> list[MountRecord]:
     ]
 
 
-def _with_image(env: ContainersEnv, mount: MountRecord) -> MountRecord:
+def _resolve_image_mount(env: ContainersEnv, mount: MountRecord) -> MountRecord:
     """Replace the image's name in a mount by its id, since the name may move to another image."""
     if mount.kind != "image" or mount.image_id:
         return mount
@@ -266,8 +271,8 @@ def _with_image(env: ContainersEnv, mount: MountRecord) -> MountRecord:
         image = env.images.store.resolve(mount.source)
     except NoSuchImage as error:
         # Not 404: clients would conclude that the container's own image is missing, and pull it.
-        why = f'invalid mount config for type "image": {error.message}'
-        raise InvalidArgument(why) from error
+        message = f'invalid mount config for type "image": {error.message}'
+        raise InvalidArgument(message) from error
     return replace(mount, image_id=image.id, chain_ids=image.chain_ids)
 
 
@@ -276,19 +281,19 @@ async def _check_sources(env: ContainersEnv, mounts: list[MountRecord]) -> list[
     binds = [mount for mount in mounts if mount.kind == "bind"]
     data_root = str(env.settings.current.data_root)
     hints = {mount.source: data_root_hint(mount.source, data_root) for mount in binds}
-    strict = [mount.source for mount in binds if not mount.make_source]
-    for path in await env.files.missing_paths(strict) if strict else []:
+    must_exist = [mount.source for mount in binds if not mount.make_source]
+    for path in await env.files.missing_paths(must_exist) if must_exist else []:
         raise InvalidArgument(
             f'invalid mount config for type "bind": bind source path does not exist: {path}'
             + (f" ({hints[path]})" if hints[path] else "")
         )
-    lenient = [mount.source for mount in binds if mount.make_source]
-    if lenient:
-        await env.files.make_directories(lenient)
+    to_create = [mount.source for mount in binds if mount.make_source]
+    if to_create:
+        await env.files.make_directories(to_create)
     return [hint for hint in hints.values() if hint]
 
 
-def _other(env: ContainersEnv, ref: str) -> ContainerRecord:
+def _resolve_referenced(env: ContainersEnv, ref: str) -> ContainerRecord:
     try:
         return env.store.resolve(ref)
     except NoSuchContainer as error:
@@ -301,7 +306,7 @@ def _with_joined_ids(env: ContainersEnv, host_config: HostConfig) -> HostConfig:
 
     def by_id(mode: str) -> str:
         ref = create_checks.joined_container(mode)
-        return mode if ref is None else f"container:{_other(env, ref).id}"
+        return mode if ref is None else f"container:{_resolve_referenced(env, ref).id}"
 
     return replace(
         host_config,
@@ -311,32 +316,33 @@ def _with_joined_ids(env: ContainersEnv, host_config: HostConfig) -> HostConfig:
     )
 
 
-def _with_defaults(env: ContainersEnv, asked: HostConfig) -> HostConfig:
+def _with_defaults(env: ContainersEnv, requested: HostConfig) -> HostConfig:
     """Return the host configuration with the daemon's defaults, as inspect shows it."""
     settings, features = env.settings.current, env.kernel.features()
-    runtime = _SHIMS.get(asked.Runtime, asked.Runtime) or settings.default_runtime
+    runtime = _SHIMS.get(requested.Runtime, requested.Runtime) or settings.default_runtime
     if runtime not in settings.runtimes:
         raise InvalidArgument(f"unknown or invalid runtime name: {runtime}")
-    log_config = asked.LogConfig
+    log_config = requested.LogConfig
     if log_config.Type in {"", settings.log_driver}:
         options = {**settings.log_opts, **(log_config.Config or {})}
         log_config = LogConfig(settings.log_driver, options)
     return replace(
-        asked,
+        requested,
         Runtime=runtime,
         LogConfig=replace(log_config, Config=log_config.Config or {}),
-        NetworkMode=create_checks.network_mode(asked),
-        ShmSize=asked.ShmSize or settings.default_shm_size,
-        IpcMode=asked.IpcMode or settings.default_ipc_mode,
-        CgroupnsMode=asked.CgroupnsMode or default_cgroupns_mode(env),
-        PortBindings=asked.PortBindings or {},
-        PidsLimit=asked.PidsLimit if (asked.PidsLimit or 0) > 0 else None,
-        RestartPolicy=replace(asked.RestartPolicy, Name=asked.RestartPolicy.Name or "no"),
-        OomKillDisable=asked.OomKillDisable or (False if features.has_oom_kill_disable else None),
+        NetworkMode=create_checks.network_mode(requested),
+        ShmSize=requested.ShmSize or settings.default_shm_size,
+        IpcMode=requested.IpcMode or settings.default_ipc_mode,
+        CgroupnsMode=requested.CgroupnsMode or default_cgroupns_mode(env),
+        PortBindings=requested.PortBindings or {},
+        PidsLimit=requested.PidsLimit if (requested.PidsLimit or 0) > 0 else None,
+        RestartPolicy=replace(requested.RestartPolicy, Name=requested.RestartPolicy.Name or "no"),
+        OomKillDisable=requested.OomKillDisable
+        or (False if features.has_oom_kill_disable else None),
     )
 
 
-def _hostname(
+def _choose_hostname(
     env: ContainersEnv, config: ContainerConfig, host_config: HostConfig, container_id: str
 ) -> str:
     if config.Hostname:

@@ -23,33 +23,33 @@ class NotOnNetwork(Internal):
         super().__init__(f"container {container_id} is not connected to the network {network}")
 
 
-async def disconnect(env: ContainersEnv, ref: str, wanted: NetworkDisconnectRequest) -> None:
-    """Disconnect a container: at once if it runs, otherwise for its next start.
+async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectRequest) -> None:
+    """Disconnect a container: immediately if it is running, otherwise from its next start on.
 
     With `Force` a deleted network is removed from a container that still names it.
     Errors:  NoSuchNetwork, NoSuchContainer, HostNetwork, SharesNetwork, BeingRemoved, NotOnNetwork,
              those of `engine.networks.disconnect`.
     """
-    found = env.store.resolve(wanted.Container)
+    container = env.store.resolve(request.Container)
     try:
         network = env.networks.store.get(ref)
         name, network_id = env.networks.store.reference(network), network.id
     except NoSuchNetwork:
-        if not wanted.Force or ref not in found.asked_endpoints:
+        if not request.Force or ref not in container.requested_endpoints:
             raise
         name = network_id = ref
-    async with env.live.of(found.id).lock:
-        record = env.store.get(found.id)
+    async with env.live.of(container.id).lock:
+        record = env.store.get(container.id)
         if record.host_config.NetworkMode == name == "host":
             raise HostNetwork
         check_changeable(record)
         changed = replace(
             record,
-            asked_endpoints=_without(record.asked_endpoints, name),
+            requested_endpoints=_without(record.requested_endpoints, name),
             endpoints=_without(record.endpoints, name),
         )
         if not record.state.has_process or name not in record.endpoints:
-            if name not in record.asked_endpoints:
+            if name not in record.requested_endpoints:
                 raise NotOnNetwork(record.id, name)
             await env.store.put(changed)
             return

@@ -1,4 +1,4 @@
-"""Requested endpoints of a container, by the networks' own names."""
+"""Resolve and validate the network endpoints of a new container."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from engine.networks.endpoint import check_endpoint_settings
 from engine.networks.record import LOCAL
 
 
-def requested_endpoints(
+def resolve_endpoints(
     env: ContainersEnv,
     config: ContainerConfig,
     host_config: HostConfig,
@@ -23,28 +23,28 @@ def requested_endpoints(
 ) -> dict[str, EndpointSettings]:
     """Return the endpoints of a new container: the requested ones, or else its network mode's.
 
-    Errors:  InvalidArgument for settings that no start could fulfil.
+    Errors:  InvalidArgument for settings that would make every start fail.
     """
     mode = host_config.NetworkMode
     if joined_container(mode) is not None:
         return {}
-    asked = {
+    requested = {
         ("bridge" if name == "default" else name): settings or EndpointSettings()
         for name, settings in ((networking.EndpointsConfig if networking else None) or {}).items()
     }
     if mode in {"none", "host"}:
-        if set(asked) - {mode}:
+        if set(requested) - {mode}:
             raise InvalidArgument(
                 f"conflicting options: cannot attach {mode} networking to other networks"
             )
-        return {mode: asked.get(mode, EndpointSettings())}
+        return {mode: requested.get(mode, EndpointSettings())}
     if config.NetworkDisabled:
         return {}
-    endpoints = key_by_network_name(env, mode, asked or {mode: EndpointSettings()})
+    endpoints = key_by_network_name(env, mode, requested or {mode: EndpointSettings()})
     name, first = next(iter(endpoints.items()))
     endpoints[name] = replace(first, MacAddress=first.MacAddress or config.MacAddress or "")
     for name, settings in endpoints.items():
-        _check(env, name, settings)
+        _check_endpoint(env, name, settings)
     return endpoints
 
 
@@ -54,25 +54,25 @@ def requests_only_none(networking: NetworkingConfig | None) -> bool:
 
 
 def key_by_network_name(
-    env: ContainersEnv, mode: str, asked: Mapping[str, EndpointSettings]
+    env: ContainersEnv, mode: str, requested: Mapping[str, EndpointSettings]
 ) -> dict[str, EndpointSettings]:
     """Return endpoints by network name: first that of the network mode, then the others sorted.
 
     A network that does not exist (yet) keeps the name in the request: the start reports it. A
-    network whose name is another's id is listed under its own id. If a network is requested both by
-    id and by name, the request with more settings counts.
+    network whose name is another network's id is listed under its own id. If a network is requested
+    both by id and by name, the request that has settings wins.
     """
     named: dict[str, EndpointSettings] = {}
     store = env.networks.store
-    for ref in sorted(asked, key=lambda each: (each != mode, each)):
+    for ref in sorted(requested, key=lambda key: (key != mode, key)):
         network = store.find(ref)
         name = store.reference(network) if network is not None else ref
         if named.get(name, EndpointSettings()) == EndpointSettings():
-            named[name] = asked[ref]
+            named[name] = requested[ref]
     return named
 
 
-def _check(env: ContainersEnv, name: str, settings: EndpointSettings) -> None:
+def _check_endpoint(env: ContainersEnv, name: str, settings: EndpointSettings) -> None:
     """Refuse invalid settings on a local network; the start checks those of other networks."""
     network = env.networks.store.find(name)
     if network is None or network.scope != LOCAL or settings == EndpointSettings():

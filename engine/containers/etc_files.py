@@ -1,4 +1,4 @@
-"""The files of /etc that the engine writes for a container: hosts, hostname, resolv.conf."""
+"""Write a container's /etc/hosts, /etc/hostname and /etc/resolv.conf."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from engine.networks.sandbox import Sandbox
 HOSTS = "hosts"
 HOSTNAME = "hostname"
 RESOLV_CONF = "resolv.conf"
-_BEHIND_STUB = Path("/run/systemd/resolve/resolv.conf")
+_SYSTEMD_RESOLV_CONF = Path("/run/systemd/resolve/resolv.conf")
 
 
 async def write_etc_files(
@@ -40,7 +40,7 @@ async def write_etc_files(
     await env.files.write(
         record.id,
         {
-            HOSTS: _hosts(env, record, sandbox),
+            HOSTS: _hosts_text(env, record, sandbox),
             HOSTNAME: f"{record.config.Hostname}\n",
             RESOLV_CONF: resolv_conf_text(env, record, sandbox.endpoints if sandbox else {}),
         },
@@ -54,26 +54,26 @@ async def update_etc_files(
 
     A resolv.conf that was edited inside the container is kept.
     """
-    old, new = _addresses(env, before.endpoints), _addresses(env, after.endpoints)
+    old, new = _own_addresses(env, before.endpoints), _own_addresses(env, after.endpoints)
     config = after.config
 
-    def hosts(text: str) -> str:
-        kept = without_addresses(text, set(old) - set(new))
-        fresh = [each for each in new if each not in old]
-        return with_addresses(kept, config.Hostname, config.Domainname, fresh)
+    def edit_hosts(text: str) -> str:
+        remaining = without_addresses(text, set(old) - set(new))
+        added = [address for address in new if address not in old]
+        return with_addresses(remaining, config.Hostname, config.Domainname, added)
 
-    def resolver(text: str) -> str:
-        was = resolv_conf_text(env, before, before.endpoints)
-        return resolv_conf_text(env, after, after.endpoints) if text == was else text
+    def edit_resolv_conf(text: str) -> str:
+        generated = resolv_conf_text(env, before, before.endpoints)
+        return resolv_conf_text(env, after, after.endpoints) if text == generated else text
 
-    await env.files.edit(after.id, HOSTS, hosts)
-    await env.files.edit(after.id, RESOLV_CONF, resolver)
+    await env.files.edit(after.id, HOSTS, edit_hosts)
+    await env.files.edit(after.id, RESOLV_CONF, edit_resolv_conf)
 
 
-def _addresses(env: ContainersEnv, endpoints: Mapping[str, EndpointSettings]) -> list[str]:
-    """Return the addresses of the container's own name.
+def _own_addresses(env: ContainersEnv, endpoints: Mapping[str, EndpointSettings]) -> list[str]:
+    """Return the addresses that the container's hostname resolves to.
 
-    The ingress network carries only published ports: its IPv4 address counts if there is no other.
+    The ingress network carries only published ports: its IPv4 address is only a fallback.
     """
     own: list[str] = []
     ingress: list[str] = []
@@ -87,7 +87,7 @@ def _addresses(env: ContainersEnv, endpoints: Mapping[str, EndpointSettings]) ->
 
 
 def etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
-    """Return the host paths of the files by their place in the container."""
+    """Return the host paths of the files by their path in the container."""
     ref = joined_container(record.host_config.NetworkMode)
     owner = env.store.resolve(ref) if ref is not None else record
     if owner.id != record.id and joined_container(owner.host_config.NetworkMode) is not None:
@@ -96,48 +96,50 @@ def etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
     return {f"/etc/{name}": str(directory / name) for name in (RESOLV_CONF, HOSTNAME, HOSTS)}
 
 
-def _hosts(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None) -> str:
+def _hosts_text(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None) -> str:
     extra = record.host_config.ExtraHosts or []
     if sandbox is None:
         # A container in the host's network uses the host's names; the user's lines follow them.
-        own = hosts_file("", "", [], extra, "127.0.0.1")
-        added = own.splitlines()[len(hosts_file("", "", []).splitlines()) :]
+        generated = hosts_file("", "", [], extra, "127.0.0.1")
+        added = generated.splitlines()[len(hosts_file("", "", []).splitlines()) :]
         return "\n".join([env.files.host_hosts().rstrip("\n"), *added]) + "\n"
-    addresses = _addresses(env, sandbox.endpoints)
-    own = next((each.Gateway for each in sandbox.endpoints.values() if each.Gateway), "")
-    gateway = host_gateway(env, own)
+    addresses = _own_addresses(env, sandbox.endpoints)
+    gateways = (endpoint.Gateway for endpoint in sandbox.endpoints.values())
+    gateway = host_gateway(env, next(filter(None, gateways), ""))
     config = record.config
-    named = [*linked_hosts(env, record), *extra]
-    return hosts_file(config.Hostname, config.Domainname, addresses, named, gateway)
+    extra_hosts = [*linked_hosts(env, record), *extra]
+    return hosts_file(config.Hostname, config.Domainname, addresses, extra_hosts, gateway)
 
 
-def host_gateway(env: ContainersEnv, own: str = "") -> str:
+def host_gateway(env: ContainersEnv, container_gateway: str = "") -> str:
     """Return the address that `host-gateway` stands for, "" if there is none.
 
-    `own` is the container's gateway; without one, the host's address on the default bridge counts.
+    Without `container_gateway`, the host's address on the default bridge is used.
     """
-    if chosen := env.settings.current.host_gateway_ips:
-        return chosen[0]
-    if own:
-        return own
+    if configured := env.settings.current.host_gateway_ips:
+        return configured[0]
+    if container_gateway:
+        return container_gateway
     bridge = env.networks.store.find(DEFAULT_BRIDGE)
-    return next((each.gateway for each in bridge.subnets if each.gateway), "") if bridge else ""
+    return (
+        next((subnet.gateway for subnet in bridge.subnets if subnet.gateway), "") if bridge else ""
+    )
 
 
 def resolv_conf_text(
     env: ContainersEnv, record: ContainerRecord, endpoints: Mapping[str, EndpointSettings]
 ) -> str:
-    """Return /etc/resolv.conf, with the engine's resolver if the container has one."""
-    settings, asked = env.settings.current, record.host_config
-    has_resolver = any(each.DNSNames for each in endpoints.values())
+    """Return /etc/resolv.conf, with the embedded DNS server if the container has one."""
+    settings, host_config = env.settings.current, record.host_config
+    has_resolver = any(endpoint.DNSNames for endpoint in endpoints.values())
     host_text = env.files.host_resolv_conf()
-    if not has_resolver and asked.NetworkMode != "host" and uses_only_systemd_stub(host_text):
-        host_text = env.files.read_text(_BEHIND_STUB) or host_text
+    if not has_resolver and host_config.NetworkMode != "host" and uses_only_systemd_stub(host_text):
+        host_text = env.files.read_text(_SYSTEMD_RESOLV_CONF) or host_text
     return resolv_conf(
         host_text,
-        asked.Dns or settings.dns,
-        asked.DnsSearch or settings.dns_search,
-        asked.DnsOptions or settings.dns_opts,
-        in_host_mode=asked.NetworkMode == "host",
+        host_config.Dns or settings.dns,
+        host_config.DnsSearch or settings.dns_search,
+        host_config.DnsOptions or settings.dns_opts,
+        in_host_mode=host_config.NetworkMode == "host",
         resolver=ADDRESS if has_resolver else "",
     )

@@ -60,7 +60,11 @@ def check_variables(variables: list[str]) -> None:
 
 
 def publish_exec_event(
-    env: ContainersEnv, record: ContainerRecord, instance: ExecInstance, action: str, **more: str
+    env: ContainersEnv,
+    record: ContainerRecord,
+    instance: ExecInstance,
+    action: str,
+    **attributes: str,
 ) -> None:
-    """Publish an event of an exec."""
-    publish_event(env, record, action, execID=instance.id, **more)
+    """Publish a container event with the exec's id as `execID`."""
+    publish_event(env, record, action, execID=instance.id, **attributes)

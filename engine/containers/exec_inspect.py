@@ -11,7 +11,7 @@ from engine.core.containers.exec_state import ExecPhase
 
 
 async def exec_inspect(env: ContainersEnv, exec_id: str) -> ExecInspectResponse:
-    """Return an instance as the API shows it. Errors: NoSuchExec."""
+    """Return the configuration and state of an exec instance. Errors: NoSuchExec."""
     instance = find_instance(env, exec_id)
     request, state = instance.request, instance.state
     return ExecInspectResponse(

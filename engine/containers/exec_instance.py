@@ -1,4 +1,4 @@
-"""Exec instances. They exist in memory only, for as long as clients may ask for the exit code."""
+"""Exec instances, kept in memory only for as long as clients may request the exit code."""
 
 from __future__ import annotations
 
@@ -36,16 +36,16 @@ class ExecInstance(Struct, frozen=True, kw_only=True):
 
 def find_instance(env: ContainersEnv, exec_id: str) -> ExecInstance:
     """Return an instance. Errors: NoSuchExec, also after its container's removal."""
-    found = env.live.find_exec(exec_id)
-    if found is None:
+    entry = env.live.find_exec(exec_id)
+    if entry is None:
         raise NoSuchExec(exec_id)
-    instance = found[1]
+    instance = entry[1]
     assert isinstance(instance, ExecInstance)
     return instance
 
 
 def put_instance(env: ContainersEnv, instance: ExecInstance) -> ExecInstance:
-    """Publish an instance, or its new state, to readers; return it."""
+    """Store a new or changed instance, and return it."""
     env.live.of(instance.container_id).execs[instance.id] = instance
     return instance
 

@@ -1,4 +1,4 @@
-"""The process of an exec: its user, variables, rights and working directory."""
+"""Build the OCI process of an exec: user, environment, capabilities and working directory."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ async def prepare_process(
     instance: ExecInstance,
     console_size: tuple[int, int] | None,
 ) -> ExecSpec:
-    """Write an exec's process to its own directory; return the order for the monitor.
+    """Write an exec's process.json to its directory, and return the spec for the monitor.
 
     Names of users and groups are looked up in the container's present files.
-    Errors:  InvalidArgument (user, working directory), NotRunning if the container just ended.
+    Errors:  InvalidArgument (user, working directory), NotRunning if the container just exited.
     """
     if env.live.of(record.id).monitored is None:
         raise NotRunning(record.id)
     request = instance.request
     user = await find_exec_user(env, record, request.User or record.config.User)
     process = build_exec_process(
-        container=_container(env, record, user),
+        container=_inherited_spec_input(env, record, user),
         command=instance.command,
         user=user,
         env=request.Env,
@@ -51,7 +51,7 @@ async def prepare_process(
 
 
 async def find_exec_user(env: ContainersEnv, record: ContainerRecord, spec: str) -> User:
-    """Look "user:group" up in a running container. Errors: InvalidArgument."""
+    """Look up "user:group" in a running container. Errors: InvalidArgument."""
     root = env.images.snapshotter.root(record.id)
     passwd, group = await asyncio.gather(
         env.rootfs.read(root, "/etc/passwd"), env.rootfs.read(root, "/etc/group")
@@ -59,7 +59,7 @@ async def find_exec_user(env: ContainersEnv, record: ContainerRecord, spec: str)
     return resolve_user(spec, passwd, group, record.host_config.GroupAdd)
 
 
-def _container(env: ContainersEnv, record: ContainerRecord, user: User) -> SpecInput:
+def _inherited_spec_input(env: ContainersEnv, record: ContainerRecord, user: User) -> SpecInput:
     """Return the settings that an exec inherits from its container."""
     settings = env.settings.current
     return SpecInput(

@@ -22,7 +22,7 @@ async def exec_resize(env: ContainersEnv, exec_id: str, height: int, width: int)
     check_size(height, width)
     instance = find_instance(env, exec_id)
     if not instance.started.is_set():
-        await _until_started(instance)
+        await _wait_until_started(instance)
         instance = find_instance(env, exec_id)
     if instance.state.phase is not ExecPhase.RUNNING or instance.directory is None:
         raise Conflict(f"cannot resize a stopped exec instance: {exec_id}")
@@ -30,7 +30,7 @@ async def exec_resize(env: ContainersEnv, exec_id: str, height: int, width: int)
         await asyncio.to_thread(env.monitor.resize, instance.directory, height, width)
 
 
-async def _until_started(instance: ExecInstance) -> None:
+async def _wait_until_started(instance: ExecInstance) -> None:
     try:
         async with asyncio.timeout(_START_TIMEOUT_S):
             await instance.started.wait()

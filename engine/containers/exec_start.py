@@ -30,10 +30,10 @@ from engine.ports.runtime import MonitoredProcess, MonitorStream
 
 log = structlog.get_logger(__name__)
 
-# time for which the exit code of an ended command is kept
-_REMEMBERED_S = 300.0
-_KILLED = 137
-_NOT_STARTED = 126
+# How long a finished exec stays available to inspect.
+_RETENTION_S = 300.0
+_EXIT_KILLED = 137
+_EXIT_NOT_STARTED = 126
 
 
 class ExecSession(Struct, frozen=True):
@@ -56,7 +56,7 @@ async def exec_start(
     record = env.store.find(instance.container_id)
     if record is None:
         raise NoSuchExec(exec_id)
-    size = _console_size(request.ConsoleSize or instance.request.ConsoleSize)
+    size = _parse_console_size(request.ConsoleSize or instance.request.ConsoleSize)
     check_exec_possible(record)
     instance = advance_instance(env, exec_id, ExecEvent.START)
     if request.Detach:
@@ -71,7 +71,7 @@ async def exec_start(
     return ExecSession(request.Tty, serve)
 
 
-def _console_size(size: object) -> tuple[int, int] | None:
+def _parse_console_size(size: object) -> tuple[int, int] | None:
     match size:
         case [int(height), int(width)] if 0 <= height <= 0xFFFF and 0 <= width <= 0xFFFF:
             return (height, width) if height and width else None
@@ -100,8 +100,8 @@ async def _serve(
     try:
         stream = await _launch(env, instance, size)
     except SkepError as error:
-        words = f"{error.message}\r\n".encode()
-        await client.write(words if raw else pack_frame(Stream.STDOUT, words))
+        message = f"{error.message}\r\n".encode()
+        await client.write(message if raw else pack_frame(Stream.STDOUT, message))
         return
     if stream is None:
         return
@@ -120,7 +120,7 @@ async def _serve(
 async def _launch(
     env: ContainersEnv, instance: ExecInstance, size: tuple[int, int] | None
 ) -> MonitorStream | None:
-    """Start the process, even if the client leaves meanwhile."""
+    """Start the process, even if the client disconnects meanwhile."""
     outcome: asyncio.Future[MonitorStream | None] = asyncio.get_running_loop().create_future()
     env.live.spawn(_run(env, instance, size, outcome), f"exec:{instance.id}")
     try:
@@ -144,7 +144,7 @@ async def _run(
     size: tuple[int, int] | None,
     outcome: asyncio.Future[MonitorStream | None],
 ) -> None:
-    """Start the process, report the outcome, wait for its end, and delete the instance later."""
+    """Start the process, report the outcome, wait for its exit, and delete the instance later."""
     try:
         monitored = await _start(env, instance, size, outcome)
     finally:
@@ -153,7 +153,7 @@ async def _run(
     if monitored is not None:
         await _watch(env, instance, monitored)
     await env.bundles.remove_exec(instance.container_id, instance.id)
-    await env.clock.sleep(_REMEMBERED_S)
+    await env.clock.sleep(_RETENTION_S)
     drop_instance(env, instance)
 
 
@@ -166,16 +166,16 @@ async def _start(
     record = env.store.get(instance.container_id)
     publish_exec_event(env, record, instance, f"exec_start: {' '.join(instance.command)}")
     try:
-        order = await prepare_process(env, record, instance, size)
-        monitored, stream = await env.monitor.exec(order)
+        spec = await prepare_process(env, record, instance, size)
+        monitored, stream = await env.monitor.exec(spec)
     except SkepError as error:
-        exit_code = error.exit_code if isinstance(error, RuntimeFailed) else _NOT_STARTED
+        exit_code = error.exit_code if isinstance(error, RuntimeFailed) else _EXIT_NOT_STARTED
         _finish(env, instance, ExecEvent.FAILED, exit_code)
         outcome.set_exception(error)
         log.info("exec.failed", container_id=record.id, exec_id=instance.id, error=error.message)
         return None
     advance_instance(
-        env, instance.id, ExecEvent.STARTED, pid=monitored.pid, directory=order.directory
+        env, instance.id, ExecEvent.STARTED, pid=monitored.pid, directory=spec.directory
     )
     instance.started.set()
     outcome.set_result(stream)
@@ -183,11 +183,11 @@ async def _start(
 
 
 async def _watch(env: ContainersEnv, instance: ExecInstance, monitored: MonitoredProcess) -> None:
-    seen = await env.monitor.wait(monitored)
-    if seen.exit_code is None:
+    exit_status = await env.monitor.wait(monitored)
+    if exit_status.exit_code is None:
         # Without its monitor, its output and exit code would be lost.
         env.runtime.kill_group(monitored.pid)
-    exit_code = _KILLED if seen.exit_code is None else seen.exit_code
+    exit_code = _EXIT_KILLED if exit_status.exit_code is None else exit_status.exit_code
     _finish(env, instance, ExecEvent.EXITED, exit_code)
     if (record := env.store.find(instance.container_id)) is not None:
         publish_exec_event(env, record, instance, "exec_die", exitCode=str(exit_code))
@@ -195,7 +195,7 @@ async def _watch(env: ContainersEnv, instance: ExecInstance, monitored: Monitore
 
 
 def _finish(env: ContainersEnv, instance: ExecInstance, event: ExecEvent, exit_code: int) -> None:
-    """Record the end of the command, unless the container was removed meanwhile."""
+    """Record the command's exit, unless the container was removed meanwhile."""
     if env.live.find_exec(instance.id) is not None:
         advance_instance(env, instance.id, event, exit_code=exit_code)
     instance.started.set()

@@ -1,4 +1,4 @@
-"""Export the tree of a container as a tar, without its mounts."""
+"""Export a container's rootfs as a tar, without its mounts."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from engine.containers.rootfs_view import RootfsChunks, read_and_hold
 
 
 async def export(env: ContainersEnv, ref: str) -> AsyncIterator[bytes]:
-    """Return the tar. Errors: NoSuchContainer, NoTree."""
+    """Return the tar. Errors: NoSuchContainer, RootfsGone."""
     record = env.store.resolve(ref)
     chunks, stack = await read_and_hold(env, record, env.archiver.pack_rootfs, mounts=False)
     publish_event(env, record, "export")

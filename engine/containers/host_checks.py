@@ -1,4 +1,4 @@
-"""Check a host configuration against this host, before a container is created."""
+"""Validate a `HostConfig` against the host's features before a container is created."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def cgroup_of(env: ContainersEnv, host: HostConfig, container_id: str) -> str:
 
 
 def default_cgroupns_mode(env: ContainersEnv) -> str:
-    """Return the operator's choice; without one, private under cgroup v2 and host under v1."""
+    """Return the configured mode; by default, private under cgroup v2 and host under v1."""
     if env.settings.current.default_cgroupns_mode:
         return env.settings.current.default_cgroupns_mode
     return "private" if env.kernel.features().cgroup_version == 2 else "host"

@@ -10,28 +10,28 @@ from engine.images.env import ImageUse
 
 
 def image_uses(store: ContainerStore) -> Callable[[], Sequence[ImageUse]]:
-    """Return a function that tells the image verbs every container's use of its image.
+    """Return a function that lists which containers use which images.
 
     Its result is the same object while no container has changed.
     """
-    kept: tuple[ImageUse, ...] = ()
-    made_at = -1
+    cached: tuple[ImageUse, ...] = ()
+    cached_generation = -1
 
     def uses() -> tuple[ImageUse, ...]:
-        nonlocal kept, made_at
-        if made_at != store.changes:
-            kept = tuple(
+        nonlocal cached, cached_generation
+        if cached_generation != store.generation:
+            cached = tuple(
                 ImageUse(record.id, image_id, record.state.is_running)
                 for record in store.all()
-                for image_id in _images(record)
+                for image_id in _image_ids(record)
             )
-            made_at = store.changes
-        return kept
+            cached_generation = store.generation
+        return cached
 
     return uses
 
 
-def _images(record: ContainerRecord) -> set[str]:
+def _image_ids(record: ContainerRecord) -> set[str]:
     """Return the image that a container was created from, and those that it mounts."""
     return {record.image_id, *(mount.image_id for mount in record.mounts if mount.image_id)}
 

@@ -1,4 +1,4 @@
-"""Show everything about one container."""
+"""Inspect a container."""
 
 from __future__ import annotations
 
@@ -28,68 +28,70 @@ from engine.core.containers.links import links_of
 from process.times import to_api_time
 
 _LAUNCH_TIMEOUT_S = 10.0
-_WITHOUT_NAMES = frozenset({"bridge", "host", "none"})
+_NETWORKS_WITHOUT_ALIASES = frozenset({"bridge", "host", "none"})
 
 
 async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> ContainerInspectResponse:
-    """Return everything about a container; from memory, except for sizes.
+    """Return a container's configuration and state; only sizes are read from disk.
 
     Errors:  NoSuchContainer.
     """
     if (recent := env.live.recent_exits.find(ref)) and recent.expects_inspect:
         recent.expects_inspect = False
-        return recent.shown
+        return recent.response
     record = env.store.resolve(ref)
     live = env.live.of(record.id)
     live.expects_inspect = False
     if launching := live.launching:
-        # cAdvisor asks as soon as the cgroup appears, and ignores a container that does not run.
+        # cAdvisor inspects as soon as the cgroup appears, and ignores stopped containers.
         await asyncio.wait([launching], timeout=_LAUNCH_TIMEOUT_S)
         record = env.store.get(record.id)
-    shown = render_container(env, record)
+    response = render_container(env, record)
     if not size:
-        return shown
+        return response
     writable, image = await measure_sizes(env, record)
-    return replace(shown, SizeRw=writable, SizeRootFs=writable + image)
+    return replace(response, SizeRw=writable, SizeRootFs=writable + image)
 
 
-def with_old_aliases(shown: ContainerInspectResponse) -> ContainerInspectResponse:
-    """Return the answer with short id and host name among the aliases, as before API 1.45.
+def with_old_aliases(response: ContainerInspectResponse) -> ContainerInspectResponse:
+    """Add the short id and the hostname to the network aliases, as before API 1.45.
 
     Without them docker-compose 1 would connect the network again.
     """
-    own = [name for name in (short_id(shown.Id), shown.Config.Hostname) if name]
+    implicit = [name for name in (short_id(response.Id), response.Config.Hostname) if name]
     networks = {
-        name: replace(each, Aliases=list(dict.fromkeys([*(each.Aliases or []), *own])))
-        for name, each in shown.NetworkSettings.Networks.items()
-        if name not in _WITHOUT_NAMES
+        name: replace(endpoint, Aliases=list(dict.fromkeys([*(endpoint.Aliases or []), *implicit])))
+        for name, endpoint in response.NetworkSettings.Networks.items()
+        if name not in _NETWORKS_WITHOUT_ALIASES
     }
-    networks = {**shown.NetworkSettings.Networks, **networks}
-    return replace(shown, NetworkSettings=replace(shown.NetworkSettings, Networks=networks))
+    networks = {**response.NetworkSettings.Networks, **networks}
+    return replace(response, NetworkSettings=replace(response.NetworkSettings, Networks=networks))
 
 
 def with_old_config(
-    env: ContainersEnv, shown: ContainerInspectResponse
+    env: ContainersEnv, response: ContainerInspectResponse
 ) -> ContainerInspectResponse:
-    """Return the answer with the main network's requested MAC address and `OnBuild` in `Config`.
+    """Add `OnBuild` and the primary network's requested MAC address to `Config`.
 
     API 1.52 removed both.
     """
-    record = env.store.find(shown.Id)
-    main = next(iter(record.asked_endpoints.values()), None) if record else None
-    address = shown.Config.MacAddress or (main.MacAddress if main else "")
-    return replace(shown, Config=replace(shown.Config, MacAddress=address or UNSET, OnBuild=None))
+    record = env.store.find(response.Id)
+    main = next(iter(record.requested_endpoints.values()), None) if record else None
+    address = response.Config.MacAddress or (main.MacAddress if main else "")
+    return replace(
+        response, Config=replace(response.Config, MacAddress=address or UNSET, OnBuild=None)
+    )
 
 
 async def measure_sizes(env: ContainersEnv, record: ContainerRecord) -> tuple[int, int]:
-    """Return the bytes of the writable tree and of the image under it."""
+    """Return the sizes of the writable layer and of the image, in bytes."""
     writable = await env.images.snapshotter.usage(record.id)
     image = env.images.store.find(record.image_id)
     return writable, image.size if image is not None else 0
 
 
 def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerInspectResponse:
-    """Return everything about a container that is known from memory."""
+    """Build the inspect response from in-memory state."""
     files = env.files.directory(record.id)
     started_once = record.state.started_ns > 0
     live = env.live.of(record.id)
@@ -99,7 +101,7 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
         Created=to_api_time(record.created_ns),
         Path=record.path,
         Args=record.args,
-        State=_state(record.state, record.health),
+        State=_render_state(record.state, record.health),
         Image=record.image_id,
         ResolvConfPath=str(files / "resolv.conf") if started_once else "",
         HostnamePath=str(files / "hostname") if started_once else "",
@@ -107,27 +109,28 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
         LogPath=record.log_path,
         Name=f"/{record.name}",
         RestartCount=record.restart_count,
-        ExecIDs=[key for key, each in live.execs.items() if not each.ended.is_set()] or None,
-        HostConfig=replace(record.host_config, Links=_links(env, record)),
+        ExecIDs=[key for key, instance in live.execs.items() if not instance.ended.is_set()]
+        or None,
+        HostConfig=replace(record.host_config, Links=_render_links(env, record)),
         GraphDriver=DriverData("overlay2", {"ID": record.id, **driver_data}),
         Mounts=mount_points(env, record),
         Config=record.config,
-        NetworkSettings=_network(record),
+        NetworkSettings=_render_network_settings(record),
     )
 
 
-def _links(env: ContainersEnv, record: ContainerRecord) -> list[str] | None:
+def _render_links(env: ContainersEnv, record: ContainerRecord) -> list[str] | None:
     """Return the links by full names: "/db:/web/sql"."""
-    shown = []
+    links = []
     for target, alias in links_of(record.host_config):
         name = target
         with suppress(SkepError):  # it may have been removed
             name = env.store.resolve(target).name
-        shown.append(f"/{name}:/{record.name}/{alias}")
-    return shown or None
+        links.append(f"/{name}:/{record.name}/{alias}")
+    return links or None
 
 
-def _state(state: LifecycleState, health: HealthState | None) -> ContainerState:
+def _render_state(state: LifecycleState, health: HealthState | None) -> ContainerState:
     return ContainerState(
         Status=state.status,
         Running=state.is_running,
@@ -140,36 +143,39 @@ def _state(state: LifecycleState, health: HealthState | None) -> ContainerState:
         Error=state.error,
         StartedAt=to_api_time(state.started_ns),
         FinishedAt=to_api_time(state.finished_ns),
-        Health=_health(health) if health is not None else UNSET,
+        Health=_render_health(health) if health is not None else UNSET,
     )
 
 
-def _health(health: HealthState) -> Health:
+def _render_health(health: HealthState) -> Health:
     results = [
         HealthcheckResult(
-            to_api_time(each.start_ns), to_api_time(each.end_ns), each.exit_code, each.output
+            to_api_time(result.start_ns),
+            to_api_time(result.end_ns),
+            result.exit_code,
+            result.output,
         )
-        for each in health.results
+        for result in health.results
     ]
     return Health(health.status, health.failing_streak, results)
 
 
-def _network(record: ContainerRecord) -> NetworkSettings:
+def _render_network_settings(record: ContainerRecord) -> NetworkSettings:
     running = record.state.has_process
     endpoints = render_endpoints(record)
-    first = endpoints.get("bridge") or EndpointSettings()
+    bridge = endpoints.get("bridge") or EndpointSettings()
     return NetworkSettings(
         SandboxID=record.id if running and record.sandbox_key else "",
         SandboxKey=record.sandbox_key if running else "",
         Ports=published_ports(record),
-        EndpointID=first.EndpointID,
-        Gateway=first.Gateway,
-        GlobalIPv6Address=first.GlobalIPv6Address,
-        GlobalIPv6PrefixLen=first.GlobalIPv6PrefixLen,
-        IPAddress=first.IPAddress,
-        IPPrefixLen=first.IPPrefixLen,
-        IPv6Gateway=first.IPv6Gateway,
-        MacAddress=first.MacAddress,
+        EndpointID=bridge.EndpointID,
+        Gateway=bridge.Gateway,
+        GlobalIPv6Address=bridge.GlobalIPv6Address,
+        GlobalIPv6PrefixLen=bridge.GlobalIPv6PrefixLen,
+        IPAddress=bridge.IPAddress,
+        IPPrefixLen=bridge.IPPrefixLen,
+        IPv6Gateway=bridge.IPv6Gateway,
+        MacAddress=bridge.MacAddress,
         Networks=endpoints,
     )
 
@@ -180,7 +186,7 @@ def render_endpoints(record: ContainerRecord) -> dict[str, EndpointSettings]:
         return record.endpoints
     return {
         name: replace(
-            each,
+            endpoint,
             EndpointID="",
             Gateway="",
             IPAddress="",
@@ -188,7 +194,7 @@ def render_endpoints(record: ContainerRecord) -> dict[str, EndpointSettings]:
             IPv6Gateway="",
             GlobalIPv6Address="",
             GlobalIPv6PrefixLen=0,
-            MacAddress=each.MacAddress if not each.EndpointID else "",
+            MacAddress=endpoint.MacAddress if not endpoint.EndpointID else "",
         )
-        for name, each in record.endpoints.items()
+        for name, endpoint in record.endpoints.items()
     }

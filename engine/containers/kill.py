@@ -1,4 +1,4 @@
-"""Send a container a signal."""
+"""Send a signal to a container."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class KillFailed(Internal):
 
 
 async def kill(env: ContainersEnv, ref: str, signal: str = "") -> None:
-    """Signal a container's first process; with KILL (the default) return when it has ended.
+    """Signal a container's init process; with KILL (the default), wait until it has exited.
 
     The stop signal and KILL count as a stop by the user: the restart policy does not apply.
     Errors:  NoSuchContainer, InvalidArgument, CannotKill, KillFailed.

@@ -37,18 +37,18 @@ _ATTACH_TIMEOUT_S = 10.0
 async def launch(env: ContainersEnv, record: ContainerRecord) -> MonitoredProcess:
     """Start the process of a stopped container, and record it as running.
 
-    Called with the container's lock. A failure is rolled back, and the record holds the error and
-    an exit code of 126, 127 or 128.
+    The caller holds the container's lock. A failure is rolled back; the record then has the error
+    and an exit code of 126, 127 or 128.
     """
     live = env.live.of(record.id)
     if live.teardown is not None:
         await asyncio.shield(live.teardown)
         live.teardown = None
     try:
-        sandbox, monitored = await _bring_up(env, record, live)
-        record = _running(env, record, sandbox, monitored)
+        sandbox, monitored = await _start_process(env, record, live)
+        record = _as_running(env, record, sandbox, monitored)
     except BaseException as error:
-        await run_to_completion(_fall_back(env, record, error))
+        await run_to_completion(_roll_back(env, record, error))
         raise
     live.monitored = monitored
     env.store.set(record)
@@ -57,16 +57,16 @@ async def launch(env: ContainersEnv, record: ContainerRecord) -> MonitoredProces
     return monitored
 
 
-async def _bring_up(
+async def _start_process(
     env: ContainersEnv, record: ContainerRecord, live: LiveContainer
 ) -> tuple[Sandbox | None, MonitoredProcess]:
-    rooted, sandbox = await _both(_open_root(env, record), open_network(env, record))
-    spec = await build_container_spec(env, record, rooted, sandbox)
+    rootfs, sandbox = await _gather_both(_mount_rootfs(env, record), open_network(env, record))
+    spec = await build_container_spec(env, record, rootfs, sandbox)
     _, bundle = await asyncio.gather(
         write_etc_files(env, record, sandbox), env.bundles.write(record.id, spec)
     )
     config = record.config
-    order = MonitorSpec(
+    monitor_spec = MonitorSpec(
         container_id=record.id,
         bundle=bundle,
         runtime=runtime_of(env, record.runtime),
@@ -76,24 +76,24 @@ async def _bring_up(
         leave_stdin_open=config.OpenStdin and not config.StdinOnce,
     )
     with live.mark_launching():
-        monitored = await env.monitor.create(order)
+        monitored = await env.monitor.create(monitor_spec)
         await _connect_attachers(env, record.id, live, monitored)
-        await env.runtime.start(order.runtime, record.id)
+        await env.runtime.start(monitor_spec.runtime, record.id)
     return sandbox, monitored
 
 
-async def _open_root(env: ContainersEnv, record: ContainerRecord) -> MountedRootfs:
+async def _mount_rootfs(env: ContainersEnv, record: ContainerRecord) -> MountedRootfs:
     root = await env.images.snapshotter.mount(record.id)
     await prepare_mounts(env, record, root)
     return await prepare_rootfs(env, record, root)
 
 
-async def _both(
+async def _gather_both(
     first: Coroutine[Any, Any, MountedRootfs], second: Coroutine[Any, Any, Sandbox | None]
 ) -> tuple[MountedRootfs, Sandbox | None]:
     """Wait for both even if one fails, so that nothing is still being created during the rollback.
 
-    Cancelling this call cancels the network's part, which then cleans up, and also waits for both.
+    Cancelling this call cancels the network setup, which then cleans up, and also waits for both.
     """
     root, network = asyncio.ensure_future(first), asyncio.ensure_future(second)
     both = asyncio.gather(root, network, return_exceptions=True)
@@ -109,17 +109,17 @@ async def _both(
 async def _connect_attachers(
     env: ContainersEnv, container_id: str, live: LiveContainer, monitored: MonitoredProcess
 ) -> None:
-    waiting, live.attachers = live.attachers, []
-    for each in waiting:
+    attachers, live.attachers = live.attachers, []
+    for attacher in attachers:
         try:
             async with asyncio.timeout(_ATTACH_TIMEOUT_S):
-                await each.connected(lambda: env.monitor.attach(monitored.directory))
+                await attacher.on_created(lambda: env.monitor.attach(monitored.directory))
         except (SkepError, OSError, TimeoutError) as error:
-            # A client that has left must not prevent the start.
+            # A disconnected client must not prevent the start.
             log.info("container.attach_failed", container_id=container_id, reason=str(error))
 
 
-def _running(
+def _as_running(
     env: ContainersEnv,
     record: ContainerRecord,
     sandbox: Sandbox | None,
@@ -140,13 +140,13 @@ def _running(
         state=state,
         stopped_by_user=False,
         health=HealthState() if probe_of(record.config) else None,
-        endpoints=_endpoints(env, record, sandbox),
+        endpoints=_running_endpoints(env, record, sandbox),
         ports=sandbox.ports if sandbox else {},
         sandbox_key=sandbox.netns_path if sandbox else "",
     )
 
 
-def _endpoints(
+def _running_endpoints(
     env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None
 ) -> dict[str, EndpointSettings]:
     if sandbox is not None:
@@ -154,7 +154,7 @@ def _endpoints(
     return static_endpoints(env, "host") if record.host_config.NetworkMode == "host" else {}
 
 
-async def _fall_back(env: ContainersEnv, record: ContainerRecord, error: BaseException) -> None:
+async def _roll_back(env: ContainersEnv, record: ContainerRecord, error: BaseException) -> None:
     await teardown(env, record)
     code = error.exit_code if isinstance(error, RuntimeFailed) else _UNKNOWN_EXIT
     state = apply_event(

@@ -1,4 +1,4 @@
-"""Links on the default bridge: lines in /etc/hosts and variables, fixed when a container starts."""
+"""Legacy links: /etc/hosts entries and environment variables, set when a container starts."""
 
 from __future__ import annotations
 
@@ -37,34 +37,36 @@ def linked_hosts(env: ContainersEnv, record: ContainerRecord) -> list[str]:
     Errors:  NoSuchContainer, NotRunning.
     """
     lines = []
-    for alias, other, address in _linked(env, record):
+    for alias, other, address in _resolve_links(env, record):
         names = dict.fromkeys([alias, other.config.Hostname or short_id(other.id), other.name])
         lines += [f"{name}:{address}" for name in names]
     return lines
 
 
 def with_links(env: ContainersEnv, record: ContainerRecord) -> ContainerConfig:
-    """Return the configuration with the links' variables, which its own ones override.
+    """Return the configuration with the links' variables added; the container's own win.
 
     Errors:  NoSuchContainer, NotRunning.
     """
-    told = [
+    variables = [
         variable
-        for alias, other, address in _linked(env, record)
+        for alias, other, address in _resolve_links(env, record)
         for variable in link_environment(
             record.name, alias, address, other.config.ExposedPorts or {}, other.config.Env or []
         )
     ]
     config = record.config
-    return replace(config, Env=[*told, *(config.Env or [])]) if told else config
+    return replace(config, Env=[*variables, *(config.Env or [])]) if variables else config
 
 
-def _linked(env: ContainersEnv, record: ContainerRecord) -> list[tuple[str, ContainerRecord, str]]:
-    found = []
+def _resolve_links(
+    env: ContainersEnv, record: ContainerRecord
+) -> list[tuple[str, ContainerRecord, str]]:
+    links = []
     for target, alias in links_of(record.host_config):
         other = env.store.resolve(target)
         endpoint = other.endpoints.get(DEFAULT_BRIDGE)
         if not other.state.has_process or endpoint is None or not endpoint.IPAddress:
             raise LinkTargetNotRunning(target, record.name, alias)
-        found.append((alias, other, endpoint.IPAddress))
-    return found
+        links.append((alias, other, endpoint.IPAddress))
+    return links

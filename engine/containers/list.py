@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import lru_cache
 
@@ -24,6 +24,7 @@ from engine.containers.live import CachedSummary
 from engine.containers.record import ContainerRecord
 from engine.containers.render import effective_network_mode, mount_points, port_rows
 from engine.core.containers.container_filters import (
+    ContainerFilters,
     FilterAttributes,
     ResolvedFilters,
     check_list,
@@ -37,8 +38,6 @@ from engine.core.containers.status_text import status_text
 _SECOND_NS = 1_000_000_000
 _TASK_LABEL = "com.docker.swarm.task"
 
-Wanted = Mapping[str, Collection[str]]
-
 
 async def list_containers(
     env: ContainersEnv,
@@ -46,7 +45,7 @@ async def list_containers(
     include_stopped: bool = False,
     limit: int = 0,
     size: bool = False,
-    filters: Wanted | None = None,
+    filters: ContainerFilters | None = None,
     health: bool = True,
 ) -> list[ContainerSummary]:
     """Return container summaries, newest first.
@@ -58,23 +57,23 @@ async def list_containers(
     """
     filters = filters or {}
     check_list(filters)
-    stopped_too = include_stopped or limit > 0 or includes_stopped(filters)
-    records = _select(env, filters, stopped_too=stopped_too)
+    selects_stopped = include_stopped or limit > 0 or includes_stopped(filters)
+    records = _select(env, filters, include_stopped=selects_stopped)
     if limit > 0:
-        records = heapq.nlargest(limit, records, key=_created)
+        records = heapq.nlargest(limit, records, key=_created_ns)
     else:
-        records = sorted(records, key=_created, reverse=True)
+        records = sorted(records, key=_created_ns, reverse=True)
     now_ns = env.clock.now_ns()
-    rows = [_row(env, record, now_ns, health=health) for record in records]
+    rows = [_build_row(env, record, now_ns, health=health) for record in records]
     if link_names := _link_names(env):
         rows = [replace(row, Names=[*row.Names, *link_names.get(row.Id, ())]) for row in rows]
     if size:
-        rows = [await _with_size(env, *each) for each in zip(rows, records, strict=True)]
+        rows = [await _with_size(env, *pair) for pair in zip(rows, records, strict=True)]
     return rows
 
 
 def without_annotations(rows: list[ContainerSummary]) -> list[ContainerSummary]:
-    """Return the rows as API versions before 1.46 have them."""
+    """Remove annotations from the rows, as before API 1.46."""
     return [
         replace(row, HostConfig=SummaryHostConfig(row.HostConfig.NetworkMode))
         if row.HostConfig.Annotations
@@ -85,34 +84,40 @@ def without_annotations(rows: list[ContainerSummary]) -> list[ContainerSummary]:
 
 def _link_names(env: ContainersEnv) -> dict[str, list[str]]:
     """Return the names that other containers' links give to containers ("/web/db"), by id."""
-    found: dict[str, list[str]] = {}
+    by_id: dict[str, list[str]] = {}
     for owner in env.store.all():
         for target, alias in links_of(owner.host_config):
             with suppress(SkepError):  # it may have been removed
-                names = found.setdefault(env.store.resolve(target).id, [])
+                names = by_id.setdefault(env.store.resolve(target).id, [])
                 names.append(f"/{owner.name}/{alias}")
-    return found
+    return by_id
 
 
-def _created(record: ContainerRecord) -> int:
+def _created_ns(record: ContainerRecord) -> int:
     return record.created_ns
 
 
-def _row(
+def _build_row(
     env: ContainersEnv, record: ContainerRecord, now_ns: int, *, health: bool
 ) -> ContainerSummary:
-    row = _cached_summary(env, record, _image_shown(env, record))
-    now = record.health
-    text = status_text(record.state, now.status if now else "", now_ns)
+    row = _cached_summary(env, record, _display_image(env, record))
+    health_state = record.health
+    text = status_text(record.state, health_state.status if health_state else "", now_ns)
     if not health:
         return replace(row, Status=text)
-    shown = HealthSummary(now.status, now.failing_streak) if now else HealthSummary()
-    return replace(row, Status=text, Health=shown)
+    summary = (
+        HealthSummary(health_state.status, health_state.failing_streak)
+        if health_state
+        else HealthSummary()
+    )
+    return replace(row, Status=text, Health=summary)
 
 
-def _select(env: ContainersEnv, filters: Wanted, *, stopped_too: bool) -> list[ContainerRecord]:
+def _select(
+    env: ContainersEnv, filters: ContainerFilters, *, include_stopped: bool
+) -> list[ContainerRecord]:
     records = env.store.all()
-    if not stopped_too:
+    if not include_stopped:
         records = [record for record in records if record.state.is_running]
     if not any(filters.values()):
         return records
@@ -122,7 +127,7 @@ def _select(env: ContainersEnv, filters: Wanted, *, stopped_too: bool) -> list[C
     since = max(
         (env.store.resolve(ref).created_ns for ref in filters.get("since", ())), default=None
     )
-    resolved = ResolvedFilters(images=_ancestors(env, filters.get("ancestor", ())))
+    resolved = ResolvedFilters(images=_resolve_ancestors(env, filters.get("ancestor", ())))
     return [
         record
         for record in records
@@ -132,21 +137,21 @@ def _select(env: ContainersEnv, filters: Wanted, *, stopped_too: bool) -> list[C
     ]
 
 
-def _ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:
-    found = set()
+def _resolve_ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:
+    image_ids = set()
     for ref in refs:
         try:
-            found.add(env.images.store.resolve(ref).id)
+            image_ids.add(env.images.store.resolve(ref).id)
         except SkepError:
             continue  # a filter without a known image matches no container
-    return found
+    return image_ids
 
 
 def filter_attributes(env: ContainersEnv, record: ContainerRecord) -> FilterAttributes:
     """Return the attributes that filters compare."""
     volumes: set[str] = set()
     for mount in record.mounts:
-        volumes.update(each for each in (mount.volume, mount.source, mount.destination) if each)
+        volumes.update(name for name in (mount.volume, mount.source, mount.destination) if name)
     ports = port_rows(record)
     return FilterAttributes(
         id=record.id,
@@ -155,17 +160,17 @@ def filter_attributes(env: ContainersEnv, record: ContainerRecord) -> FilterAttr
         exit_code=record.state.exit_code,
         health=record.health.status if record.health else "none",
         labels=record.config.Labels or {},
-        images=_made_from(env, record),
+        images=_ancestor_image_ids(env, record),
         networks=record.endpoints.keys(),
-        network_ids=[each.NetworkID for each in record.endpoints.values()],
+        network_ids=[endpoint.NetworkID for endpoint in record.endpoints.values()],
         volumes=volumes,
-        exposed={f"{each.PrivatePort}/{each.Type}" for each in ports},
-        published={f"{each.PublicPort}/{each.Type}" for each in ports if each.PublicPort},
+        exposed={f"{port.PrivatePort}/{port.Type}" for port in ports},
+        published={f"{port.PublicPort}/{port.Type}" for port in ports if port.PublicPort},
         is_task=_TASK_LABEL in (record.config.Labels or {}),
     )
 
 
-def _made_from(env: ContainersEnv, record: ContainerRecord) -> set[str]:
+def _ancestor_image_ids(env: ContainersEnv, record: ContainerRecord) -> set[str]:
     """Return the ids of images whose layers are the first layers of this container's image."""
     chain = set(record.chain_ids)
     return {record.image_id} | {
@@ -175,7 +180,7 @@ def _made_from(env: ContainersEnv, record: ContainerRecord) -> set[str]:
     }
 
 
-def _image_shown(env: ContainersEnv, record: ContainerRecord) -> str:
+def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
     """Return the requested image reference, or the image's id if that no longer names it."""
     name = _full_name(record.image_ref)
     index = env.images.store.indexes.of(name)
@@ -200,7 +205,7 @@ def _full_name(image_ref: str) -> str:
     try:
         return str(parse_normalized(image_ref).with_default_tag())
     except SkepError:
-        return ""  # the container was made from an id
+        return ""  # the container was created from an image id
 
 
 async def _with_size(
@@ -214,21 +219,21 @@ async def _with_size(
 
 def _cached_summary(env: ContainersEnv, record: ContainerRecord, image: str) -> ContainerSummary:
     """Return the row of a record, cached until the record changes; `Status` is added later."""
-    kept = env.live.summaries.get(record.id)
-    if kept is not None and kept.record is record and kept.row.Image == image:
-        return kept.row
-    row = _summary(env, record, image)
+    cached = env.live.summaries.get(record.id)
+    if cached is not None and cached.record is record and cached.row.Image == image:
+        return cached.row
+    row = _build_summary(env, record, image)
     env.live.summaries[record.id] = CachedSummary(record, row)
     return row
 
 
-def _summary(env: ContainersEnv, record: ContainerRecord, image: str) -> ContainerSummary:
+def _build_summary(env: ContainersEnv, record: ContainerRecord, image: str) -> ContainerSummary:
     return ContainerSummary(
         Id=record.id,
         Names=[f"/{record.name}"],
         Image=image,
         ImageID=record.image_id,
-        Command=_command(record),
+        Command=_command_text(record),
         Created=record.created_ns // _SECOND_NS,
         Ports=port_rows(record),
         Labels=record.config.Labels or {},
@@ -242,6 +247,6 @@ def _summary(env: ContainersEnv, record: ContainerRecord, image: str) -> Contain
     )
 
 
-def _command(record: ContainerRecord) -> str:
-    quoted = [f"'{each}'" if " " in each else each for each in record.args]
+def _command_text(record: ContainerRecord) -> str:
+    quoted = [f"'{arg}'" if " " in arg else arg for arg in record.args]
     return " ".join([record.path, *quoted])

@@ -11,10 +11,10 @@ from typing import Any, Protocol
 import structlog
 
 from api.types.containers import ContainerSummary
-from engine.containers.readings import StatsCollector
 from engine.containers.recent_exits import RecentExits
 from engine.containers.record import ContainerRecord
 from engine.ports.runtime import MonitoredProcess, MonitorStream
+from engine.ports.stats import Counters, StatsFiles, StatsTarget
 from process.notifier import ValueNotifier
 
 log = structlog.get_logger(__name__)
@@ -23,9 +23,9 @@ OpenStream = Callable[[], Awaitable[MonitorStream]]
 
 
 class Attacher(Protocol):
-    """A client that wants a container's output from the first byte on."""
+    """A client that attaches before the start, to receive all output."""
 
-    async def connected(self, open_stream: OpenStream) -> None:
+    async def on_created(self, open_stream: OpenStream) -> None:
         """Open the stream; called between create and start, so that no output is missed.
 
         An error here does not prevent the start.
@@ -33,28 +33,33 @@ class Attacher(Protocol):
 
 
 class LogSender(Protocol):
-    """Work that sends a container's log to a server."""
+    """A background task that sends a container's log to a log server."""
 
-    def look_again(self) -> None:
-        """Read once more before the end: the container may have been started meanwhile."""
+    def recheck(self) -> None:
+        """Read the log once more before finishing: the container may have restarted."""
 
     async def finish(self) -> None:
-        """Return when all is sent, or the server is found dead; then give up."""
+        """Wait until the log is sent or the server proves unreachable; then stop."""
 
 
 @dataclass(slots=True)
 class LiveContainer:
-    """The handles of one container.
+    """The in-memory state of one container.
 
-    `lock` is held during changes of state. `exited` fires at every exit, also before a restart by
-    policy; `removed` fires after the removal. `teardown` is the running clean-up after the last
-    exit: the next start awaits it. `stop_requested`: the user stopped the container, so the restart
-    policy does not apply; `keep`: AutoRemove does not apply to this exit (restart). `retry` is the
-    pending start of a restart policy; `failures` and `attempts` count its consecutive failures and
-    starts. `health` probes the container while it runs. `delivery` sends the log, if the driver has
-    a server, while there is something to send. `execs` are exec instances by id. `readers` are the
-    clients that still read the process's output. `launching` is pending from the creation of the
-    process until the record shows the outcome.
+    lock:              held during state changes.
+    exited:            notified at every exit, also before a restart by policy.
+    removed:           notified after the removal.
+    execs:             exec instances by id.
+    teardown:          the cleanup after the last exit; the next start awaits it.
+    restart_task:      the pending start under a restart policy.
+    health_task:       runs health checks while the container runs.
+    delivery:          sends the log to a remote log driver's server, while there is output.
+    stop_requested:    the user stopped the container, so the restart policy does not apply.
+    skip_auto_remove:  AutoRemove does not apply to this exit (`docker restart`).
+    failures:          consecutive failed runs.
+    attempts:          consecutive restarts by policy.
+    readers:           clients that are still reading the process's output.
+    launching:         pending from the creation of the process until its outcome is recorded.
     """
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -64,11 +69,11 @@ class LiveContainer:
     attachers: list[Attacher] = field(default_factory=list)
     execs: dict[str, Any] = field(default_factory=dict)
     teardown: asyncio.Task[None] | None = None
-    retry: asyncio.Task[None] | None = None
-    health: asyncio.Task[None] | None = None
+    restart_task: asyncio.Task[None] | None = None
+    health_task: asyncio.Task[None] | None = None
     delivery: LogSender | None = None
     stop_requested: bool = False
-    keep: bool = False
+    skip_auto_remove: bool = False
     expects_inspect: bool = False  # see `RecentExit`
     failures: int = 0
     attempts: int = 0
@@ -78,53 +83,75 @@ class LiveContainer:
     @contextmanager
     def mark_launching(self) -> Iterator[None]:
         """Keep `launching` pending during the block."""
-        self.launching = end = asyncio.get_running_loop().create_future()
+        self.launching = finished = asyncio.get_running_loop().create_future()
         try:
             yield
         finally:
             self.launching = None
-            end.set_result(None)
+            finished.set_result(None)
 
     @contextmanager
     def reading(self) -> Iterator[None]:
         """Count a client among the readers during the block."""
-        end: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.readers.add(end)
+        finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.readers.add(finished)
         try:
             yield
         finally:
-            self.readers.discard(end)
-            end.set_result(None)
+            self.readers.discard(finished)
+            finished.set_result(None)
 
 
 @dataclass(frozen=True, slots=True)
 class CachedSummary:
-    """A row of the listing, and the record that it was made from."""
+    """A row of the container list, and the record that it was built from."""
 
     record: ContainerRecord
     row: ContainerSummary
 
 
+class StatsCollector:
+    """Batches concurrent stats requests, so that each container's counters are read once."""
+
+    def __init__(self) -> None:
+        self._pending: dict[str, StatsTarget] = {}
+        self._batch: asyncio.Task[dict[str, Counters]] | None = None
+
+    async def read(self, files: StatsFiles, container_id: str, pid: int) -> Counters | None:
+        """Return the counters of a container; None after its exit."""
+        self._pending[container_id] = StatsTarget(container_id, pid)
+        if self._batch is None:
+            self._batch = asyncio.ensure_future(self._read_batch(files))
+        counters = await asyncio.shield(self._batch)
+        return counters.get(container_id)
+
+    async def _read_batch(self, files: StatsFiles) -> dict[str, Counters]:
+        # Let other requests that are ready in the event loop join first.
+        await asyncio.sleep(0)
+        targets, self._pending, self._batch = list(self._pending.values()), {}, None
+        return await files.read(targets)
+
+
 class LiveContainers:
-    """Handles by container id, and background tasks of containers."""
+    """The in-memory state of all containers by id, and their background tasks."""
 
     def __init__(self) -> None:
         self._by_id: dict[str, LiveContainer] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self.summaries: dict[str, CachedSummary] = {}
-        self.readings = StatsCollector()
+        self.stats_collector = StatsCollector()
         self.recent_exits = RecentExits()
         self.is_closing = False
 
     def of(self, container_id: str) -> LiveContainer:
-        """Return the handles of a container, created at first use."""
+        """Return a container's in-memory state, creating it at first use."""
         live = self._by_id.get(container_id)
         if live is None:
             live = self._by_id[container_id] = LiveContainer()
         return live
 
     def forget(self, container_id: str) -> None:
-        """Drop the handles of a removed container."""
+        """Drop the in-memory state of a removed container."""
         self._by_id.pop(container_id, None)
         self.summaries.pop(container_id, None)
 
@@ -137,7 +164,7 @@ class LiveContainers:
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
         """Run work in the background; log a failure; cancel it when the daemon stops."""
-        task = asyncio.get_running_loop().create_task(_logged(work, name), name=name)
+        task = asyncio.get_running_loop().create_task(_log_failure(work, name), name=name)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
@@ -149,7 +176,7 @@ class LiveContainers:
             await asyncio.wait(tasks, timeout=timeout_s)
 
     async def cancel_all(self) -> None:
-        """Cancel all tasks and wait for their end."""
+        """Cancel all tasks and wait for them to finish."""
         self.is_closing = True
         tasks = list(self._tasks)
         for task in tasks:
@@ -158,10 +185,10 @@ class LiveContainers:
         self.recent_exits.clear()
 
 
-async def _logged(work: Coroutine[Any, Any, None], name: str) -> None:
+async def _log_failure(work: Coroutine[Any, Any, None], name: str) -> None:
     try:
         await work
     except asyncio.CancelledError:
         raise
-    except Exception:  # noqa: BLE001, RUF100  (the supervisor: one container's trouble stays its own)
+    except Exception:  # noqa: BLE001, RUF100  (one container's failure must not affect others)
         log.exception("container.task_failed", task=name)

@@ -1,8 +1,8 @@
 """Send a container's log to the server of its log driver.
 
-The monitor writes the log to a file, whoever else reads it. The file is followed, and a mark beside
-it says how far it was sent. So a container never waits for a log server, and a daemon that comes
-back goes on where the last one stopped; what was under way then may arrive twice.
+The monitor always writes the log to a file. This module follows that file, and keeps a checkpoint
+beside it that records how much was sent. A container therefore never blocks on a log server, and a
+restarted daemon resumes at the checkpoint; lines that were in flight may be delivered twice.
 """
 
 from __future__ import annotations
@@ -30,42 +30,42 @@ from process.backoff import Backoff
 
 log = structlog.get_logger(__name__)
 
-# Lines that come in one burst go out together.
-_GATHER_S = 0.05
+# Delay before reading again, so that a burst of lines is sent as one batch.
+_BATCH_DELAY_S = 0.05
 _RETRY = Backoff(first_s=0.5, longest_s=15.0, jitter=0.0)
-_REMOVAL_S = 10.0
+_FINISH_TIMEOUT_S = 10.0
 
 
 class ServerUnreachable(Unavailable):
-    """A container's log server does not answer at its start."""
+    """The log server is unreachable when the container starts."""
 
-    def __init__(self, why: str) -> None:
-        super().__init__(f"failed to initialize logging driver: {why}")
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"failed to initialize logging driver: {reason}")
 
 
-class _Mark(Struct, frozen=True, array_like=True):
-    """How far a log was sent; `held` was read before `position`, but is no whole line yet."""
+class _Checkpoint(Struct, frozen=True, array_like=True):
+    """How much of a log was sent; `buffered` is the incomplete output before `position`."""
 
     position: FilePosition
-    held: BufferedOutput
+    buffered: BufferedOutput
 
 
 async def check_log_server(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Refuse a start while the container's log server is not there. Errors: ServerUnreachable."""
+    """Refuse to start a container whose log server is unreachable. Errors: ServerUnreachable."""
     servers = _servers(record)
     if not servers or servers[0].is_optional:
         return
     try:
-        link = await env.log_delivery.connect(servers)
+        connection = await env.log_delivery.connect(servers)
     except Unavailable as error:
         raise ServerUnreachable(error.message) from error
-    link.close()
+    connection.close()
 
 
 def start_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Send the container's log in the background until it has ended and all is sent.
+    """Send the container's log in the background until it has exited and everything is sent.
 
-    Does nothing for drivers without a server, and while an earlier call is still at work.
+    Does nothing for drivers without a server. A delivery that is still running is reused.
     """
     if not _servers(record):
         return
@@ -73,11 +73,11 @@ def start_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
     if live.delivery is None:
         live.delivery = LogForwarder(env, record)
     else:
-        live.delivery.look_again()
+        live.delivery.recheck()
 
 
 async def finish_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Send the rest of a container that is being removed; a dead server does not hold that up."""
+    """Send the remaining log of a container that is being removed, unless the server is down."""
     start_delivery(env, record)
     live = env.live.of(record.id)
     if live.delivery is not None:
@@ -95,29 +95,29 @@ def _servers(record: ContainerRecord) -> tuple[LogServer, ...]:
 
 
 class LogForwarder:
-    """Sends the log of one container; ends itself when there is nothing more to come."""
+    """Sends the log of one container, and stops when no more output can arrive."""
 
     def __init__(self, env: ContainersEnv, record: ContainerRecord) -> None:
         self._env = env
         self._record = record
-        self._ports: LogDelivery = env.log_delivery
+        self._delivery: LogDelivery = env.log_delivery
         self._path = Path(record.log_path)
         self._outbox: deque[bytes] = deque()
-        self._lines = LineReader()
-        self._link: LogConnection | None = None
+        self._reader = LineReader()
+        self._connection: LogConnection | None = None
         self._is_stuck = asyncio.Event()
-        self._looks_again = False
+        self._may_grow = False
         self._task = env.live.spawn(self._run(), f"log:{record.id}")
 
-    def look_again(self) -> None:
-        """Read once more before the end: the container may have been started meanwhile."""
-        self._looks_again = True
+    def recheck(self) -> None:
+        """Read the log once more before finishing: the container may have restarted."""
+        self._may_grow = True
 
     async def finish(self) -> None:
-        """Return when all is sent, or the server is found dead; then give up."""
+        """Wait until the log is sent or the server proves unreachable; then stop."""
         stuck = asyncio.ensure_future(self._is_stuck.wait())
         await asyncio.wait(
-            {self._task, stuck}, timeout=_REMOVAL_S, return_when=asyncio.FIRST_COMPLETED
+            {self._task, stuck}, timeout=_FINISH_TIMEOUT_S, return_when=asyncio.FIRST_COMPLETED
         )
         stuck.cancel()
         if not self._task.done():
@@ -128,14 +128,14 @@ class LogForwarder:
     async def _run(self) -> None:
         cursor = await self._env.logs.open(self._path, follow=False)
         try:
-            await self._go_on(cursor)
+            await self._resume(cursor)
             write = self._writer()
-            while await self._step(cursor, write):
+            while await self._send_next(cursor, write):
                 pass
         finally:
             cursor.close()
-            self._unlink()
-            # A start from here on begins another delivery.
+            self._disconnect()
+            # From here on, a container start creates a new forwarder.
             self._env.live.of(self._record.id).delivery = None
 
     def _writer(self) -> LineWriter:
@@ -144,97 +144,97 @@ class LogForwarder:
             source_of(self._env, self._record), config.Config or {}
         )
 
-    async def _go_on(self, cursor: LogCursor) -> None:
-        """Go to where an earlier delivery of this log stopped."""
-        kept = await self._ports.load_checkpoint(self._path)
+    async def _resume(self, cursor: LogCursor) -> None:
+        """Seek to the checkpoint of an earlier delivery of this log."""
+        encoded = await self._delivery.load_checkpoint(self._path)
         try:
-            mark = msgspec.msgpack.decode(kept, type=_Mark) if kept else None
+            checkpoint = msgspec.msgpack.decode(encoded, type=_Checkpoint) if encoded else None
         except msgspec.DecodeError:
-            mark = None  # Cut by a loss of power: send twice rather than not at all.
-        if mark is not None:
-            self._lines = LineReader(mark.held)
-            await cursor.seek(mark.position)
+            checkpoint = None  # Truncated by a power loss: duplicates are better than gaps.
+        if checkpoint is not None:
+            self._reader = LineReader(checkpoint.buffered)
+            await cursor.seek(checkpoint.position)
 
-    async def _step(self, cursor: LogCursor, write: LineWriter) -> bool:
-        """Send the next block, or wait for one; return False at the end of it all."""
+    async def _send_next(self, cursor: LogCursor, write: LineWriter) -> bool:
+        """Send the next block, or wait for one; return False when the log is complete."""
         exited = self._env.live.of(self._record.id).exited.subscribe()
-        grown = self._ports.watch_growth(self._path)
+        grown = self._delivery.watch_growth(self._path)
         try:
-            self._looks_again = self._is_running()
+            self._may_grow = self._is_running()
             if await self._send_block(cursor, write):
                 return True
-            if not self._looks_again:
+            if not self._may_grow:
                 return await self._send_rest(cursor, write)
-            waits: set[asyncio.Future[Any]] = {exited, grown}
-            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+            futures: set[asyncio.Future[Any]] = {exited, grown}
+            await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
         finally:
             exited.cancel()
             grown.cancel()
-        await self._env.clock.sleep(_GATHER_S)
+        await self._env.clock.sleep(_BATCH_DELAY_S)
         return True
 
     def _is_running(self) -> bool:
-        found = self._env.store.find(self._record.id)
-        return found is not None and found.state.has_process
+        record = self._env.store.find(self._record.id)
+        return record is not None and record.state.has_process
 
     async def _send_block(self, cursor: LogCursor, write: LineWriter) -> bool:
-        def take(block: bytes) -> bytes:
-            self._put(self._lines.feed(block), write)
+        def enqueue_block(block: bytes) -> bytes:
+            self._enqueue(self._reader.feed(block), write)
             return b""
 
-        if await cursor.read(take) is None:
+        if await cursor.read(enqueue_block) is None:
             return False
         await self._send(cursor)
         return True
 
     async def _send_rest(self, cursor: LogCursor, write: LineWriter) -> bool:
-        """Send the lines without an end; return whether there were any."""
-        rest = self._lines.flush()
+        """Send the unterminated lines; return whether there were any."""
+        rest = self._reader.flush()
         if rest:
-            self._put(rest, write)
+            self._enqueue(rest, write)
             await self._send(cursor)
         return bool(rest)
 
-    def _put(self, lines: list[LogLine], write: LineWriter) -> None:
+    def _enqueue(self, lines: list[LogLine], write: LineWriter) -> None:
         for line in lines:
             self._outbox += write(line)
 
     async def _send(self, cursor: LogCursor) -> None:
-        """Send what was read, however long it takes, and remember it."""
+        """Send the queued messages, retrying indefinitely, then save the checkpoint."""
         failures = 0
         while self._outbox:
             try:
-                if self._link is None:
-                    self._link = await self._ports.connect(_servers(self._record))
-                await self._link.send(self._outbox)
+                if self._connection is None:
+                    self._connection = await self._delivery.connect(_servers(self._record))
+                await self._connection.send(self._outbox)
             except Unavailable as error:
-                self._unlink()
+                self._disconnect()
                 failures += 1
                 if failures == 1:
-                    log.warning("log.not_sent", reason=error.message, **self._names())
+                    log.warning("log.not_sent", reason=error.message, **self._log_fields())
                 self._is_stuck.set()
                 await self._env.clock.sleep(_RETRY.wait_s(failures, 0.0))
         if failures:
             self._is_stuck.clear()
-            log.info("log.sent_again", **self._names())
-        await self._remember(cursor)
+            log.info("log.sent_again", **self._log_fields())
+        await self._save_checkpoint(cursor)
 
-    async def _remember(self, cursor: LogCursor) -> None:
+    async def _save_checkpoint(self, cursor: LogCursor) -> None:
         if cursor.position is None:
             return
-        mark = msgspec.msgpack.encode(_Mark(cursor.position, self._lines.held))
+        checkpoint = msgspec.msgpack.encode(_Checkpoint(cursor.position, self._reader.buffered))
         try:
-            await self._ports.save_checkpoint(self._path, mark)
+            await self._delivery.save_checkpoint(self._path, checkpoint)
         except SkepError as error:
-            log.warning("log.not_marked", reason=error.message, **self._names())
+            log.warning("log.not_marked", reason=error.message, **self._log_fields())
 
-    def _names(self) -> Mapping[str, str]:
+    def _log_fields(self) -> Mapping[str, str]:
         return {
             "container_id": self._record.id,
             "driver": self._record.host_config.LogConfig.Type,
         }
 
-    def _unlink(self) -> None:
-        if self._link is not None:
-            self._link.close()
-            self._link = None
+    def _disconnect(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None

@@ -1,4 +1,4 @@
-"""Keep a running container's log within its bounds.
+"""Rotate a running container's log when it reaches its size limit.
 
 The monitor writes the log, also while no daemon runs. The size is only checked after the log has
 grown, and more often the nearer it is to its limit.
@@ -20,15 +20,15 @@ from engine.ports.runtime import MonitoredProcess
 
 log = structlog.get_logger(__name__)
 
-# Faster than a monitor writes: the rest of the limit, divided by this, is a safe time to sleep.
-_BYTES_PER_S = 100_000_000
-_SHORTEST_S = 0.01
-_LONGEST_S = 1.0
+# An upper bound on the monitor's write rate, used to compute how long it is safe to sleep.
+_MAX_BYTES_PER_S = 100_000_000
+_MIN_SLEEP_S = 0.01
+_MAX_SLEEP_S = 1.0
 _REOPEN_POLL_S = 0.01
-_REOPEN_LOOKS = 1000
-# After this time a monitor has carried out the orders that it has read.
-_CARRY_OUT_S = 0.5
-_AFTER_FAILURE_S = 10.0
+_MAX_REOPEN_POLLS = 1000
+# Time that the monitor needs, at most, to execute a command that it has read.
+_COMMAND_DELAY_S = 0.5
+_RETRY_DELAY_S = 10.0
 
 
 @contextmanager
@@ -50,7 +50,7 @@ def rotate_in_background(
 
 
 async def finish_rotation(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Clean up after a rotation that the container's end interrupted. Errors: Internal."""
+    """Clean up after a rotation that the container's exit interrupted. Errors: Internal."""
     rotation = rotation_of(record.host_config.LogConfig)
     if rotation is not None and record.log_path:
         await env.log_rotator.finish(Path(record.log_path), rotation.max_files)
@@ -63,28 +63,30 @@ async def run_rotation_loop(
     path = Path(record.log_path)
     while True:
         try:
-            await _finish_what_was_cut(env, path, rotation, monitored)
+            await _resume_interrupted_rotation(env, path, rotation, monitored)
             while True:
-                await _wait_for_bound(env, path, rotation)
+                await _wait_for_limit(env, path, rotation)
                 await _rotate(env, path, rotation, monitored)
         except SkepError as error:
             log.warning("log.not_rotated", container_id=record.id, reason=error.message)
-            await env.clock.sleep(_AFTER_FAILURE_S)
+            await env.clock.sleep(_RETRY_DELAY_S)
 
 
-async def _wait_for_bound(env: ContainersEnv, path: Path, rotation: Rotation) -> None:
-    files = env.log_rotator
+async def _wait_for_limit(env: ContainersEnv, path: Path, rotation: Rotation) -> None:
+    rotator = env.log_rotator
     while True:
         # Requested before the check, so that writes in between are not missed.
-        grown = files.watch_growth(path)
+        grown = rotator.watch_growth(path)
         try:
-            left = rotation.max_bytes - await files.size(path)
-            if left <= 0:
+            remaining_bytes = rotation.max_bytes - await rotator.size(path)
+            if remaining_bytes <= 0:
                 return
             await grown
         finally:
             grown.cancel()
-        await env.clock.sleep(min(max(left / _BYTES_PER_S, _SHORTEST_S), _LONGEST_S))
+        await env.clock.sleep(
+            min(max(remaining_bytes / _MAX_BYTES_PER_S, _MIN_SLEEP_S), _MAX_SLEEP_S)
+        )
 
 
 async def _rotate(
@@ -92,44 +94,44 @@ async def _rotate(
 ) -> None:
     await env.log_rotator.rotate(path)
     await _reopen(env, path, monitored)
-    await _settle(env, path, rotation)
+    await _prune(env, path, rotation)
 
 
 async def _reopen(env: ContainersEnv, path: Path, monitored: MonitoredProcess) -> None:
-    """Order the monitor to open a new log; it may take long on a busy machine."""
+    """Make the monitor open a new log file; this may be slow on a busy host."""
     env.monitor.reopen_log(monitored.directory)
-    await _until_reopened(env, path)
+    await _wait_until_reopened(env, path)
 
 
-async def _until_reopened(env: ContainersEnv, path: Path) -> None:
-    for _ in range(_REOPEN_LOOKS):
+async def _wait_until_reopened(env: ContainersEnv, path: Path) -> None:
+    for _ in range(_MAX_REOPEN_POLLS):
         if not await env.log_rotator.is_reopen_pending(path):
             return
         await env.clock.sleep(_REOPEN_POLL_S)
 
 
-async def _settle(env: ContainersEnv, path: Path, rotation: Rotation) -> None:
-    files = env.log_rotator
+async def _prune(env: ContainersEnv, path: Path, rotation: Rotation) -> None:
+    rotator = env.log_rotator
     # The monitor writes to the renamed file until it has opened the new one.
-    if not await files.is_reopen_pending(path):
-        await files.prune(path, rotation.max_files - 1, compress=rotation.compress)
+    if not await rotator.is_reopen_pending(path):
+        await rotator.prune(path, rotation.max_files - 1, compress=rotation.compress)
 
 
-async def _finish_what_was_cut(
+async def _resume_interrupted_rotation(
     env: ContainersEnv, path: Path, rotation: Rotation, monitored: MonitoredProcess
 ) -> None:
-    """Finish the rotation that an earlier daemon began.
+    """Finish a rotation that an earlier daemon started.
 
-    The monitor must not get the order to reopen twice: the second would replace the new log by an
-    empty one. So it is only sent when no earlier order is pending.
+    The monitor must not receive the reopen command twice: the second would replace the new log with
+    an empty file. So the command is sent only if no earlier one is pending.
     """
-    files, monitor = env.log_rotator, env.monitor
-    if await files.is_reopen_pending(path):
-        for _ in range(_REOPEN_LOOKS):
+    rotator, monitor = env.log_rotator, env.monitor
+    if await rotator.is_reopen_pending(path):
+        for _ in range(_MAX_REOPEN_POLLS):
             if not monitor.has_unread_commands(monitored.directory):
                 break
             await env.clock.sleep(_REOPEN_POLL_S)
-        await env.clock.sleep(_CARRY_OUT_S)
-        if await files.is_reopen_pending(path):
+        await env.clock.sleep(_COMMAND_DELAY_S)
+        if await rotator.is_reopen_pending(path):
             await _reopen(env, path, monitored)
-    await _settle(env, path, rotation)
+    await _prune(env, path, rotation)

@@ -1,4 +1,4 @@
-"""A container as its log lines name it."""
+"""Build the container metadata that log drivers attach to lines, including the tag."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _DEFAULT_TAG = "{{.ID}}"
 
 
 def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
-    """Return the log option `tag`, filled in. Errors: InvalidTag."""
+    """Expand the template of the log option `tag`. Errors: InvalidTag."""
     options = record.host_config.LogConfig.Config or {}
     template = options.get("tag") or default
     if "{{" not in template:
@@ -47,7 +47,7 @@ def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -
 def tag_of(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
     """Return the tag of an existing container; its short id if the template fails.
 
-    The template worked at the creation, but may fail for a new name. No line is lost for that.
+    The template was valid at create time, but may fail after a rename. That must not lose lines.
     """
     try:
         return render_tag(env, record, default)
@@ -57,7 +57,7 @@ def tag_of(env: ContainersEnv, record: ContainerRecord, default: str = "") -> st
 
 
 def source_of(env: ContainersEnv, record: ContainerRecord) -> LogSource:
-    """Return what log servers learn about a container. Errors: InvalidArgument."""
+    """Return the container metadata for log servers. Errors: InvalidArgument."""
     config = record.config
     options = record.host_config.LogConfig.Config or {}
     return LogSource(

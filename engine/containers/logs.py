@@ -35,7 +35,7 @@ async def logs(
 ) -> AsyncGenerator[bytes, None]:
     """Return the chunks of a container's log; with a terminal they are always raw.
 
-    `follow` continues until the container exits, and not at all if it does not run.
+    `follow` streams until the container exits; it has no effect on a stopped container.
     `details` prefixes each line with the labels and variables chosen by the log options.
     Errors:  NoSuchContainer, InvalidArgument without a stream, LogsUnreadable.
     """
@@ -63,7 +63,7 @@ def details_of(env: ContainersEnv, record: ContainerRecord) -> bytes:
 
 
 def check_readable(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Raise LogsUnreadable for a container whose log driver keeps nothing for clients."""
+    """Raise LogsUnreadable for a container whose log driver does not support reading."""
     log_config = record.host_config.LogConfig
     driver = log_config.Type or env.settings.current.log_driver
     if not record.log_path or not is_readable(replace(log_config, Type=driver)):
@@ -81,7 +81,7 @@ async def open_log(
     """Open a log and return its rendered chunks; closing the iterator closes the files.
 
     The files are open on return, so the container may be removed before they are read.
-    renderer: one for this query, if the caller needs its position meanwhile.
+    Pass a `renderer` for this query to observe its position while reading.
     """
     chunks = _read(env, record, query, renderer, follow=follow)
     await anext(chunks, None)
@@ -96,21 +96,21 @@ async def _read(
     *,
     follow: bool,
 ) -> AsyncGenerator[bytes, None]:
-    """Yield an empty chunk once the log is open at the first wanted line, then its chunks."""
+    """Yield an empty chunk once the log is open at the first requested line, then its chunks."""
     if not record.log_path:
         return
     current = env.store.find(record.id)
     exited = (env.live.of(record.id).exited if current else ValueNotifier[int]()).subscribe()
-    ends = asyncio.Event()
+    is_final = asyncio.Event()
     if not (follow and current is not None and current.state.has_process):
-        ends.set()
-    cursor = await _open_cursor(env, record, follow=not ends.is_set())
+        is_final.set()
+    cursor = await _open_cursor(env, record, follow=not is_final.is_set())
     try:
-        exited.add_done_callback(partial(_end, ends, cursor))
+        exited.add_done_callback(partial(_on_exit, is_final, cursor))
         if query.tail is not None:
             await cursor.seek_tail(query.tail)
         yield b""
-        async with aclosing(_chunks(env, cursor, query, ends, renderer)) as chunks:
+        async with aclosing(_render_chunks(env, cursor, query, is_final, renderer)) as chunks:
             async for chunk in chunks:
                 yield chunk
     finally:
@@ -126,22 +126,22 @@ async def _open_cursor(env: ContainersEnv, record: ContainerRecord, *, follow: b
     return await env.logs.open(Path(record.log_path), follow=follow)
 
 
-def _end(ends: asyncio.Event, cursor: LogCursor, _: asyncio.Future[int]) -> None:
-    ends.set()
+def _on_exit(is_final: asyncio.Event, cursor: LogCursor, _: asyncio.Future[int]) -> None:
+    is_final.set()
     cursor.wake()
 
 
-async def _chunks(
+async def _render_chunks(
     env: ContainersEnv,
     cursor: LogCursor,
     query: LogQuery,
-    ends: asyncio.Event,
+    is_final: asyncio.Event,
     renderer: LogRenderer | None,
 ) -> AsyncGenerator[bytes, None]:
     renderer = renderer or LogRenderer(query)
     while not renderer.finished:
         # checked before the read: output up to the exit is read once more after it
-        is_last = ends.is_set()
+        is_last = is_final.is_set()
         chunk = await cursor.read(renderer.feed)
         if chunk:
             yield chunk

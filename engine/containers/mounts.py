@@ -10,19 +10,21 @@ from engine.core.runtime.mount_points import MountRecord
 from engine.volumes.copy_up import copy_up
 from engine.volumes.mount import mount as mount_volume
 
-# Mounts of whole images get numbers from here on, paths inside images the lower ones.
-_VIEWS = 10_000
+# Pin numbers of whole-image mounts start here; lower numbers are for subpaths.
+_IMAGE_PIN_OFFSET = 10_000
 
 
 async def prepare_mounts(env: ContainersEnv, record: ContainerRecord, root: Path) -> None:
-    """Mount the volumes of a container whose root is mounted; fill new ones from the image.
+    """Mount the volumes of a container whose root is mounted; populate new ones from the image.
 
     Missing host directories of -v are created again, as in Docker.
     Errors:  NoSuchVolume, Internal.
     """
-    lenient = [each.source for each in record.mounts if each.kind == "bind" and each.make_source]
-    if lenient:
-        await env.files.make_directories(lenient)
+    to_create = [
+        mount.source for mount in record.mounts if mount.kind == "bind" and mount.make_source
+    ]
+    if to_create:
+        await env.files.make_directories(to_create)
     if record.host_config.IpcMode == "shareable":
         await env.files.open_shm(record.id, record.host_config.ShmSize)
     for mount in record.mounts:
@@ -37,22 +39,24 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
     """Return the host path of every bind, volume and image by its destination.
 
     A path inside a volume or an image is pinned by its own mount until `release_mounts`: another
-    container may change the tree between this check and the runtime's mount.
+    container may change the files between this check and the runtime's mount.
     Errors:  NotFound, InvalidArgument (a subpath that is missing or leads outside), Internal.
     """
-    found: dict[str, str] = {}
+    sources: dict[str, str] = {}
     for number, mount in enumerate(record.mounts):
         match mount.kind:
             case "bind":
-                found[mount.destination] = mount.source
+                sources[mount.destination] = mount.source
             case "volume":
                 base = env.volumes.disk.mountpoint(mount.volume)
-                found[mount.destination] = await _inside(env, record.id, number, mount, base)
+                sources[mount.destination] = await _pin_subpath(env, record.id, number, mount, base)
             case "image":
-                view = await env.volumes.pins.create_mount_point(record.id, _VIEWS + number)
+                view = await env.volumes.pins.create_mount_point(
+                    record.id, _IMAGE_PIN_OFFSET + number
+                )
                 await env.images.snapshotter.mount_view(mount.chain_ids, view)
-                found[mount.destination] = await _inside(env, record.id, number, mount, view)
-    return found
+                sources[mount.destination] = await _pin_subpath(env, record.id, number, mount, view)
+    return sources
 
 
 async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
@@ -61,7 +65,7 @@ async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
         await env.volumes.pins.release(record.id)
 
 
-async def _inside(
+async def _pin_subpath(
     env: ContainersEnv, container_id: str, number: int, mount: MountRecord, base: Path
 ) -> str:
     if not mount.subpath:

@@ -1,8 +1,8 @@
-"""Keep a running container's record and files consistent with its sandbox's networks.
+"""Keep a running container's record and /etc files consistent with its sandbox's networks.
 
-The daemon may be killed between any two steps, and the container's record decides then: the next
-start removes other endpoints from the sandbox (`remove_unrecorded`). So a connection is recorded
-after it exists, and a disconnection before it begins.
+The daemon may be killed between any two steps. The container's record is authoritative: the next
+start removes unrecorded endpoints from the sandbox (`remove_unrecorded`). So a connect is recorded
+after it completes, and a disconnect before it starts.
 """
 
 from __future__ import annotations
@@ -37,26 +37,26 @@ async def record_networks(
 
 
 async def record_sandbox(
-    env: ContainersEnv, wished: ContainerRecord, before: ContainerRecord
+    env: ContainersEnv, intended: ContainerRecord, before: ContainerRecord
 ) -> None:
-    """Update a container's record to its sandbox's present networks.
+    """Update a container's record to match the networks that its sandbox actually has.
 
-    `wished` is the record if the change succeeded, `before` if it had no effect.
+    `intended` is the record if the change succeeded, `before` if it had no effect.
     """
-    sandbox = env.networks.store.sandbox(wished.id)
+    sandbox = env.networks.store.sandbox(intended.id)
     if sandbox is None:
         return
-    now = sandbox_of(env.networks, sandbox)
-    if now.endpoints.keys() == wished.endpoints.keys():
-        await env.store.put(replace(wished, endpoints=now.endpoints, ports=now.ports))
+    actual = sandbox_of(env.networks, sandbox)
+    if actual.endpoints.keys() == intended.endpoints.keys():
+        await env.store.put(replace(intended, endpoints=actual.endpoints, ports=actual.ports))
     else:
-        await record_networks(env, wished, before)
+        await record_networks(env, intended, before)
 
 
 async def undo_connection(
     env: ContainersEnv, before: ContainerRecord, after: ContainerRecord, network_id: str
 ) -> None:
-    """Disconnect a container again after its record could not be changed, and restore its files."""
+    """Roll back a connect whose record could not be written, and restore the /etc files."""
     env.store.set(before)
     try:
         await unplug(env.networks, before.id, network_id)
@@ -74,17 +74,17 @@ async def remove_unrecorded(env: ContainersEnv, container_id: str) -> None:
     if sandbox is None:
         return
     record = env.store.get(container_id)
-    known = {each.NetworkID for each in record.endpoints.values()}
+    recorded = {settings.NetworkID for settings in record.endpoints.values()}
     for endpoint in sandbox.endpoints:
-        if endpoint.network_id in known or endpoint.is_hidden:
+        if endpoint.network_id in recorded or endpoint.is_hidden:
             continue
         log.info("network.change_undone", container_id=container_id, network=endpoint.network_name)
-        more = replace(
+        with_endpoint = replace(
             record, endpoints={**record.endpoints, endpoint.network_name: endpoint.settings}
         )
         try:
             await unplug(env.networks, container_id, endpoint.network_id)
-            await update_etc_files(env, more, record)
+            await update_etc_files(env, with_endpoint, record)
         except SkepError as error:
             log.warning(
                 "network.change_not_undone", container_id=container_id, reason=error.message

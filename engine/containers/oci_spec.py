@@ -1,4 +1,4 @@
-"""Resolve all inputs of a container's OCI spec, which core/runtime/oci_spec builds."""
+"""Gather the inputs of a container's OCI spec, which `core/runtime/oci_spec.py` builds."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 import structlog
+from msgspec.structs import replace
 
 from api.errors import Conflict, InvalidArgument
 from api.types.containers import HostConfig
-from engine.containers.device_requests import add_requested_devices
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import etc_paths
 from engine.containers.host_checks import cgroup_of
@@ -21,6 +21,7 @@ from engine.containers.mounts import resolve_sources
 from engine.containers.record import ContainerRecord
 from engine.containers.user_namespace import id_maps_of, joined_user_namespace
 from engine.core.containers.create_checks import joined_container
+from engine.core.runtime.cdi import DeviceNode, Edits, apply_edits, edits_of, select_devices
 from engine.core.runtime.kernel_features import Device
 from engine.core.runtime.mount_points import MountRecord
 from engine.core.runtime.oci_limits import block_device_paths
@@ -44,14 +45,14 @@ _SLAVE = frozenset({"slave", "rslave"})
 
 @dataclass(frozen=True, slots=True)
 class MountedRootfs:
-    """A mounted root, and the container's user in it."""
+    """A mounted rootfs, and the container's user as resolved in it."""
 
     root: Path
     user: User
 
 
 async def prepare_rootfs(env: ContainersEnv, record: ContainerRecord, root: Path) -> MountedRootfs:
-    """Find the user in a mounted root; create the working directory if it is missing.
+    """Resolve the user in a mounted rootfs, and create the working directory if it is missing.
 
     Errors:  InvalidArgument (no such user, no such directory).
     """
@@ -63,20 +64,20 @@ async def prepare_rootfs(env: ContainersEnv, record: ContainerRecord, root: Path
 
 
 async def build_container_spec(
-    env: ContainersEnv, record: ContainerRecord, rooted: MountedRootfs, sandbox: Sandbox | None
+    env: ContainersEnv, record: ContainerRecord, mounted: MountedRootfs, sandbox: Sandbox | None
 ) -> dict[str, Any]:
-    """Return config.json of a container with its root mounted and its network open.
+    """Return config.json for a container whose rootfs is mounted and whose sandbox is open.
 
     Errors:  InvalidArgument, NotFound, Conflict (a joined container does not run).
     """
-    mounts = await _mounts(env, record)
-    spec = build_spec(await spec_input(env, record, rooted, sandbox, mounts))
-    await add_requested_devices(env, record, spec)
+    mounts = await _spec_mounts(env, record)
+    spec = build_spec(await spec_input(env, record, mounted, sandbox, mounts))
+    await _add_requested_devices(env, record, spec)
     return spec
 
 
 async def find_user(env: ContainersEnv, root: Path, spec: str, group_add: list[str] | None) -> User:
-    """Look "user:group" up in the image. Errors: NoSuchUser, NoSuchGroup, IdOutOfRange."""
+    """Look up "user:group" in the image. Errors: NoSuchUser, NoSuchGroup, IdOutOfRange."""
     passwd, group = await asyncio.gather(
         env.rootfs.read(root, "/etc/passwd"), env.rootfs.read(root, "/etc/group")
     )
@@ -86,7 +87,7 @@ async def find_user(env: ContainersEnv, root: Path, spec: str, group_add: list[s
 async def spec_input(
     env: ContainersEnv,
     record: ContainerRecord,
-    rooted: MountedRootfs,
+    mounted: MountedRootfs,
     sandbox: Sandbox | None,
     mounts: list[SpecMount],
 ) -> SpecInput:
@@ -98,8 +99,8 @@ async def spec_input(
         host_config=host,
         path=record.path,
         args=record.args,
-        rootfs=str(rooted.root),
-        user=rooted.user,
+        rootfs=str(mounted.root),
+        user=mounted.user,
         hostname=_hostname(env, record),
         features=features,
         namespaces=_namespaces(env, record, sandbox),
@@ -111,7 +112,8 @@ async def spec_input(
         shm_size=settings.default_shm_size,
         host_devices=await env.kernel.list_devices() if host.Privileged else (),
         devices=[
-            (each, await env.kernel.find_devices(each.PathOnHost)) for each in host.Devices or []
+            (mapping, await env.kernel.find_devices(mapping.PathOnHost))
+            for mapping in host.Devices or []
         ],
         block_devices=await block_devices(env, record.host_config),
         init_path=_init_path(env, host),
@@ -133,8 +135,8 @@ def _namespaces(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | 
     host = record.host_config
     return Namespaces(
         network=HOST if sandbox is None else sandbox.netns_path,
-        pid=_joined(env, host.PidMode, "pid"),
-        ipc=_joined(env, host.IpcMode, "ipc"),
+        pid=_namespace_for_mode(env, host.PidMode, "pid"),
+        ipc=_namespace_for_mode(env, host.IpcMode, "ipc"),
         uts=HOST if host.UTSMode == "host" else "",
         cgroup=HOST if host.CgroupnsMode == "host" else "",
         user=_user_namespace(env, record, sandbox),
@@ -150,7 +152,7 @@ def _user_namespace(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbo
     return sandbox.userns_path
 
 
-def _joined(env: ContainersEnv, mode: str, kind: str) -> str:
+def _namespace_for_mode(env: ContainersEnv, mode: str, kind: str) -> str:
     """Return the namespace of a mode: the host's, another container's, or a new one."""
     ref = joined_container(mode)
     if ref is None:
@@ -180,25 +182,29 @@ def _shm_source(env: ContainersEnv, record: ContainerRecord) -> str:
     return str(env.files.shm(env.store.resolve(ref).id))
 
 
-async def _mounts(env: ContainersEnv, record: ContainerRecord) -> list[SpecMount]:
-    found = await resolve_sources(env, record)
+async def _spec_mounts(env: ContainersEnv, record: ContainerRecord) -> list[SpecMount]:
+    sources = await resolve_sources(env, record)
     for mount in record.mounts:
         if mount.kind == "bind" and mount.propagation in _SHARED | _SLAVE:
             await _check_propagation(env, mount)
-    has_deep = env.kernel.features().kernel >= _RECURSIVE_READ_ONLY_SINCE
-    return [_spec_mount(mount, found, has_deep=has_deep) for mount in record.mounts]
+    has_recursive_ro = env.kernel.features().kernel >= _RECURSIVE_READ_ONLY_SINCE
+    return [
+        _spec_mount(mount, sources, has_recursive_ro=has_recursive_ro) for mount in record.mounts
+    ]
 
 
-def _spec_mount(mount: MountRecord, found: Mapping[str, str], *, has_deep: bool) -> SpecMount:
-    if mount.deep_read_only and not has_deep:
+def _spec_mount(
+    mount: MountRecord, sources: Mapping[str, str], *, has_recursive_ro: bool
+) -> SpecMount:
+    if mount.deep_read_only and not has_recursive_ro:
         raise InvalidArgument(
             "rro is not supported: recursively read-only mounts need kernel 5.12 or newer"
         )
     return SpecMount(
         destination=mount.destination,
-        source=found.get(mount.destination, ""),
+        source=sources.get(mount.destination, ""),
         read_only=mount.read_only,
-        is_deep=has_deep and not mount.shallow_read_only,
+        is_deep=has_recursive_ro and not mount.shallow_read_only,
         non_recursive=mount.non_recursive,
         propagation=mount.propagation or ("" if mount.kind == "volume" else "rprivate"),
         options=mount.options,
@@ -206,12 +212,12 @@ def _spec_mount(mount: MountRecord, found: Mapping[str, str], *, has_deep: bool)
 
 
 async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
-    mount_point, now = await env.kernel.propagation(mount.source)
-    if mount.propagation in _SHARED and now != "shared":
+    mount_point, actual = await env.kernel.propagation(mount.source)
+    if mount.propagation in _SHARED and actual != "shared":
         raise InvalidArgument(
             f"path {mount.source} is mounted on {mount_point} but it is not a shared mount"
         )
-    if mount.propagation in _SLAVE and now not in {"shared", "slave"}:
+    if mount.propagation in _SLAVE and actual not in {"shared", "slave"}:
         is_in_data_root = Path(mount.source).is_relative_to(env.settings.current.data_root)
         if not (mount.default_propagation or is_in_data_root):
             raise InvalidArgument(
@@ -224,19 +230,19 @@ async def _check_propagation(env: ContainersEnv, mount: MountRecord) -> None:
 
 async def block_devices(env: ContainersEnv, host: HostConfig) -> dict[str, Device]:
     """Return the devices that the block limits name, by path. Errors: InvalidArgument."""
-    found = {}
+    by_path = {}
     for path in block_device_paths(host):
         devices = await env.kernel.find_devices(path)
         if not devices:
             raise InvalidArgument(f"no such block device: {path}")
-        found[path] = devices[0]
-    return found
+        by_path[path] = devices[0]
+    return by_path
 
 
 def _init_path(env: ContainersEnv, host: HostConfig) -> str:
-    """Return the init program; "" if none is wanted, or another process reaps orphans."""
-    is_wanted = host.Init if isinstance(host.Init, bool) else env.settings.current.init
-    if host.PidMode or not is_wanted:
+    """Return the init binary; "" if init is off or the PID namespace is shared."""
+    is_enabled = host.Init if isinstance(host.Init, bool) else env.settings.current.init
+    if host.PidMode or not is_enabled:
         return ""
     path = env.settings.current.init_path or env.files.find_init_binary()
     if not path:
@@ -247,10 +253,47 @@ def _init_path(env: ContainersEnv, host: HostConfig) -> str:
 
 
 def _seccomp_profile(env: ContainersEnv) -> str:
-    chosen = env.settings.current.seccomp_profile
-    if chosen in {"", "builtin", "unconfined"}:
-        return "" if chosen == "builtin" else chosen
-    text = env.files.read_text(Path(chosen))
+    configured = env.settings.current.seccomp_profile
+    if configured in {"", "builtin", "unconfined"}:
+        return "" if configured == "builtin" else configured
+    text = env.files.read_text(Path(configured))
     if not text:
-        raise InvalidArgument(f"opening seccomp profile ({chosen}) failed")
+        raise InvalidArgument(f"opening seccomp profile ({configured}) failed")
     return text
+
+
+async def _add_requested_devices(
+    env: ContainersEnv, record: ContainerRecord, spec: dict[str, Any]
+) -> None:
+    """Apply the CDI edits of the requested devices to the OCI spec.
+
+    Errors:  InvalidArgument (no such device or driver, a node that the host does not have).
+    """
+    requests = record.host_config.DeviceRequests
+    if not requests:
+        return
+    specs = await env.kernel.cdi_specs(env.settings.current.cdi_spec_dirs)
+    edits = edits_of(select_devices(requests, specs))
+    apply_edits(spec, [await _complete_edits(env, edit) for edit in edits])
+
+
+async def _complete_edits(env: ContainersEnv, edits: Edits) -> Edits:
+    return replace(
+        edits, device_nodes=[await _complete_device_node(env, node) for node in edits.device_nodes]
+    )
+
+
+async def _complete_device_node(env: ContainersEnv, node: DeviceNode) -> DeviceNode:
+    """Fill in a device node's type, numbers and mode from the host's node."""
+    if node.type in {"b", "c", "u"} and (node.major or node.minor):
+        return node
+    host_node = (await env.kernel.find_devices(node.host_path or node.path))[0]
+    return replace(
+        node,
+        type=host_node.kind,
+        major=host_node.major,
+        minor=host_node.minor,
+        file_mode=host_node.mode if node.file_mode is None else node.file_mode,
+        uid=host_node.uid if node.uid is None else node.uid,
+        gid=host_node.gid if node.gid is None else node.gid,
+    )

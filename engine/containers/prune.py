@@ -1,4 +1,4 @@
-"""Remove all containers that do not run."""
+"""Remove all stopped containers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from engine.core.timestamps import parse_until
 
 
 class ContainersPruned(Struct, frozen=True):
-    """What prune removed, and the bytes that it freed."""
+    """The removed containers and the reclaimed bytes."""
 
     ContainersDeleted: list[str] | None = None
     SpaceReclaimed: int = 0
@@ -36,7 +36,7 @@ async def prune(
     before_ns = min(
         (parse_until(text, now_ns) for text in filters.get("until", ())), default=now_ns
     )
-    gone: list[str] = []
+    removed: list[str] = []
     freed = 0
     for record in env.store.all():
         labels = record.config.Labels or {}
@@ -51,7 +51,7 @@ async def prune(
             await remove(env, record.id)
         except SkepError:
             continue  # another request has started or removed it meanwhile
-        gone.append(record.id)
+        removed.append(record.id)
         freed += size
     env.events.publish("container", "prune", "", {"reclaimed": str(freed)})
-    return ContainersPruned(gone or None, freed)
+    return ContainersPruned(removed or None, freed)

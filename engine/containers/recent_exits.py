@@ -20,12 +20,12 @@ _LIMIT = 256
 class RecentExit:
     """A removed container. `log` keeps its deleted log open for the first reader.
 
-    `expects_inspect`: a client has requested the log, and inspects next to learn its format. Other
-    inspects get 404, since clients poll that way for the removal.
+    `expects_inspect` is set after a client requests the log, because it inspects next to learn the
+    log's format. Other inspect requests get 404, since clients poll inspect to await the removal.
     """
 
     record: ContainerRecord
-    shown: ContainerInspectResponse
+    response: ContainerInspectResponse
     log: LogCursor | None
     expects_inspect: bool
 

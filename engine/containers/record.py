@@ -12,12 +12,12 @@ from engine.core.runtime.mount_points import MountRecord
 
 
 class ContainerRecord(Struct, frozen=True, kw_only=True):
-    """One row. `config` is the request merged with the image; `name` has no leading slash.
+    """A stored container. `config` is the request merged with the image's configuration.
 
-    `created_ns` is since the epoch. `chain_ids` are the image's layers, base first. `endpoints`
-    and `ports` are those of the last sandbox; before the first start `endpoints` equal
-    `asked_endpoints`. `restart_count` counts restarts by policy.
-    `health` is None without a check; it is written to disk when its status changes.
+    `name` has no leading slash. `created_ns` is since the epoch. `chain_ids` are the image's
+    layers, base first. `endpoints` and `ports` belong to the last sandbox; before the first start,
+    `endpoints` equals `requested_endpoints`. `restart_count` counts restarts by policy. `health` is
+    None without a health check, and is written to disk when its status changes.
     """
 
     id: str
@@ -32,7 +32,9 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     args: list[str]
     state: LifecycleState
     mounts: list[MountRecord] = field(default_factory=list)
-    asked_endpoints: dict[str, EndpointSettings] = field(default_factory=dict)
+    requested_endpoints: dict[str, EndpointSettings] = field(
+        name="asked_endpoints", default_factory=dict
+    )
     endpoints: dict[str, EndpointSettings] = field(default_factory=dict)
     ports: dict[str, list[PortBinding] | None] = field(default_factory=dict)
     restart_count: int = 0

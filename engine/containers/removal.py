@@ -1,7 +1,7 @@
-"""Remove a stopped container: first from view, then from disk.
+"""The steps of removing a stopped container: unregister it, then delete its files.
 
-The record is deleted last. So a crash at any moment leaves a record in status removing (or one with
-AutoRemove), and the next start of the daemon finishes the removal.
+The record is deleted last. A crash at any point therefore leaves a record with status `removing`
+(or with AutoRemove), and the daemon finishes the removal at its next start.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from engine.volumes.unmount import unmount as unmount_volume
 async def auto_remove(env: ContainersEnv, record: ContainerRecord, *, durable: bool = True) -> None:
     """Remove a container with AutoRemove; its files are deleted in the background.
 
-    Called with the container's lock, in a status that permits removal. After an exit `durable` is
-    False: the record on disk still says "running", and after a restart the daemon removes the
-    container from there.
+    The caller holds the container's lock, and the status must permit removal. After an exit,
+    `durable` is False: the record on disk still says "running", which is enough for a restarted
+    daemon to remove the container.
     """
     record = await unregister(env, record, volumes=True, durable=durable)
     env.live.spawn(delete_files(env, record), f"erase:{record.id}")
@@ -35,18 +35,18 @@ async def auto_remove(env: ContainersEnv, record: ContainerRecord, *, durable: b
 async def unregister(
     env: ContainersEnv, record: ContainerRecord, *, volumes: bool, durable: bool = True
 ) -> ContainerRecord:
-    """Hide a container: release its name and volumes, publish `destroy`, wake waiting clients.
+    """Hide a container: release its name and volumes, publish `destroy`, and wake waiters.
 
-    With `volumes` its anonymous volumes are removed too. Called with the container's lock.
+    With `volumes` its anonymous volumes are removed too. The caller holds the container's lock.
     """
     state = apply_event(record.state, LifecycleEvent.REMOVE, record.id)
     record = replace(record, state=state)
     env.store.set(record)
     if durable:
         # The next start finishes an interrupted removal, with all volumes marked as anonymous.
-        mounts = [replace(each, anonymous=each.anonymous and volumes) for each in record.mounts]
+        mounts = [replace(mount, anonymous=mount.anonymous and volumes) for mount in record.mounts]
         await env.store.write(replace(record, mounts=mounts))
-    await _let_volumes_go(env, record, remove=volumes)
+    await _release_volumes(env, record, remove=volumes)
     env.store.hide(record.id)
     live = env.live.of(record.id)
     publish_event(env, record, "destroy")
@@ -55,7 +55,7 @@ async def unregister(
 
 
 async def delete_files(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Delete a hidden container's files, its record last. Errors: Internal."""
+    """Delete an unregistered container's files, and its record last. Errors: Internal."""
     live = env.live.of(record.id)
     if live.teardown is not None:
         await asyncio.shield(live.teardown)
@@ -66,7 +66,7 @@ async def delete_files(env: ContainersEnv, record: ContainerRecord) -> None:
     env.live.forget(record.id)
 
 
-async def _let_volumes_go(env: ContainersEnv, record: ContainerRecord, *, remove: bool) -> None:
+async def _release_volumes(env: ContainersEnv, record: ContainerRecord, *, remove: bool) -> None:
     for mount in record.mounts:
         if not mount.volume:
             continue

@@ -18,35 +18,35 @@ _KILL_WAIT_S = 10
 class CannotRemove(Conflict):
     """The container's state does not permit a removal."""
 
-    def __init__(self, name: str, why: str) -> None:
-        super().__init__(f'cannot remove container "/{name}": {why}')
+    def __init__(self, name: str, reason: str) -> None:
+        super().__init__(f'cannot remove container "/{name}": {reason}')
 
 
 async def remove(
     env: ContainersEnv, ref: str, *, force: bool = False, volumes: bool = False
 ) -> None:
-    """Remove a container, killing it first with `force`, its anonymous volumes with `volumes`.
+    """Remove a container. `force` kills it first; `volumes` also removes its anonymous volumes.
 
     Errors:  NoSuchContainer, CannotRemove, Internal (which leaves a dead container).
     """
     record = env.store.resolve(ref)
     if record.state.is_running:
         if not force:
-            why = transition_error(record.state.status, LifecycleEvent.REMOVE, record.id).message
-            raise CannotRemove(record.name, why)
+            reason = transition_error(record.state.status, LifecycleEvent.REMOVE, record.id).message
+            raise CannotRemove(record.name, reason)
         await terminate(env, record, KILL, _KILL_WAIT_S)
     async with env.live.of(record.id).lock:
-        found = env.store.find(record.id)
-        if found is None:
+        current = env.store.find(record.id)
+        if current is None:
             return  # AutoRemove was faster
         try:
-            gone = await unregister(env, found, volumes=volumes)
+            unregistered = await unregister(env, current, volumes=volumes)
         except Conflict as error:
-            raise CannotRemove(found.name, error.message) from error
-        await _erase_or_bury(env, gone)
+            raise CannotRemove(current.name, error.message) from error
+        await _delete_or_mark_dead(env, unregistered)
 
 
-async def _erase_or_bury(env: ContainersEnv, record: ContainerRecord) -> None:
+async def _delete_or_mark_dead(env: ContainersEnv, record: ContainerRecord) -> None:
     try:
         await delete_files(env, record)
     except SkepError as error:

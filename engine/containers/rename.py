@@ -17,7 +17,10 @@ log = structlog.get_logger(__name__)
 
 
 async def rename(env: ContainersEnv, ref: str, name: str) -> None:
-    """Rename. Errors: NoSuchContainer, InvalidArgument, NameInUse; these keep the old name."""
+    """Rename a container, or keep the old name on failure.
+
+    Errors:  NoSuchContainer, InvalidArgument, NameInUse.
+    """
     record = env.store.resolve(ref)
     if not name:
         raise InvalidArgument("Neither old nor new names may be empty")
@@ -37,23 +40,23 @@ async def rename(env: ContainersEnv, ref: str, name: str) -> None:
             raise
         env.store.release_name(old, record.id)
         await _rename_in_cluster(env, env.store.get(record.id))
-    await _keep_links(env, old, name)
+    await _update_links(env, old, name)
     publish_event(env, env.store.get(record.id), "rename", oldName=f"/{old}")
 
 
 async def _rename_in_cluster(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Send a running container's names to the managers, if it is on a network of the cluster."""
+    """Send a running container's names to the managers, if it is on a swarm network."""
     if not record.state.has_process:
         return
-    asked = {
+    overlay_endpoints = {
         ref: settings
-        for ref, settings in record.asked_endpoints.items()
+        for ref, settings in record.requested_endpoints.items()
         if (network := env.networks.store.find(ref)) is not None and network.overlay is not None
     }
     names = record.name, record.config.Hostname
     try:
         # A repeated reservation keeps its addresses.
-        async with env.networks.drivers.reserve(record.id, names, asked):
+        async with env.networks.drivers.reserve(record.id, names, overlay_endpoints):
             pass
     except SkepError as error:
         log.warning(
@@ -61,13 +64,13 @@ async def _rename_in_cluster(env: ContainersEnv, record: ContainerRecord) -> Non
         )
 
 
-async def _keep_links(env: ContainersEnv, old: str, new: str) -> None:
+async def _update_links(env: ContainersEnv, old: str, new: str) -> None:
     """Update the links of other containers to the new name."""
     for other in env.store.all():
         links = with_renamed(other.host_config, old, new)
         if links == (other.host_config.Links or []):
             continue
         async with env.live.of(other.id).lock:
-            if (found := env.store.find(other.id)) is not None:
-                host_config = replace(found.host_config, Links=links)
-                await env.store.put(replace(found, host_config=host_config))
+            if (current := env.store.find(other.id)) is not None:
+                host_config = replace(current.host_config, Links=links)
+                await env.store.put(replace(current, host_config=host_config))

@@ -1,4 +1,4 @@
-"""Parts of a record as the API shows them, shared by inspect and list."""
+"""Render the parts of a container that inspect and list share."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from engine.volumes.env import mountpoint
 
 
 def mount_points(env: ContainersEnv, record: ContainerRecord) -> list[MountPoint]:
-    """Return the mounts, except those of --tmpfs, as in Docker, and Skep's own ones."""
+    """Return the mounts, without Skep's internal ones and, as in Docker, without --tmpfs."""
     tmpfs = {clean_path(path) for path in record.host_config.Tmpfs or {}}
     return [
         _mount_point(env, mount)
@@ -54,11 +54,11 @@ def port_rows(record: ContainerRecord) -> list[Port]:
     for port, bindings in published_ports(record).items():
         number, _, protocol = port.partition("/")
         private = int(number)
-        for each in bindings or []:
+        for binding in bindings or []:
             row = Port(
-                IP=each.HostIp,
+                IP=binding.HostIp,
                 PrivatePort=private,
-                PublicPort=int(each.HostPort or 0),
+                PublicPort=int(binding.HostPort or 0),
                 Type=protocol,
             )
             rows.append(row)

@@ -18,12 +18,12 @@ async def restart(
     """
     record = env.store.resolve(ref)
     live = env.live.of(record.id)
-    live.keep = True
+    live.skip_auto_remove = True
     try:
         await stop(env, record.id, timeout_s=timeout_s, signal=signal)
     except NotModified:
         pass  # it did not run: only start it
     finally:
-        live.keep = False
+        live.skip_auto_remove = False
     await start(env, record.id)
     publish_event(env, env.store.get(record.id), "restart")

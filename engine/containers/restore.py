@@ -1,4 +1,4 @@
-"""Restore the containers after a restart of the daemon, whenever the last one ended.
+"""Restore containers after a daemon restart, whether the last daemon stopped or crashed.
 
 The kernel is compared with the records: running containers are adopted, missed exits are recorded,
 and leftovers without a record are removed.
@@ -38,58 +38,60 @@ from engine.volumes.remove import remove as remove_volume
 
 log = structlog.get_logger(__name__)
 
-_PARALLEL_STARTS = 4
+_MAX_CONCURRENT_STARTS = 4
 
 
 async def restore(env: ContainersEnv) -> None:
-    """Read the records and adjust the kernel to them; also restores the networks.
+    """Load the records and reconcile the kernel's state with them; also restore the networks.
 
     Call it after images and volumes are restored, before requests are served.
     """
     await env.store.load()
     await _undo_interrupted_creations(env)
-    _take_volumes(env)
-    adopted = _adopt(env)
+    _acquire_volumes(env)
+    adopted = _adopt_monitors(env)
     await restore_networks(env.networks, list(adopted))
     for container_id in adopted:
         await remove_unrecorded(env, container_id)
-    await _sweep(env, adopted)
+    await _remove_leftovers(env, adopted)
     for record in env.store.all():
-        await _settle(env, record, adopted.get(record.id))
+        await _reconcile(env, record, adopted.get(record.id))
         if env.store.find(record.id) is not None:
             start_delivery(env, record)
-    _start_those_due(env)
+    _apply_restart_policies(env)
 
 
 async def shutdown(env: ContainersEnv) -> None:
-    """End the background work for containers; without live-restore, stop all of them first."""
+    """Stop the background work for containers; without live-restore, stop all of them first."""
     if not env.settings.current.live_restore:
         env.live.is_closing = True
-        limit_s = env.settings.current.shutdown_timeout_s
-        running = [each for each in env.store.all() if each.state.is_running]
-        await asyncio.gather(*(_stop(env, each, limit_s) for each in running))
+        timeout_s = env.settings.current.shutdown_timeout_s
+        running = [record for record in env.store.all() if record.state.is_running]
+        await asyncio.gather(*(_stop(env, record, timeout_s) for record in running))
     await env.live.drain("erase:", 10.0)
     await env.live.drain("teardown:", 10.0)
     await env.live.cancel_all()
 
 
-async def _stop(env: ContainersEnv, record: ContainerRecord, limit_s: int) -> None:
+async def _stop(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> None:
     try:
-        own = record.config.StopTimeout
-        await stop(env, record.id, timeout_s=own if isinstance(own, int) else limit_s)
-        kept = env.store.find(record.id)
-        if kept is not None:
+        own_timeout = record.config.StopTimeout
+        await stop(
+            env, record.id, timeout_s=own_timeout if isinstance(own_timeout, int) else timeout_s
+        )
+        current = env.store.find(record.id)
+        if current is not None:
             # The daemon stopped it, not the user: its policy starts it again at the next boot.
-            await env.store.put(replace(kept, stopped_by_user=record.stopped_by_user))
+            await env.store.put(replace(current, stopped_by_user=record.stopped_by_user))
     except SkepError as error:
         log.warning("container.stop_failed", container_id=record.id, reason=error.message)
 
 
 async def _undo_interrupted_creations(env: ContainersEnv) -> None:
-    """Undo interrupted creations: records without a writable tree."""
-    trees = env.images.snapshotter.known()
+    """Roll back interrupted creates, which left records without a writable layer."""
+    with_layer = env.images.snapshotter.known()
     for record in env.store.all():
-        if record.id in trees and record.state.status is not Status.REMOVING:
+        if record.id in with_layer and record.state.status is not Status.REMOVING:
             continue
         log.info("container.creation_undone", container_id=record.id)
         for mount in record.mounts:
@@ -106,35 +108,35 @@ async def _remove_volume(env: ContainersEnv, name: str) -> None:
         log.info("container.volume_kept", volume=name, reason=error.message)
 
 
-def _take_volumes(env: ContainersEnv) -> None:
+def _acquire_volumes(env: ContainersEnv) -> None:
     for record in env.store.all():
         for mount in record.mounts:
             if mount.volume and env.volumes.store.find(mount.volume) is not None:
                 acquire(env.volumes, mount.volume, record.id)
 
 
-def _adopt(env: ContainersEnv) -> dict[str, MonitoredProcess]:
-    """Return the monitors with a live process, of containers recorded as running."""
-    found = {}
+def _adopt_monitors(env: ContainersEnv) -> dict[str, MonitoredProcess]:
+    """Return the live monitors of the containers that are recorded as running."""
+    adopted = {}
     for record in env.store.all():
         if record.state.has_process:
             monitored = env.monitor.adopt(env.bundles.directory(record.id))
             if monitored is not None:
-                found[record.id] = monitored
-    return found
+                adopted[record.id] = monitored
+    return adopted
 
 
-async def _sweep(env: ContainersEnv, adopted: dict[str, MonitoredProcess]) -> None:
+async def _remove_leftovers(env: ContainersEnv, adopted: dict[str, MonitoredProcess]) -> None:
     """Remove leftovers of interrupted starts and removals, with or without a record.
 
     Containers with a missed exit keep their bundle: the exit file in it is read next.
     """
     records = {record.id: record for record in env.store.all()}
-    waiting = {each.id for each in records.values() if each.state.has_process}
+    recorded_running = {record.id for record in records.values() if record.state.has_process}
     settings = env.settings.current
     fallback = settings.runtimes[settings.default_runtime]
     for container_id in await env.runtime.list_ids() | await env.bundles.list_ids():
-        if container_id in adopted or container_id in waiting:
+        if container_id in adopted or container_id in recorded_running:
             continue
         record = records.get(container_id)
         if record is not None:
@@ -158,7 +160,7 @@ async def _remove_unknown(env: ContainersEnv, container_id: str, runtime: Runtim
         log.warning("container.sweep_failed", container_id=container_id, reason=error.message)
 
 
-async def _settle(
+async def _reconcile(
     env: ContainersEnv, record: ContainerRecord, monitored: MonitoredProcess | None
 ) -> None:
     """Update one container's record to its actual state."""
@@ -177,22 +179,22 @@ async def _settle(
 
 async def _record_missed_exit(env: ContainersEnv, record: ContainerRecord) -> None:
     """Record an exit missed while no daemon ran; without an exit file it counts as SIGKILL."""
-    seen = env.monitor.last_exit(env.bundles.directory(record.id))
-    if seen is None:
-        seen = MonitorExit(None, oom_killed=False, finished_ns=env.clock.now_ns())
+    exit_status = env.monitor.last_exit(env.bundles.directory(record.id))
+    if exit_status is None:
+        exit_status = MonitorExit(None, oom_killed=False, finished_ns=env.clock.now_ns())
     env.live.of(record.id).stop_requested = record.stopped_by_user
     try:
         async with env.live.of(record.id).lock:
-            await handle_exit(env, record, seen)
+            await handle_exit(env, record, exit_status)
     except Internal as error:
         # The disk is full: clients see the exit anyway, and can remove containers to free space.
         log.warning("container.exit_not_written", container_id=record.id, reason=error.message)
 
 
-def _start_those_due(env: ContainersEnv) -> None:
-    gate = asyncio.Semaphore(_PARALLEL_STARTS)
+def _apply_restart_policies(env: ContainersEnv) -> None:
+    semaphore = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
     for record in env.store.all():
-        if record.state.status is Status.RESTARTING and env.live.of(record.id).retry is None:
+        if record.state.status is Status.RESTARTING and env.live.of(record.id).restart_task is None:
             schedule_restart(env, record)
         elif record.state.status is Status.EXITED and should_restart_at_boot(
             record.host_config.RestartPolicy,
@@ -200,13 +202,13 @@ def _start_those_due(env: ContainersEnv) -> None:
             failures=1,
             stop_requested=record.stopped_by_user,
         ):
-            env.live.spawn(_start(env, record.id, gate), f"boot:{record.id}")
+            env.live.spawn(_start(env, record.id, semaphore), f"boot:{record.id}")
         elif record.host_config.AutoRemove and record.state.status is Status.EXITED:
             env.live.spawn(_finish_auto_remove(env, record.id), f"erase:{record.id}")
 
 
-async def _start(env: ContainersEnv, container_id: str, gate: asyncio.Semaphore) -> None:
-    async with gate:
+async def _start(env: ContainersEnv, container_id: str, semaphore: asyncio.Semaphore) -> None:
+    async with semaphore:
         try:
             await start(env, container_id, needs_log_server=False)
         except SkepError as error:

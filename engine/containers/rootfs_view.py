@@ -1,4 +1,4 @@
-"""Provide the file tree of a container, running or not, to verbs that read or write it."""
+"""Give operations access to a container's rootfs, whether the container is running or not."""
 
 from __future__ import annotations
 
@@ -33,19 +33,21 @@ class RootfsGone(Conflict):
 async def rootfs_view(
     env: ContainersEnv, record: ContainerRecord, *, mounts: bool = True
 ) -> AsyncIterator[RootfsView]:
-    """Provide a container's tree, with or without its `mounts`.
+    """Yield a container's rootfs, with or without its `mounts`.
 
-    A stopped container's tree is mounted for the block; it cannot start or be removed meanwhile.
-    Errors:  NoSuchContainer, NoTree, Internal.
+    A stopped container's rootfs is mounted for the duration of the block, during which the
+    container cannot be started or removed.
+
+    Errors:  NoSuchContainer, RootfsGone, Internal.
     """
     live = env.live.of(record.id)
     if record.state.has_process:
-        yield _live_view(env, record, mounts=mounts)
+        yield _running_view(env, record, mounts=mounts)
         return
     async with live.lock:
         record = env.store.get(record.id)
         if record.state.has_process:
-            yield _live_view(env, record, mounts=mounts)
+            yield _running_view(env, record, mounts=mounts)
             return
         if record.state.status in {Status.REMOVING, Status.DEAD}:
             raise RootfsGone(record)
@@ -53,41 +55,43 @@ async def rootfs_view(
             await asyncio.shield(live.teardown)
             live.teardown = None
         try:
-            yield await _still_view(env, record, mounts=mounts)
+            yield await _mount_stopped(env, record, mounts=mounts)
         finally:
-            await run_to_completion(_put_back(env, record, mounts=mounts))
+            await run_to_completion(_unmount_stopped(env, record, mounts=mounts))
 
 
-def _live_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> RootfsView:
+def _running_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> RootfsView:
     root = env.images.snapshotter.root(record.id)
     if not mounts:
         return StoppedRootfs(root, ids=export_id_maps(env))
-    asked = [mount.destination for mount in record.mounts]
+    destinations = [mount.destination for mount in record.mounts]
     hidden = [
-        place
-        for place in _KERNEL_MOUNTS
-        if not any(each == place or each.startswith(f"{place}/") for each in asked)
+        path
+        for path in _KERNEL_MOUNTS
+        if not any(target == path or target.startswith(f"{path}/") for target in destinations)
     ]
     return RunningRootfs(record.state.pid, root, hidden, id_maps_of(env, record))
 
 
-async def _still_view(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> RootfsView:
+async def _mount_stopped(
+    env: ContainersEnv, record: ContainerRecord, *, mounts: bool
+) -> RootfsView:
     root = await env.images.snapshotter.mount(record.id)
     if not mounts:
         return StoppedRootfs(root, ids=export_id_maps(env))
     await prepare_mounts(env, record, root)
-    places = await resolve_sources(env, record)
+    sources = await resolve_sources(env, record)
     # Hidden mounts are a task's secrets and configs, which are deleted when it ends.
     binds = [
-        BindMount(places[mount.destination], mount.destination, mount.read_only)
+        BindMount(sources[mount.destination], mount.destination, mount.read_only)
         for mount in record.mounts
-        if mount.destination in places and not mount.hidden
+        if mount.destination in sources and not mount.hidden
     ]
     read_only = record.host_config.ReadonlyRootfs
     return StoppedRootfs(root, binds, read_only=read_only, ids=id_maps_of(env, record))
 
 
-async def _put_back(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> None:
+async def _unmount_stopped(env: ContainersEnv, record: ContainerRecord, *, mounts: bool) -> None:
     if mounts:
         await release_mounts(env, record)
         for mount in record.mounts:
@@ -99,11 +103,11 @@ async def _put_back(env: ContainersEnv, record: ContainerRecord, *, mounts: bool
 
 
 class RootfsChunks:
-    """Chunks read from a container's tree, which is released at their end or by `aclose`."""
+    """Chunks read from a rootfs, which is released after the last chunk or by `aclose`."""
 
-    def __init__(self, chunks: Chunks, give_back: AsyncExitStack) -> None:
+    def __init__(self, chunks: Chunks, cleanup: AsyncExitStack) -> None:
         self._chunks = chunks
-        self._give_back = give_back
+        self._cleanup = cleanup
 
     def __aiter__(self) -> RootfsChunks:
         return self
@@ -120,7 +124,7 @@ class RootfsChunks:
         try:
             await self._chunks.aclose()
         finally:
-            await self._give_back.aclose()
+            await self._cleanup.aclose()
 
 
 async def read_and_hold(
@@ -130,7 +134,7 @@ async def read_and_hold(
     *,
     mounts: bool = True,
 ) -> tuple[Result, AsyncExitStack]:
-    """Return the result of `read` on a container's tree, and the stack that releases the tree."""
+    """Call `read` on a container's rootfs; return its result and a stack that releases it."""
     async with AsyncExitStack() as stack:
         view = await stack.enter_async_context(rootfs_view(env, record, mounts=mounts))
         return await read(view), stack.pop_all()

@@ -40,42 +40,46 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
     if ref is not None:
         path = _joined_path(env, record, ref)
         return Sandbox(netns_path=path, endpoints={}, ports={}) if path else None
-    asked = _endpoints(env, record)
+    endpoints = _endpoints_to_create(env, record)
     request = SandboxRequest(
         container_id=record.id,
         container_name=record.name,
         hostname=record.config.Hostname,
-        endpoints=asked,
+        endpoints=endpoints,
         port_bindings=record.host_config.PortBindings or {},
         exposed=frozenset(
-            each if "/" in each else f"{each}/tcp" for each in record.config.ExposedPorts or {}
+            port if "/" in port else f"{port}/tcp" for port in record.config.ExposedPorts or {}
         ),
         publish_all=record.host_config.PublishAllPorts,
         nameservers=nameservers(
             env.files.host_resolv_conf(), record.host_config.Dns or env.settings.current.dns
         ),
-        owner=_owner(env, record),
+        owner=_user_namespace(env, record),
     )
     sandbox = await open_sandbox(env.networks, request)
     if mode == "none":
         return replace(sandbox, endpoints=static_endpoints(env, mode))
-    absent = {name: EndpointSettings() for name in record.asked_endpoints if name not in asked}
+    absent = {
+        name: EndpointSettings() for name in record.requested_endpoints if name not in endpoints
+    }
     return replace(sandbox, endpoints={**absent, **sandbox.endpoints}) if absent else sandbox
 
 
-def _endpoints(env: ContainersEnv, record: ContainerRecord) -> Mapping[str, EndpointSettings]:
+def _endpoints_to_create(
+    env: ContainersEnv, record: ContainerRecord
+) -> Mapping[str, EndpointSettings]:
     """Return the endpoints to create: none on a default network that the operator disabled."""
     if record.host_config.NetworkMode == "none":
         return {}
     has_default = env.settings.current.bridge != NO_BRIDGE
     return {
-        name: asked
-        for name, asked in record.asked_endpoints.items()
+        name: settings
+        for name, settings in record.requested_endpoints.items()
         if has_default or name != DEFAULT_BRIDGE
     }
 
 
-def _owner(env: ContainersEnv, record: ContainerRecord) -> UserNamespace | None:
+def _user_namespace(env: ContainersEnv, record: ContainerRecord) -> UserNamespace | None:
     ids = id_maps_of(env, record)
     return UserNamespace(ids, joined_user_namespace(env, record)) if ids else None
 

@@ -27,7 +27,7 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
     async with live.lock:
         record = env.store.get(record.id)
         next_status(record.state.status, LifecycleEvent.START, record.id)
-        _forget_the_past(env, record.id)
+        _reset_restart_state(env, record.id)
         try:
             if needs_log_server:
                 await check_log_server(env, record)
@@ -39,11 +39,11 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
         supervise(env, record.id, monitored)
 
 
-def _forget_the_past(env: ContainersEnv, container_id: str) -> None:
+def _reset_restart_state(env: ContainersEnv, container_id: str) -> None:
     live = env.live.of(container_id)
-    if live.retry is not None:
-        live.retry.cancel()
-        live.retry = None
+    if live.restart_task is not None:
+        live.restart_task.cancel()
+        live.restart_task = None
     live.stop_requested = False
     live.failures = 0
     live.attempts = 0

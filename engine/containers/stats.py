@@ -1,4 +1,4 @@
-"""Statistics of a container: once, or every second until the client leaves."""
+"""Report a container's resource usage: once, or every second until the client disconnects."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from engine.core.containers.stats import Sample, parse_sample
 from process.times import ZERO_TIME, to_api_time
 
 _PERIOD_S = 1.0
-# Long enough for the machine's CPU time, which has a resolution of 10 ms.
-_BASE_S = 0.5
+# Time between two samples; long enough for the host's CPU time, whose resolution is 10 ms.
+_SAMPLE_GAP_S = 0.5
 
 
 async def stats_once(
@@ -27,13 +27,13 @@ async def stats_once(
     Without a running container all counters are empty. Errors: NoSuchContainer.
     """
     record = env.store.resolve(ref)
-    before = None
+    previous = None
     if not one_shot:
-        before = await _sample(env, record)
-        if before is not None:
-            await env.clock.sleep(_BASE_S)
+        previous = await _take_sample(env, record)
+        if previous is not None:
+            await env.clock.sleep(_SAMPLE_GAP_S)
     record = env.store.get(record.id)
-    return _answer(record, await _sample(env, record), before, os_type=os_type)
+    return _build_response(record, await _take_sample(env, record), previous, os_type=os_type)
 
 
 def stats_stream(
@@ -49,20 +49,20 @@ def stats_stream(
 async def _stream(
     env: ContainersEnv, record: ContainerRecord, *, os_type: bool
 ) -> AsyncGenerator[ContainerStatsResponse, None]:
-    before: Sample | None = None
-    found: ContainerRecord | None = record
-    while found is not None:
-        sample = await _sample(env, found)
-        yield _answer(found, sample, before, os_type=os_type)
-        before = sample
+    previous: Sample | None = None
+    current: ContainerRecord | None = record
+    while current is not None:
+        sample = await _take_sample(env, current)
+        yield _build_response(current, sample, previous, os_type=os_type)
+        previous = sample
         await env.clock.sleep(_PERIOD_S)
-        found = env.store.find(record.id)
+        current = env.store.find(record.id)
 
 
-async def _sample(env: ContainersEnv, record: ContainerRecord) -> Sample | None:
+async def _take_sample(env: ContainersEnv, record: ContainerRecord) -> Sample | None:
     if not record.state.has_process:
         return None
-    counters = await env.live.readings.of(env.stats, record.id, record.state.pid)
+    counters = await env.live.stats_collector.read(env.stats, record.id, record.state.pid)
     if counters is None:
         return None
     return parse_sample(
@@ -87,8 +87,8 @@ def _has_own_counters(env: ContainersEnv, record: ContainerRecord) -> bool:
         return True
 
 
-def _answer(
-    record: ContainerRecord, sample: Sample | None, before: Sample | None, *, os_type: bool
+def _build_response(
+    record: ContainerRecord, sample: Sample | None, previous: Sample | None, *, os_type: bool
 ) -> ContainerStatsResponse:
     kind = "linux" if os_type else UNSET
     if sample is None:
@@ -103,6 +103,6 @@ def _answer(
         networks=sample.networks or UNSET,
         pids_stats=sample.pids,
         blkio_stats=sample.blkio,
-        preread=to_api_time(before.read_ns) if before is not None else ZERO_TIME,
-        precpu_stats=before.cpu if before is not None else CpuStats(),
+        preread=to_api_time(previous.read_ns) if previous is not None else ZERO_TIME,
+        precpu_stats=previous.cpu if previous is not None else CpuStats(),
     )

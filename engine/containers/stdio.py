@@ -1,4 +1,4 @@
-"""Transfer the stdio of one process between its monitor and one client."""
+"""Copy the stdio of a process between its monitor and one client."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from engine.core.containers.detach_keys import DetachFilter
 from engine.ports.runtime import MonitorStream
 
 # up to this size one write with a copy is cheaper than two writes
-_COPIED_BYTES = 1 << 16
+_MAX_COPY_BYTES = 1 << 16
 
 
 class StreamEnd(Enum):
-    """Reason for the end: the output ended, or the client left or typed its detach keys."""
+    """Why copying stopped: the output ended, or the client disconnected or detached."""
 
     OUTPUT_ENDED = auto()
     CLIENT_GONE = auto()
@@ -26,7 +26,7 @@ class StreamEnd(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamConfig:
-    """The streams that a client wants; `raw` sends output without frames, as a terminal needs.
+    """The streams that a client attaches to; `raw` sends output without frames, as for a TTY.
 
     `detach_keys` are only recognised in a terminal's input.
     """
@@ -37,20 +37,20 @@ class StreamConfig:
     raw: bool
     detach_keys: bytes = b""
 
-    def wants(self, stream: int) -> bool:
+    def includes(self, stream: int) -> bool:
         """Return whether output of this stream goes to the client."""
         return self.stdout if stream == Stream.STDOUT else self.stderr
 
 
 async def read_output(stream: MonitorStream, streams: StreamConfig) -> AsyncGenerator[bytes, None]:
     """Yield the requested streams of a process's output; read and drop the others."""
-    while (piece := await stream.read()) is not None:
-        number, payload = piece
-        if not streams.wants(number):
+    while (chunk := await stream.read()) is not None:
+        number, payload = chunk
+        if not streams.includes(number):
             continue
         if streams.raw:
             yield payload
-        elif len(payload) <= _COPIED_BYTES:
+        elif len(payload) <= _MAX_COPY_BYTES:
             yield frame_header(number, len(payload)) + payload
         else:
             yield frame_header(number, len(payload))
@@ -63,34 +63,33 @@ async def copy_streams(
     stream: MonitorStream | None,
     streams: StreamConfig,
 ) -> StreamEnd:
-    """Transfer output to the client and its input to `stream` until one of the endings.
+    """Copy output to the client and its input to `stream`; return why copying stopped.
 
-    The output has ended once the client's kernel buffer holds all of it.
-
-    A client that only ends its input (half-close) still gets the output; the process's stdin is
-    closed then, unless it is a terminal. Without `stream`, input is read and dropped.
+    The output counts as ended once all of it is in the client socket's buffer. A client that
+    half-closes its connection still receives the output; the process's stdin is then closed, unless
+    it is a terminal. Without `stream`, input is read and discarded.
     """
-    sending = asyncio.create_task(_send(client, output))
-    typing = asyncio.create_task(_take_input(client, stream, streams))
-    leaving = asyncio.create_task(client.closed())
-    waiting: set[asyncio.Task[StreamEnd | None]] = {sending, typing, leaving}
+    output_task = asyncio.create_task(_copy_output(client, output))
+    input_task = asyncio.create_task(_copy_input(client, stream, streams))
+    disconnected = asyncio.create_task(client.closed())
+    pending: set[asyncio.Task[StreamEnd | None]] = {output_task, input_task, disconnected}
     try:
         while True:
-            done, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
-            if sending in done:
-                return sending.result()
-            if leaving in done:
+            done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+            if output_task in done:
+                return output_task.result()
+            if disconnected in done:
                 return StreamEnd.CLIENT_GONE
-            if typing in done and (ending := typing.result()) is not None:
+            if input_task in done and (ending := input_task.result()) is not None:
                 return ending
     finally:
-        tasks = (sending, typing, leaving)
+        tasks = (output_task, input_task, disconnected)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _send(client: Duplex, output: AsyncIterator[bytes]) -> StreamEnd:
+async def _copy_output(client: Duplex, output: AsyncIterator[bytes]) -> StreamEnd:
     async for data in output:
         try:
             await client.write(data)
@@ -100,10 +99,10 @@ async def _send(client: Duplex, output: AsyncIterator[bytes]) -> StreamEnd:
     return StreamEnd.OUTPUT_ENDED
 
 
-async def _take_input(
+async def _copy_input(
     client: Duplex, stream: MonitorStream | None, streams: StreamConfig
 ) -> StreamEnd | None:
-    """Pass on the client's input; return None at its end, or the reason to detach."""
+    """Forward the client's input; return None at EOF, or the reason to stop copying."""
     keys = DetachFilter(streams.detach_keys) if streams.raw and streams.detach_keys else None
     try:
         while data := await client.read():
@@ -112,9 +111,9 @@ async def _take_input(
             if keys is None:
                 await stream.write(data)
                 continue
-            passed, is_detach = keys.feed(data)
-            if passed:
-                await stream.write(passed)
+            forwarded, is_detach = keys.feed(data)
+            if forwarded:
+                await stream.write(forwarded)
             if is_detach:
                 return StreamEnd.DETACHED
     except ConnectionError:

@@ -41,11 +41,11 @@ class StopTimedOut(Expired):
 async def stop(
     env: ContainersEnv, ref: str, *, timeout_s: int | None = None, signal: str = ""
 ) -> None:
-    """Send the stop signal, after the time-out SIGKILL; return once the container has ended.
+    """Send the stop signal, then SIGKILL after the timeout; return once the container has exited.
 
     The argument's time-out takes precedence over the container's; the default is 10 seconds, and a
     negative one means no limit.
-    Errors:  NoSuchContainer, NotModified (it does not run), InvalidArgument, WillNotDie.
+    Errors:  NoSuchContainer, NotModified (it does not run), InvalidArgument, StopTimedOut.
     """
     record = env.store.resolve(ref)
     number = stop_signal_of(record) if not signal else parse_signal(signal)
@@ -62,7 +62,7 @@ async def stop(
 async def terminate(
     env: ContainersEnv, record: ContainerRecord, number: int, timeout_s: int
 ) -> None:
-    """End a running container; its restart policy does not apply."""
+    """Stop a running container; its restart policy does not apply."""
     live = env.live.of(record.id)
     live.stop_requested = True
     exited = live.exited.subscribe()
@@ -70,18 +70,18 @@ async def terminate(
         if await cancel_restart(env, record.id):
             return
         await send_signal(env, record.id, number)
-        limit_s = None if timeout_s < 0 else float(timeout_s)
-        if await _happens(exited, limit_s):
+        wait_s = None if timeout_s < 0 else float(timeout_s)
+        if await _completes_within(exited, wait_s):
             return
         await send_signal(env, record.id, KILL)
-        if not await _happens(exited, _KILL_TIMEOUT_S):
+        if not await _completes_within(exited, _KILL_TIMEOUT_S):
             raise StopTimedOut(record.id)
     finally:
         exited.cancel()
 
 
 async def send_signal(env: ContainersEnv, container_id: str, number: int) -> None:
-    """Send a signal to the container's process, if any, and publish it; resume a paused process."""
+    """Signal the container's process, if any, and publish `kill`; thaw it if it must stop."""
     record = env.store.find(container_id)
     monitored = env.live.of(container_id).monitored
     if record is None or monitored is None or not record.state.has_process:
@@ -120,9 +120,9 @@ async def cancel_restart(env: ContainersEnv, container_id: str) -> bool:
         record = env.store.find(container_id)
         if record is None or record.state.status is not Status.RESTARTING:
             return record is None or not record.state.is_running
-        if live.retry is not None:
-            live.retry.cancel()
-            live.retry = None
+        if live.restart_task is not None:
+            live.restart_task.cancel()
+            live.restart_task = None
         state = apply_event(record.state, LifecycleEvent.GIVE_UP, record.id)
         await env.store.put(replace(record, state=state, stopped_by_user=True))
     live.exited.notify(state.exit_code)
@@ -135,10 +135,12 @@ def stop_signal_of(record: ContainerRecord) -> int:
 
 
 def _timeout_of(env: ContainersEnv, record: ContainerRecord) -> int:
-    own = record.config.StopTimeout
-    return own if isinstance(own, int) else env.settings.current.default_stop_timeout_s
+    own_timeout = record.config.StopTimeout
+    return (
+        own_timeout if isinstance(own_timeout, int) else env.settings.current.default_stop_timeout_s
+    )
 
 
-async def _happens(future: asyncio.Future[int], limit_s: float | None) -> bool:
-    done, _ = await asyncio.wait({future}, timeout=limit_s)
+async def _completes_within(future: asyncio.Future[int], wait_s: float | None) -> bool:
+    done, _ = await asyncio.wait({future}, timeout=wait_s)
     return bool(done)

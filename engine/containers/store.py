@@ -1,4 +1,4 @@
-"""Containers in memory, by id and by name, written through to the records."""
+"""The container store: an in-memory index by id and name, written through to the database."""
 
 from __future__ import annotations
 
@@ -24,22 +24,22 @@ class NameInUse(Conflict):
 class ContainerStore:
     """Every container of this engine; reads never touch the disk.
 
-    `changes` is a generation counter: caches are valid while it is unchanged.
+    `generation` increases with every change: caches are valid while it is unchanged.
     """
 
     def __init__(self, records: Records) -> None:
         self._records = records
         self._by_id: dict[str, ContainerRecord] = {}
         self._names: dict[str, str] = {}
-        self.changes = 0
+        self.generation = 0
 
     async def load(self) -> None:
         """Read all containers from the records."""
-        self.changes += 1
+        self.generation += 1
         documents = (await self._records.load("container")).values()
-        records = [msgspec.json.decode(each, type=ContainerRecord) for each in documents]
+        records = [msgspec.json.decode(document, type=ContainerRecord) for document in documents]
         # Newest last: an older one of the same name was being removed when the daemon stopped.
-        for record in sorted(records, key=lambda each: each.created_ns):
+        for record in sorted(records, key=lambda record: record.created_ns):
             self._by_id[record.id] = record
             # A container in removal has released its name already.
             if record.state.status is not Status.REMOVING:
@@ -61,13 +61,13 @@ class ContainerStore:
         return record
 
     def resolve(self, ref: str) -> ContainerRecord:
-        """Find a container by id, then by name (a link's too), then by unique id prefix.
+        """Find a container by id, then by name or link name, then by unique id prefix.
 
         Errors:  NoSuchContainer, AmbiguousPrefix.
         """
         owner, alias = split_name(ref)
         if owner:
-            return self.linked(owner, alias)
+            return self.resolve_link(owner, alias)
         record = self._by_id.get(ref)
         if record is not None:
             return record
@@ -76,18 +76,18 @@ class ContainerStore:
             return named
         if not ref:
             raise NoSuchContainer(ref)
-        fits = [each for each in self._by_id if each.startswith(ref)]
-        if not fits:
+        matches = [container_id for container_id in self._by_id if container_id.startswith(ref)]
+        if not matches:
             raise NoSuchContainer(ref)
-        if len(fits) > 1:
+        if len(matches) > 1:
             raise AmbiguousPrefix(ref)
-        return self._by_id[fits[0]]
+        return self._by_id[matches[0]]
 
-    def linked(self, owner: str, alias: str) -> ContainerRecord:
+    def resolve_link(self, owner: str, alias: str) -> ContainerRecord:
         """Return the container that a link of another one points to. Errors: NoSuchContainer."""
         record = self._by_id.get(self._names.get(owner, ""))
-        for target, known in links_of(record.host_config) if record is not None else ():
-            if known == alias and "/" not in target:
+        for target, link_alias in links_of(record.host_config) if record is not None else ():
+            if link_alias == alias and "/" not in target:
                 return self.resolve(target)
         raise NoSuchContainer(f"{owner}/{alias}")
 
@@ -104,8 +104,8 @@ class ContainerStore:
             del self._names[name]
 
     def set(self, record: ContainerRecord) -> None:
-        """Change a container for readers; `save` makes it durable."""
-        self.changes += 1
+        """Update a container in memory only; `save` persists it."""
+        self.generation += 1
         self._by_id[record.id] = record
 
     async def save(self, container_id: str) -> None:
@@ -115,18 +115,18 @@ class ContainerStore:
             await self.write(record)
 
     async def write(self, record: ContainerRecord) -> None:
-        """Write a record that readers do not see yet."""
+        """Persist a record without changing the in-memory state."""
         document = msgspec.json.encode(record)
         await self._records.apply([RecordChange("container", record.id, document)])
 
     async def put(self, record: ContainerRecord) -> None:
-        """Change a container for readers, and write its record."""
+        """Update a container in memory, and persist it."""
         self.set(record)
         await self.save(record.id)
 
     def hide(self, container_id: str) -> None:
-        """Hide a container from readers and release its name; `drop` makes it durable."""
-        self.changes += 1
+        """Remove a container from memory and release its name; `drop` persists that."""
+        self.generation += 1
         record = self._by_id.pop(container_id, None)
         if record is not None:
             self.release_name(record.name, container_id)

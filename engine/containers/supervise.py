@@ -30,12 +30,12 @@ from engine.ports.runtime import MonitoredProcess, MonitorExit
 log = structlog.get_logger(__name__)
 
 _SECOND_NS = 1_000_000_000
-_KILLED = 137
-_AVAILABLE_AGAIN_S = 2.0
+_EXIT_KILLED = 137
+_UNAVAILABLE_RETRY_S = 2.0
 
 
 def supervise(env: ContainersEnv, container_id: str, monitored: MonitoredProcess) -> None:
-    """Start to wait for the exit, in the background; run health checks and send the log."""
+    """Start the background tasks of a running container: exit watch, health checks, logs."""
     env.live.spawn(_watch(env, container_id, monitored), f"watch:{container_id}")
     watch_health(env, env.store.get(container_id))
     start_delivery(env, env.store.get(container_id))
@@ -43,39 +43,41 @@ def supervise(env: ContainersEnv, container_id: str, monitored: MonitoredProcess
 
 async def _watch(env: ContainersEnv, container_id: str, monitored: MonitoredProcess) -> None:
     with rotate_in_background(env, container_id, monitored):
-        seen = await env.monitor.wait(monitored)
+        exit_status = await env.monitor.wait(monitored)
     async with env.live.of(container_id).lock:
         record = env.store.find(container_id)
         if record is not None and record.state.has_process:
-            await handle_exit(env, record, seen)
+            await handle_exit(env, record, exit_status)
 
 
-async def handle_exit(env: ContainersEnv, record: ContainerRecord, seen: MonitorExit) -> None:
+async def handle_exit(
+    env: ContainersEnv, record: ContainerRecord, exit_status: MonitorExit
+) -> None:
     """Handle an exit: wake waiting clients first, then update disk and kernel in the background.
 
-    Called with the container's lock. A crash before the record is written loses nothing: the
+    The caller holds the container's lock. A crash before the record is written loses nothing: the
     monitor's exit file stays in the bundle until then.
     """
     live = env.live.of(record.id)
-    if seen.exit_code is None:
-        await _kill_unwatched(env, record)
-    record, again = _after_exit(env, record, seen)
+    if exit_status.exit_code is None:
+        await _kill_unmonitored(env, record)
+    record, restarts = _apply_exit(env, record, exit_status)
     ran_s = max(record.state.finished_ns - record.state.started_ns, 0) // _SECOND_NS
-    is_removed = record.host_config.AutoRemove and not live.keep and not again
+    is_removed = record.host_config.AutoRemove and not live.skip_auto_remove and not restarts
     if is_removed and ran_s < RETENTION_S and not live.removed.has_waiters:
         # Before the exit is published: from then on, clients expect the name to be free.
         await _keep_for_late_clients(env, record)
     env.store.set(record)
     live.monitored = None
-    if live.health is not None:
-        live.health.cancel()
-        live.health = None
+    if live.health_task is not None:
+        live.health_task.cancel()
+        live.health_task = None
     if record.state.oom_killed:
         publish_event(env, record, "oom")
     publish_event(env, record, "die", exitCode=str(record.state.exit_code), execDuration=str(ran_s))
     leave_networks(env.networks, record.id)
-    noted = asyncio.Event()
-    live.teardown = env.live.spawn(teardown(env, record, noted), f"teardown:{record.id}")
+    exit_recorded = asyncio.Event()
+    live.teardown = env.live.spawn(teardown(env, record, exit_recorded), f"teardown:{record.id}")
     live.exited.notify(record.state.exit_code)
     try:
         if is_removed:
@@ -83,8 +85,8 @@ async def handle_exit(env: ContainersEnv, record: ContainerRecord, seen: Monitor
         else:
             await env.store.save(record.id)
     finally:
-        noted.set()
-    if again:
+        exit_recorded.set()
+    if restarts:
         schedule_restart(env, record)
 
 
@@ -99,7 +101,7 @@ async def _keep_for_late_clients(env: ContainersEnv, record: ContainerRecord) ->
     )
 
 
-async def _kill_unwatched(env: ContainersEnv, record: ContainerRecord) -> None:
+async def _kill_unmonitored(env: ContainersEnv, record: ContainerRecord) -> None:
     """Kill a container whose monitor has died: its output and exit code would be lost."""
     try:
         await env.runtime.delete(runtime_of(env, record.runtime), record.id)
@@ -107,16 +109,16 @@ async def _kill_unwatched(env: ContainersEnv, record: ContainerRecord) -> None:
         log.warning("container.kill_failed", container_id=record.id, reason=error.message)
 
 
-def _after_exit(
-    env: ContainersEnv, record: ContainerRecord, seen: MonitorExit
+def _apply_exit(
+    env: ContainersEnv, record: ContainerRecord, exit_status: MonitorExit
 ) -> tuple[ContainerRecord, bool]:
     live = env.live.of(record.id)
-    exit_code = _KILLED if seen.exit_code is None else seen.exit_code
-    if resets_back_off(seen.finished_ns - record.state.started_ns):
+    exit_code = _EXIT_KILLED if exit_status.exit_code is None else exit_status.exit_code
+    if resets_back_off(exit_status.finished_ns - record.state.started_ns):
         live.failures = 0
         live.attempts = 0
     live.failures = live.failures + 1 if exit_code else 0
-    again = not env.live.is_closing and should_restart(
+    restarts = not env.live.is_closing and should_restart(
         record.host_config.RestartPolicy,
         exit_code=exit_code,
         failures=live.failures,
@@ -124,20 +126,20 @@ def _after_exit(
     )
     state = apply_event(
         record.state,
-        LifecycleEvent.BACK_OFF if again else LifecycleEvent.EXIT,
+        LifecycleEvent.BACK_OFF if restarts else LifecycleEvent.EXIT,
         record.id,
         pid=0,
         exit_code=exit_code,
-        oom_killed=seen.oom_killed,
-        finished_ns=seen.finished_ns,
+        oom_killed=exit_status.oom_killed,
+        finished_ns=exit_status.finished_ns,
     )
     return replace(
         record,
         state=state,
         health=health_after_exit(record.health),
         stopped_by_user=live.stop_requested or record.stopped_by_user,
-        restart_count=record.restart_count + again,
-    ), again
+        restart_count=record.restart_count + restarts,
+    ), restarts
 
 
 def schedule_restart(env: ContainersEnv, record: ContainerRecord) -> None:
@@ -145,24 +147,27 @@ def schedule_restart(env: ContainersEnv, record: ContainerRecord) -> None:
     live = env.live.of(record.id)
     delay_s = back_off_s(live.attempts)
     live.attempts += 1
-    live.retry = env.live.spawn(_retry(env, record.id, delay_s), f"retry:{record.id}")
-
-
-def start_once_available(env: ContainersEnv, container_id: str) -> None:
-    """Start an exited container later, when the managers may have an address for it."""
-    live = env.live.of(container_id)
-    live.retry = env.live.spawn(
-        _retry(env, container_id, _AVAILABLE_AGAIN_S, Status.EXITED), f"retry:{container_id}"
+    live.restart_task = env.live.spawn(
+        _restart_after(env, record.id, delay_s), f"retry:{record.id}"
     )
 
 
-async def _retry(
+def start_once_available(env: ContainersEnv, container_id: str) -> None:
+    """Retry the start of an exited container, whose address the managers could not assign yet."""
+    live = env.live.of(container_id)
+    live.restart_task = env.live.spawn(
+        _restart_after(env, container_id, _UNAVAILABLE_RETRY_S, Status.EXITED),
+        f"retry:{container_id}",
+    )
+
+
+async def _restart_after(
     env: ContainersEnv, container_id: str, delay_s: float, expected: Status = Status.RESTARTING
 ) -> None:
     await env.clock.sleep(delay_s)
     live = env.live.of(container_id)
     async with live.lock:
-        live.retry = None
+        live.restart_task = None
         record = env.store.find(container_id)
         if record is None or record.state.status is not expected or live.stop_requested:
             return

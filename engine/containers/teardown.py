@@ -26,40 +26,40 @@ def runtime_of(env: ContainersEnv, name: str) -> RuntimeBinary:
 
 
 async def teardown(
-    env: ContainersEnv, record: ContainerRecord, noted: asyncio.Event | None = None
+    env: ContainersEnv, record: ContainerRecord, exit_recorded: asyncio.Event | None = None
 ) -> None:
     """Undo a complete or partial launch. Every step is tried; failures are logged.
 
     Published ports and addresses are released first, before any wait, so that they are free when
     clients learn of the exit. The bundle, with the monitor's exit file, is removed last, and not
-    before `noted`, when the record has the exit.
+    before `exit_recorded` is set.
     """
     await asyncio.gather(
-        _tried("sandbox", record.id, close_sandbox(env.networks, record.id)),
-        _give_back(env, record, noted),
+        _try_step("sandbox", record.id, close_sandbox(env.networks, record.id)),
+        _release_resources(env, record, exit_recorded),
     )
 
 
-async def _give_back(
-    env: ContainersEnv, record: ContainerRecord, noted: asyncio.Event | None
+async def _release_resources(
+    env: ContainersEnv, record: ContainerRecord, exit_recorded: asyncio.Event | None
 ) -> None:
     runtime = runtime_of(env, record.runtime)
-    await _tried("runtime", record.id, env.runtime.delete(runtime, record.id))
+    await _try_step("runtime", record.id, env.runtime.delete(runtime, record.id))
     for mount in record.mounts:
         if mount.volume:
             work = unmount_volume(env.volumes, mount.volume, record.id)
-            await _tried("volume", record.id, work)
+            await _try_step("volume", record.id, work)
     if record.host_config.IpcMode == "shareable":
-        await _tried("shm", record.id, env.files.close_shm(record.id))
-    await _tried("root", record.id, env.images.snapshotter.unmount(record.id))
-    await _tried("mounts", record.id, release_mounts(env, record))
-    await _tried("log", record.id, finish_rotation(env, record))
-    if noted is not None:
-        await noted.wait()
-    await _tried("bundle", record.id, env.bundles.remove(record.id))
+        await _try_step("shm", record.id, env.files.close_shm(record.id))
+    await _try_step("root", record.id, env.images.snapshotter.unmount(record.id))
+    await _try_step("mounts", record.id, release_mounts(env, record))
+    await _try_step("log", record.id, finish_rotation(env, record))
+    if exit_recorded is not None:
+        await exit_recorded.wait()
+    await _try_step("bundle", record.id, env.bundles.remove(record.id))
 
 
-async def _tried(part: str, container_id: str, work: Awaitable[None]) -> None:
+async def _try_step(part: str, container_id: str, work: Awaitable[None]) -> None:
     try:
         await work
     except SkepError as error:

@@ -19,7 +19,7 @@ async def top(env: ContainersEnv, ref: str, ps_arguments: str) -> ProcessTable:
     Errors:  NoSuchContainer, NotRunning, Conflict (restarting), InvalidArgument.
     """
     record = env.store.resolve(ref)
-    arguments = _split(ps_arguments or DEFAULT_PS_ARGUMENTS)
+    arguments = _parse_ps_arguments(ps_arguments or DEFAULT_PS_ARGUMENTS)
     if record.state.status is Status.RESTARTING:
         raise Conflict(f"container {record.id} is restarting, wait until the container is running")
     if not record.state.has_process:
@@ -30,7 +30,7 @@ async def top(env: ContainersEnv, ref: str, ps_arguments: str) -> ProcessTable:
     return table
 
 
-def _split(text: str) -> list[str]:
+def _parse_ps_arguments(text: str) -> list[str]:
     try:
         arguments = shlex.split(text)
     except ValueError as error:

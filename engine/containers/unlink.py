@@ -1,4 +1,4 @@
-"""Remove a link between containers, but neither container."""
+"""Remove a link between two containers, for `docker rm --link`."""
 
 from __future__ import annotations
 

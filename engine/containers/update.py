@@ -30,40 +30,42 @@ class CannotUpdate(Conflict):
         )
 
 
-async def update(env: ContainersEnv, ref: str, asked: ContainerUpdateRequest) -> list[str]:
-    """Apply the requested changes, all or none, to the kernel first; return warnings.
+async def update(env: ContainersEnv, ref: str, request: ContainerUpdateRequest) -> list[str]:
+    """Apply the changes atomically, first to the kernel and then to the record; return warnings.
 
     Errors:  NoSuchContainer, InvalidArgument, CannotUpdate, Internal (the runtime refused).
     """
     record = env.store.resolve(ref)
-    restart.check(asked.RestartPolicy, auto_remove=False)
+    restart.check(request.RestartPolicy, auto_remove=False)
     async with env.live.of(record.id).lock:
         record = env.store.get(record.id)
         if record.state.status in {Status.REMOVING, Status.DEAD}:
             raise CannotUpdate(record.id)
-        wanted = _updated(record, asked)
-        wanted, warnings = check_limits(wanted, env.kernel.features())
+        host_config = _updated_host_config(record, request)
+        host_config, warnings = check_limits(host_config, env.kernel.features())
         if record.state.has_process:
-            await _apply(env, record, wanted)
-        record = replace(record, host_config=wanted)
+            await _apply_limits(env, record, host_config)
+        record = replace(record, host_config=host_config)
         await env.store.put(record)
     publish_event(env, record, "update")
     return warnings
 
 
-def _updated(record: ContainerRecord, asked: ContainerUpdateRequest) -> HostConfig:
+def _updated_host_config(record: ContainerRecord, request: ContainerUpdateRequest) -> HostConfig:
     try:
-        return apply_update(record.host_config, asked)
+        return apply_update(record.host_config, request)
     except (Conflict, InvalidArgument) as error:
-        words = f"Cannot update container {record.id}: {error.message}"
-        raise type(error)(words) from error
+        message = f"Cannot update container {record.id}: {error.message}"
+        raise type(error)(message) from error
 
 
-async def _apply(env: ContainersEnv, record: ContainerRecord, wanted: HostConfig) -> None:
+async def _apply_limits(
+    env: ContainersEnv, record: ContainerRecord, host_config: HostConfig
+) -> None:
     """Apply the limits to a running container. Errors: Internal, InvalidArgument."""
     before = await _resources(env, record.host_config)
-    after = await _resources(env, wanted)
-    # The runtime keeps limits that are not mentioned, so a removed one must be.
+    after = await _resources(env, host_config)
+    # The runtime keeps limits that are omitted, so a removed limit must be reset explicitly.
     if "pids" in before and "pids" not in after:
         after["pids"] = {"limit": -1}
     if after == before:

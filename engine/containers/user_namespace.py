@@ -15,7 +15,7 @@ def id_maps_of(env: ContainersEnv, record: ContainerRecord) -> IdMaps | None:
 
 
 def export_id_maps(env: ContainersEnv) -> IdMaps | None:
-    """Return the maps that translate owners from a container's tree to an image.
+    """Return the ID maps that translate file owners from a rootfs to an image or archive.
 
     Files of an image have mapped owners in every container, even in the host's user namespace.
     Files created by such a container as a user of the host keep their ids.
@@ -25,7 +25,7 @@ def export_id_maps(env: ContainersEnv) -> IdMaps | None:
 
 
 def joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> str:
-    """Return the path of the user namespace of joined namespaces, "" for none.
+    """Return the user namespace that owns the namespaces a container joins; "" if there is none.
 
     A process that joins a namespace must be in the user namespace that owns it.
     Errors:  NoSuchContainer, Conflict (the joined namespaces belong to several, or to the host's).
@@ -34,26 +34,28 @@ def joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> str:
         return ""
     host = record.host_config
     refs = map(joined_container, (host.NetworkMode, host.PidMode, host.IpcMode))
-    others = {each.id: each for each in (env.store.resolve(ref) for ref in refs if ref is not None)}
-    roots = {_owner(env, each).id for each in others.values()}
-    if len(roots) > 1:
+    others = {
+        other.id: other for other in (env.store.resolve(ref) for ref in refs if ref is not None)
+    }
+    owners = {_owner(env, other).id for other in others.values()}
+    if len(owners) > 1:
         raise Conflict(
             f"cannot join the namespaces of {' and '.join(sorted(others))}: "
             "their user namespaces are not the same"
         )
-    for each in others.values():
-        if id_maps_of(env, each) is None:
+    for other in others.values():
+        if id_maps_of(env, other) is None:
             raise Conflict(
-                f"cannot join namespaces of container {each.id}, which is in the host's user "
+                f"cannot join namespaces of container {other.id}, which is in the host's user "
                 "namespace: use --userns=host for this container too"
             )
-        if each.state.has_process:
-            return f"/proc/{each.state.pid}/ns/user"
+        if other.state.has_process:
+            return f"/proc/{other.state.pid}/ns/user"
     return ""
 
 
 def _owner(env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
-    """Return the container that owns another one's user namespace: itself, or a joined one."""
+    """Return the container that owns this container's user namespace: itself, or a joined one."""
     host = record.host_config
     for mode in (host.NetworkMode, host.PidMode, host.IpcMode):
         ref = joined_container(mode)

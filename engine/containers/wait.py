@@ -18,19 +18,20 @@ _CONDITIONS = frozenset({"", "not-running", "next-exit", "removed"})
 def wait(
     env: ContainersEnv, ref: str, condition: str = ""
 ) -> Callable[[], Awaitable[ContainerWaitResponse]]:
-    """Start to wait; return a function that gives the answer once the condition is met.
+    """Register a wait; return a function that awaits the condition and returns the response.
 
-    So a client that has read the answer's header misses no exit. Attached clients get the last
-    output before the exit code, since a client with the exit code expects to have all output, even
-    if the daemon is killed in between.
-    Conditions: not-running (the default; also met if the container does not run), next-exit,
-                removed. A container that AutoRemove has just removed meets all of them.
+    Registering first ensures that a client that has read the response headers misses no exit.
+    Attached clients receive the last output before the exit code, because a client that has the
+    exit code expects to have all output, even if the daemon is killed in between.
+
+    Conditions: not-running (the default; also met by a stopped container), next-exit, removed. A
+                container that AutoRemove has just removed meets all of them.
     Errors:  NoSuchContainer, InvalidArgument.
     """
     if condition not in _CONDITIONS:
         raise InvalidArgument(f'invalid condition: "{condition}"')
     if env.store.find(ref) is None and (recent := env.live.recent_exits.find(ref)):
-        return partial(_report, recent.record.state.exit_code)
+        return partial(_respond_with, recent.record.state.exit_code)
     record = env.store.resolve(ref)
     live = env.live.of(record.id)
     future: asyncio.Future[int]
@@ -42,20 +43,20 @@ def wait(
         future = asyncio.get_running_loop().create_future()
         future.set_result(record.state.exit_code)
 
-    async def answer() -> ContainerWaitResponse:
+    async def respond() -> ContainerWaitResponse:
         try:
             code = await future
         finally:
             future.cancel()
         if live.readers:
             await asyncio.wait(set(live.readers), timeout=_READERS_TIMEOUT_S)
-        found = env.store.find(record.id)
-        if found is not None and found.state.error and condition != "removed":
-            return ContainerWaitResponse(code, ContainerWaitExitError(found.state.error))
+        current = env.store.find(record.id)
+        if current is not None and current.state.error and condition != "removed":
+            return ContainerWaitResponse(code, ContainerWaitExitError(current.state.error))
         return ContainerWaitResponse(code)
 
-    return answer
+    return respond
 
 
-async def _report(exit_code: int) -> ContainerWaitResponse:
+async def _respond_with(exit_code: int) -> ContainerWaitResponse:
     return ContainerWaitResponse(exit_code)

@@ -1,4 +1,4 @@
-"""Events of this engine: publish them, keep the newest, and pass them to listeners."""
+"""The event bus: publish events, keep a bounded history, and deliver them to subscribers."""
 
 from __future__ import annotations
 
@@ -14,43 +14,43 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _HISTORY = 2048
-_LISTENER_BACKLOG = 4096
+_SUBSCRIBER_BACKLOG = 4096
 _SECOND_NS = 1_000_000_000
 
 
 class Subscription:
-    """One reader of the stream; made by `EventBus.subscribe`, left by `close`."""
+    """One subscriber's queue of events; `EventBus.subscribe` creates it and `close` ends it."""
 
     def __init__(self, bus: EventBus, limit: int) -> None:
         self._bus = bus
         self._limit = limit
         self._backlog: deque[EventMessage] = deque()
-        self._news = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self.dropped = False
 
     def offer(self, message: EventMessage) -> bool:
-        """Queue an event; return False if this listener does not read and was dropped."""
+        """Queue an event; return False if the backlog is full and the subscriber is dropped."""
         if len(self._backlog) >= self._limit:
             self.dropped = True
-            self._news.set()
+            self._wakeup.set()
             return False
         self._backlog.append(message)
-        self._news.set()
+        self._wakeup.set()
         return True
 
     async def next(self) -> list[EventMessage]:
-        """Return the events since the last call, oldest first; [] once the listener was dropped."""
+        """Return the events since the last call, oldest first; [] if the subscriber was dropped."""
         while not self._backlog:
             if self.dropped:
                 return []
-            self._news.clear()
-            await self._news.wait()
+            self._wakeup.clear()
+            await self._wakeup.wait()
         batch = list(self._backlog)
         self._backlog.clear()
         return batch
 
     def close(self) -> None:
-        """Stop listening. Idempotent."""
+        """Unsubscribe. Idempotent."""
         self._bus.unsubscribe(self)
 
 
@@ -58,18 +58,18 @@ class EventBus:
     """All events of this engine, in order of time. For use from the event loop only."""
 
     def __init__(
-        self, clock: Clock, *, history: int = _HISTORY, backlog: int = _LISTENER_BACKLOG
+        self, clock: Clock, *, history: int = _HISTORY, backlog: int = _SUBSCRIBER_BACKLOG
     ) -> None:
         self._clock = clock
         self._history: deque[EventMessage] = deque(maxlen=history)
-        self._listeners: dict[Subscription, None] = {}
+        self._subscriptions: dict[Subscription, None] = {}
         self._backlog = backlog
         self._last_ns = 0
 
     @property
     def listener_count(self) -> int:
-        """Number of listeners."""
-        return len(self._listeners)
+        """The number of subscribers, shown by `docker info`."""
+        return len(self._subscriptions)
 
     def now_ns(self) -> int:
         """Return the time of the clock that stamps events."""
@@ -83,10 +83,10 @@ class EventBus:
         attributes: Mapping[str, str],
         scope: str = "local",
     ) -> None:
-        """Publish an event to all listeners; never blocks, never raises.
+        """Publish an event to all subscribers; never blocks, never raises.
 
-        Times increase strictly, so that `since` with the time of the last event that a client
-        saw neither repeats nor misses one of the same moment.
+        Timestamps increase strictly, so a client that resumes with `since` after its last event
+        neither repeats nor misses an event with the same time.
         """
         self._last_ns = max(self._clock.now_ns(), self._last_ns + 1)
         message = EventMessage(
@@ -98,12 +98,14 @@ class EventBus:
             timeNano=self._last_ns,
         )
         self._history.append(message)
-        for listener in [each for each in self._listeners if not each.offer(message)]:
+        for subscription in [
+            candidate for candidate in self._subscriptions if not candidate.offer(message)
+        ]:
             log.warning("events.listener_dropped", backlog=self._backlog)
-            self.unsubscribe(listener)
+            self.unsubscribe(subscription)
 
     def history(self, since_ns: int | None, until_ns: int | None) -> list[EventMessage]:
-        """Return the events kept from `since_ns` to `until_ns`, both included, oldest first."""
+        """Return the retained events from `since_ns` to `until_ns`, inclusive, oldest first."""
         return [
             message
             for message in self._history
@@ -112,11 +114,11 @@ class EventBus:
         ]
 
     def subscribe(self) -> Subscription:
-        """Return a listener that gets all events published after this call."""
-        listener = Subscription(self, self._backlog)
-        self._listeners[listener] = None
-        return listener
+        """Return a subscription to all events published after this call."""
+        subscription = Subscription(self, self._backlog)
+        self._subscriptions[subscription] = None
+        return subscription
 
-    def unsubscribe(self, listener: Subscription) -> None:
-        """Remove a listener. Idempotent."""
-        self._listeners.pop(listener, None)
+    def unsubscribe(self, subscription: Subscription) -> None:
+        """Remove a subscription. Idempotent."""
+        self._subscriptions.pop(subscription, None)

@@ -40,44 +40,44 @@ class EventStream:
     """JSON lines: past events from `since` on, then new ones, until `until`.
 
     Without `since` there is no history; an `until` in the past ends the stream after it.
-    It listens from its creation on, before the answer's head is sent: the client misses no event
-    after that. Past events are read in the same step, so that none is missed or repeated in
-    between. The stream ends if the client does not read. Close it with `aclose`.
+    The stream subscribes when it is created, before the response headers are sent, so the client
+    misses no later event. The history is read in the same step, so no event is lost or repeated in
+    between. The stream ends if the client falls behind. Close it with `aclose`.
     Errors:  InvalidArgument when `since` is after `until`.
     """
 
     def __init__(self, bus: EventBus, clock: Clock, query: EventQuery) -> None:
-        _check(query)
+        _check_range(query)
         self._clock = clock
         self._query = query
         self._matches = compile_filters(query.filters)
-        self._past: list[EventMessage] = []
+        self._history: list[EventMessage] = []
         if query.since_ns is not None:
-            self._past = bus.history(query.since_ns, query.until_ns)
-        self._listener = bus.subscribe()
+            self._history = bus.history(query.since_ns, query.until_ns)
+        self._subscription = bus.subscribe()
 
     def __aiter__(self) -> EventStream:
         return self
 
     async def __anext__(self) -> bytes:
-        batch, self._past = self._past, []
+        batch, self._history = self._history, []
         while True:
-            if filters := [message for message in batch if self._passes(message)]:
-                return _encode(filters, self._query)
-            batch = await _next(self._listener, self._clock, self._query.until_ns)
+            if selected := [message for message in batch if self._is_selected(message)]:
+                return _encode(selected, self._query)
+            batch = await _next_batch(self._subscription, self._clock, self._query.until_ns)
             if not batch:
                 raise StopAsyncIteration
 
     async def aclose(self) -> None:
-        """Stop listening, unless closed."""
-        self._listener.close()
+        """Unsubscribe. Idempotent."""
+        self._subscription.close()
 
-    def _passes(self, message: EventMessage) -> bool:
+    def _is_selected(self, message: EventMessage) -> bool:
         is_image_create = (message.Type, message.Action) == ("image", "create")
         return self._matches(message) and not (is_image_create and self._query.hides_image_create)
 
 
-def _check(query: EventQuery) -> None:
+def _check_range(query: EventQuery) -> None:
     since, until = query.since_ns, query.until_ns
     if since is not None and until is not None and since > until:
         msg = (
@@ -87,16 +87,18 @@ def _check(query: EventQuery) -> None:
         raise InvalidArgument(msg)
 
 
-async def _next(listener: Subscription, clock: Clock, until_ns: int | None) -> list[EventMessage]:
+async def _next_batch(
+    subscription: Subscription, clock: Clock, until_ns: int | None
+) -> list[EventMessage]:
     """Return the next events up to `until`; [] at the end of the stream."""
     if until_ns is None:
-        return await listener.next()
+        return await subscription.next()
     remaining_s = (until_ns - clock.now_ns()) / _SECOND_NS
     if remaining_s <= 0:
         return []
     try:
         async with asyncio.timeout(remaining_s):
-            batch = await listener.next()
+            batch = await subscription.next()
     except TimeoutError:
         return []
     return [message for message in batch if message.timeNano <= until_ns]

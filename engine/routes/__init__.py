@@ -1,1 +1,1 @@
-"""HTTP routes: parse, call one verb, render."""
+"""HTTP routes: parse the request, call one operation, render the response."""

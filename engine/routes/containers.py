@@ -47,7 +47,7 @@ _WAIT_CONDITION_SINCE = (1, 30)
 _SIGNAL_SINCE = (1, 42)
 _ANNOTATIONS_IN_LIST = (1, 46)
 _HEALTH_IN_LIST = (1, 52)
-_LEAN_CONFIG_SINCE = (1, 52)
+_OLD_CONFIG_REMOVED_SINCE = (1, 52)
 # The length of "null" or "{}" with some white space.
 _EMPTY_BODY_BYTES = 7
 _OWN_ALIASES_ONLY_SINCE = (1, 45)
@@ -74,22 +74,22 @@ async def create_container(
     request: Request,
     query: Query,
     env: Containers,
-    wanted: Annotated[ContainerCreateRequest, body(ContainerCreateRequest)],
+    spec: Annotated[ContainerCreateRequest, body(ContainerCreateRequest)],
 ) -> Response:
     """Create a container: 400, 404 (image, also one for another platform), 409 (name)."""
     version = version_of(request)
-    wanted, warnings = upgrade_request(wanted, version)
+    spec, warnings = upgrade_request(spec, version)
     # Only warnings: one compose file may serve both as a stack and for plain containers.
-    labels = wanted.Labels or {}
+    labels = spec.Labels or {}
     warnings = [*warnings, *check_labels(labels, Place.CONTAINER, [labels])]
-    made = await create(
+    created = await create(
         env,
-        wanted,
+        spec,
         query.text("name"),
         platform=query.text("platform") if version >= PLATFORM_SINCE else "",
         shallow_read_only=version < RECURSIVE_READ_ONLY_SINCE,
     )
-    return Answer(replace(made, Warnings=[*made.Warnings, *warnings]), status=201)
+    return Answer(replace(created, Warnings=[*created.Warnings, *warnings]), status=201)
 
 
 @router.post("/containers/prune", response_model=None)
@@ -101,12 +101,12 @@ async def prune_containers(query: Form, env: Containers) -> Response:
 
 @router.get("/containers/{ref:path}/json", response_model=None)
 async def inspect_container(ref: str, request: Request, query: Query, env: Containers) -> Response:
-    """Show a container: 404."""
-    shown = await inspect(env, ref, size=query.boolean("size"))
+    """Inspect a container: 404."""
+    response = await inspect(env, ref, size=query.boolean("size"))
     version = understood(version_of(request), request.headers.get("user-agent", ""))
-    if version < _LEAN_CONFIG_SINCE:
-        shown = with_old_config(env, shown)
-    return Answer(shown if version >= _OWN_ALIASES_ONLY_SINCE else with_old_aliases(shown))
+    if version < _OLD_CONFIG_REMOVED_SINCE:
+        response = with_old_config(env, response)
+    return Answer(response if version >= _OWN_ALIASES_ONLY_SINCE else with_old_aliases(response))
 
 
 @router.post("/containers/{ref:path}/start", response_model=None)
@@ -126,14 +126,14 @@ async def start_container(ref: str, request: Request, query: Query, env: Contain
 @router.post("/containers/{ref:path}/stop", response_model=None)
 async def stop_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Stop a container: 304 if it does not run, 404."""
-    await stop(env, ref, timeout_s=_timeout(query), signal=_signal(request, query))
+    await stop(env, ref, timeout_s=_parse_timeout(query), signal=_parse_signal(request, query))
     return Empty()
 
 
 @router.post("/containers/{ref:path}/restart", response_model=None)
 async def restart_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
     """Stop and start a container: 404."""
-    await restart(env, ref, timeout_s=_timeout(query), signal=_signal(request, query))
+    await restart(env, ref, timeout_s=_parse_timeout(query), signal=_parse_signal(request, query))
     return Empty()
 
 
@@ -167,11 +167,11 @@ async def rename_container(ref: str, query: Form, env: Containers) -> Response:
 
 @router.post("/containers/{ref:path}/wait", response_model=None)
 async def wait_for_container(ref: str, request: Request, query: Form, env: Containers) -> Response:
-    """Wait for an exit: send the header at once, and the body once the condition is met."""
+    """Wait for an exit: send the headers immediately, and the body once the condition is met."""
     if version_of(request) < _WAIT_CONDITION_SINCE:
-        # These clients take the header for the exit.
+        # These clients treat the response headers as the exit.
         return Answer(await while_connected(request, wait(env, ref)()))
-    return StreamAnswer(_when_met(wait(env, ref, query.text("condition"))))
+    return StreamAnswer(_stream_wait_result(wait(env, ref, query.text("condition"))))
 
 
 @router.delete("/containers/{ref:path}", response_model=None)
@@ -184,13 +184,15 @@ async def remove_container(ref: str, query: Query, env: Containers) -> Response:
     return Empty()
 
 
-def _signal(request: Request, query: Arguments) -> str:
+def _parse_signal(request: Request, query: Arguments) -> str:
     return query.text("signal") if version_of(request) >= _SIGNAL_SINCE else ""
 
 
-def _timeout(query: Arguments) -> int | None:
+def _parse_timeout(query: Arguments) -> int | None:
     return query.integer("t") if query.text("t") else None
 
 
-async def _when_met(answer: Callable[[], Awaitable[ContainerWaitResponse]]) -> AsyncIterator[bytes]:
-    yield msgspec.json.encode(await answer()) + b"\n"
+async def _stream_wait_result(
+    respond: Callable[[], Awaitable[ContainerWaitResponse]],
+) -> AsyncIterator[bytes]:
+    yield msgspec.json.encode(await respond()) + b"\n"

@@ -34,13 +34,13 @@ async def stat_path(ref: str, query: Query, env: Containers) -> Response:
 @router.get("/containers/{ref:path}/archive", response_model=None)
 async def read_path(ref: str, query: Query, env: Containers) -> Response:
     """Send a path of a container as a tar: 404."""
-    described, chunks = await get_archive(env, ref, query.text("path"))
-    return StreamAnswer(chunks, _TAR, headers={_STAT: described})
+    stat, chunks = await get_archive(env, ref, query.text("path"))
+    return StreamAnswer(chunks, _TAR, headers={_STAT: stat})
 
 
 @router.put("/containers/{ref:path}/archive", response_model=None)
 async def write_path(request: Request, ref: str, query: Query, env: Containers) -> Response:
-    """Unpack a tar in a directory of a container: 400 if it is malformed, 403 if read-only, 404."""
+    """Extract a tar into a container's directory: 400 if malformed, 403 if read-only, 404."""
     options = PutOptions(
         no_overwrite_dir_non_dir=query.boolean("noOverwriteDirNonDir"),
         copy_uid_gid=query.boolean("copyUIDGID"),
@@ -51,7 +51,7 @@ async def write_path(request: Request, ref: str, query: Query, env: Containers) 
 
 @router.get("/containers/{ref:path}/export", response_model=None)
 async def export_container(ref: str, env: Containers) -> Response:
-    """Send a container's tree as a tar."""
+    """Send a container's rootfs as a tar."""
     return StreamAnswer(await export(env, ref), "application/octet-stream")
 
 
@@ -68,7 +68,7 @@ async def commit_container(
     config: Annotated[ContainerConfig, body(ContainerConfig, optional=True)],
 ) -> Response:
     """Create an image from a container: 201 with its id, 404."""
-    asked = CommitRequest(
+    request = CommitRequest(
         repository=query.text("repo"),
         tag=query.text("tag"),
         author=query.text("author"),
@@ -77,4 +77,4 @@ async def commit_container(
         apply_changes=partial(apply_changes, changes=query.texts("changes")),
         config=config,
     )
-    return Answer(IDResponse(Id=await commit(env, query.text("container"), asked)), status=201)
+    return Answer(IDResponse(Id=await commit(env, query.text("container"), request)), status=201)

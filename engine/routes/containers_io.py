@@ -26,7 +26,7 @@ from engine.routes.envs import Containers
 router = APIRouter()
 
 # Until this version a websocket always had all three streams.
-_STREAMS_CHOSEN = (1, 42)
+_STREAM_SELECTION_SINCE = (1, 42)
 _BINARY_FRAMES_SINCE = (1, 28)
 
 _COUNT = re.compile(r"\+?[0-9]{1,18}")
@@ -39,26 +39,26 @@ async def container_logs(request: Request, ref: str, query: Query, env: Containe
     chunks = await logs(
         env,
         ref,
-        _log_query(query),
+        _parse_log_query(query),
         follow=query.boolean("follow"),
         details=query.boolean("details"),
     )
     return StreamAnswer(chunks, media_type=stream_media_type(tty=tty, version=version_of(request)))
 
 
-def _log_query(query: Arguments) -> LogQuery:
+def _parse_log_query(query: Arguments) -> LogQuery:
     tail = query.text("tail")
     return LogQuery(
         stdout=query.boolean("stdout"),
         stderr=query.boolean("stderr"),
-        since_ns=_moment(query, "since"),
-        until_ns=_moment(query, "until"),
+        since_ns=_parse_time(query, "since"),
+        until_ns=_parse_time(query, "until"),
         timestamps=query.boolean("timestamps"),
         tail=int(tail) if _COUNT.fullmatch(tail) else None,
     )
 
 
-def _moment(query: Arguments, name: str) -> int:
+def _parse_time(query: Arguments, name: str) -> int:
     text = query.text(name)
     return parse_timestamp(text) if text else 0
 
@@ -66,7 +66,7 @@ def _moment(query: Arguments, name: str) -> int:
 @router.post("/containers/{ref:path}/attach")
 async def attach_container(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Connect the client to a container's stdio: 409 while it is paused or restarting."""
-    wanted = AttachQuery(
+    attach_query = AttachQuery(
         logs=query.boolean("logs"),
         stream=query.boolean("stream"),
         stdin=query.boolean("stdin"),
@@ -74,27 +74,27 @@ async def attach_container(request: Request, ref: str, query: Query, env: Contai
         stderr=query.boolean("stderr"),
         detach_keys=query.text("detachKeys"),
     )
-    attachment = await attach(env, ref, wanted)
-    media_type = stream_media_type(tty=attachment.tty, version=version_of(request))
-    return Upgraded(attachment.serve, media_type)
+    session = await attach(env, ref, attach_query)
+    media_type = stream_media_type(tty=session.tty, version=version_of(request))
+    return Upgraded(session.serve, media_type)
 
 
 @router.get("/containers/{ref:path}/attach/ws")
 async def attach_websocket(request: Request, ref: str, query: Query, env: Containers) -> Response:
     """Connect a websocket to a container's stdio: 400 if the request is no handshake."""
-    chooses = version_of(request) >= _STREAMS_CHOSEN
-    wanted = AttachQuery(
+    selects_streams = version_of(request) >= _STREAM_SELECTION_SINCE
+    attach_query = AttachQuery(
         logs=query.boolean("logs"),
         stream=query.boolean("stream"),
-        stdin=query.boolean("stdin") or not chooses,
-        stdout=query.boolean("stdout") or not chooses,
-        stderr=query.boolean("stderr") or not chooses,
+        stdin=query.boolean("stdin") or not selects_streams,
+        stdout=query.boolean("stdout") or not selects_streams,
+        stderr=query.boolean("stderr") or not selects_streams,
         detach_keys=query.text("detachKeys"),
         framed=False,
     )
     key = handshake_key(request)
     is_text = version_of(request) < _BINARY_FRAMES_SINCE
-    return WebSocketUpgraded((await attach(env, ref, wanted)).serve, key, is_text=is_text)
+    return WebSocketUpgraded((await attach(env, ref, attach_query)).serve, key, is_text=is_text)
 
 
 @router.post("/containers/{ref:path}/resize")

@@ -36,7 +36,7 @@ async def container_stats(ref: str, request: Request, query: Query, env: Contain
         raise InvalidArgument("cannot have stream=true and one-shot=true")
     os_type = version_of(request) >= _OS_TYPE_SINCE
     if is_stream:
-        return StreamAnswer(_lines(stats_stream(env, ref, os_type=os_type)))
+        return StreamAnswer(_encode_lines(stats_stream(env, ref, os_type=os_type)))
     return Answer(await stats_once(env, ref, one_shot=one_shot, os_type=os_type))
 
 
@@ -45,14 +45,16 @@ async def update_container(
     ref: str,
     request: Request,
     env: Containers,
-    asked: Annotated[ContainerUpdateRequest, body(ContainerUpdateRequest, optional=True)],
+    update_request: Annotated[ContainerUpdateRequest, body(ContainerUpdateRequest, optional=True)],
 ) -> Response:
     """Change limits and restart policy: 400, 404, 409 during removal."""
-    warnings = await update(env, ref, without_ignored_fields(asked, version_of(request)))
+    warnings = await update(env, ref, without_ignored_fields(update_request, version_of(request)))
     return Answer(ContainerUpdateResponse(warnings))
 
 
-async def _lines(answers: AsyncGenerator[ContainerStatsResponse, None]) -> AsyncIterator[bytes]:
-    async with aclosing(answers):
-        async for each in answers:
-            yield msgspec.json.encode(each) + b"\n"
+async def _encode_lines(
+    responses: AsyncGenerator[ContainerStatsResponse, None],
+) -> AsyncIterator[bytes]:
+    async with aclosing(responses):
+        async for response in responses:
+            yield msgspec.json.encode(response) + b"\n"

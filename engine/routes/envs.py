@@ -1,4 +1,4 @@
-"""Environments that routes pass to the verbs; the engine's root sets them on the application."""
+"""The environments that routes pass to operations; the wiring stores them on the application."""
 
 from __future__ import annotations
 

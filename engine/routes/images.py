@@ -51,23 +51,23 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
     version = version_of(request)
     query = query.in_version(version, {"shared-size": (1, 42), "manifests": (1, 47)})
     shared = query.boolean("shared-size")
-    wanted = query.filters()
+    filters = query.filters()
     if version < _FILTER_ARGUMENT_BEFORE and query.text("filter"):
-        wanted = Filters(
-            {**wanted, "reference": [*wanted.get("reference", ()), query.text("filter")]}
+        filters = Filters(
+            {**filters, "reference": [*filters.get("reference", ()), query.text("filter")]}
         )
     manifests = query.boolean("manifests")
-    if not (wanted or shared or manifests):
+    if not (filters or shared or manifests):
         return Encoded(listing(env, version))
-    found = list_images(
+    images = list_images(
         env,
-        wanted,
+        filters,
         shared_size=shared,
         manifests=manifests,
         counts_containers=version >= COUNTS_CONTAINERS_SINCE,
         version=version,
     )
-    return Answer(found)
+    return Answer(images)
 
 
 @router.post("/images/create")
@@ -80,7 +80,9 @@ async def create_image(request: Request, env: Images, query: Query) -> Response:
         lines = pull_lines(env, name, tag_, platform, auth)
         return StreamAnswer(await while_connected(request, lines))
     check_source(query.text("fromSrc"))
-    return StreamAnswer(await import_lines(env, request.stream(), _order(env, query)))
+    return StreamAnswer(
+        await import_lines(env, request.stream(), _parse_import_request(env, query))
+    )
 
 
 async def pull_lines(
@@ -95,17 +97,17 @@ async def pull_lines(
 
 
 async def import_lines(
-    env: ImagesEnv, chunks: AsyncIterator[bytes], order: ImportOrder
+    env: ImagesEnv, chunks: AsyncIterator[bytes], request: ImportOrder
 ) -> AsyncIterator[bytes]:
     """Import a tar; return one line with the image's id."""
 
-    async def take(feed: ProgressFeed) -> None:
-        feed.say((await import_image(env, chunks, order)).id)
+    async def run(feed: ProgressFeed) -> None:
+        feed.say((await import_image(env, chunks, request)).id)
 
-    return await stream_progress(env.clock, take)
+    return await stream_progress(env.clock, run)
 
 
-def _order(env: Images, query: Query) -> ImportOrder:
+def _parse_import_request(env: Images, query: Query) -> ImportOrder:
     text = query.text("platform")
     return ImportOrder(
         repository=query.text("repo"),
@@ -133,13 +135,13 @@ async def load_lines(
 ) -> AsyncIterator[bytes]:
     """Load an archive; return its progress lines, unless quiet, and the images' names."""
 
-    async def take(feed: ProgressFeed) -> None:
-        async for each in load(env, chunks, platform, SILENCE if quiet else feed):
-            names = [f": {parse_normalized(name).familiar}" for name in each.references]
-            for name in names or [f" ID: {each.image.id}"]:
+    async def run(feed: ProgressFeed) -> None:
+        async for loaded in load(env, chunks, platform, SILENCE if quiet else feed):
+            names = [f": {parse_normalized(name).familiar}" for name in loaded.references]
+            for name in names or [f" ID: {loaded.image.id}"]:
                 feed.show(f"Loaded image{name}\n")
 
-    return await stream_progress(env.clock, take)
+    return await stream_progress(env.clock, run)
 
 
 @router.get("/images/get")
@@ -170,7 +172,7 @@ async def save_image(name: str, request: Request, env: Images, query: Query) -> 
 
 @router.get("/images/{name:path}/json")
 async def get_image(name: str, request: Request, env: Images, query: Query) -> Answer:
-    """Show one image."""
+    """Inspect an image."""
     query = query.in_version(version_of(request), {"manifests": (1, 48), "platform": (1, 49)})
     platform, manifests = _platform(query), query.boolean("manifests")
     if manifests and platform:
@@ -189,7 +191,7 @@ async def get_history(name: str, request: Request, env: Images, query: Query) ->
 
 @router.post("/images/{name:path}/tag")
 async def tag_image(name: str, env: Images, query: Form) -> Empty:
-    """Give an image another name."""
+    """Tag an image."""
     await tag(env, name, query.text("repo"), query.text("tag"))
     return Empty(201)
 
@@ -224,8 +226,8 @@ async def remove_image(name: str, request: Request, env: Images, query: Query) -
 
 def _platform(query: Query) -> Platform | None:
     """Return the `platform` argument. Errors: InvalidArgument."""
-    found = _platforms(query)
-    return found[0] if found else None
+    platforms = _platforms(query)
+    return platforms[0] if platforms else None
 
 
 def _archive_platforms(request: Request, query: Query) -> list[Platform]:
@@ -242,10 +244,10 @@ def _archive_platforms(request: Request, query: Query) -> list[Platform]:
 
 def _platforms(query: Query, name: str = "platform") -> list[Platform]:
     """Return all arguments of one name, parsed as JSON. Errors: InvalidArgument."""
-    return [_read_platform(text) for text in query.texts(name) if text]
+    return [_decode_platform(text) for text in query.texts(name) if text]
 
 
-def _read_platform(text: str) -> Platform:
+def _decode_platform(text: str) -> Platform:
     try:
         return normalized(decode_like_go(text, Platform))
     except msgspec.MsgspecError as error:

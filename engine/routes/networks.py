@@ -1,4 +1,4 @@
-"""Containers on networks over HTTP; agent/routes serves networks themselves."""
+"""Connect and disconnect containers over HTTP; agent/routes serves the other network routes."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ router = APIRouter()
 async def connect_network(
     ref: str,
     env: Containers,
-    wanted: Annotated[NetworkConnectRequest, body(NetworkConnectRequest)],
+    request: Annotated[NetworkConnectRequest, body(NetworkConnectRequest)],
 ) -> Empty:
     """Connect a container."""
-    await connect(env, ref, wanted)
+    await connect(env, ref, request)
     return Empty(200)
 
 
@@ -30,8 +30,8 @@ async def connect_network(
 async def disconnect_network(
     ref: str,
     env: Containers,
-    wanted: Annotated[NetworkDisconnectRequest, body(NetworkDisconnectRequest)],
+    request: Annotated[NetworkDisconnectRequest, body(NetworkDisconnectRequest)],
 ) -> Empty:
     """Disconnect a container."""
-    await disconnect(env, ref, wanted)
+    await disconnect(env, ref, request)
     return Empty(200)

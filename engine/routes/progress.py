@@ -1,4 +1,4 @@
-"""Progress of long operations as JSON lines, from which the docker command draws its bars."""
+"""Stream the progress of long operations as JSON lines, which the docker CLI shows as bars."""
 
 from __future__ import annotations
 
@@ -32,75 +32,77 @@ class ProgressFeed:
         self._clock = clock
         self._lines: list[bytes] = []
         self._bars: dict[str, int] = {}
-        self._moved_ns: dict[str, int] = {}
-        self._news = asyncio.Event()
-        self._is_over = False
+        self._updated_ns: dict[str, int] = {}
+        self._wakeup = asyncio.Event()
+        self._is_finished = False
 
     def say(self, status: str, item: str = "") -> None:
         """Send a plain message."""
-        self._put(status_line(status, item))
+        self._append(status_line(status, item))
 
     def step(self, status: str, item: str) -> None:
         """Send the present step of a layer."""
         self._bars.pop(item, None)
-        self._moved_ns.pop(item, None)
-        self._put(step_line(status, item))
+        self._updated_ns.pop(item, None)
+        self._append(step_line(status, item))
 
     def move(self, status: str, item: str, current: int, total: int) -> None:
         """Send the progress of a layer, at most ten times a second and at the end."""
         now_ns = self._clock.now_ns()
-        last_ns = self._moved_ns.get(item)
+        last_ns = self._updated_ns.get(item)
         if last_ns is not None and 0 <= now_ns - last_ns < _INTERVAL_NS and current < total:
             return
-        self._moved_ns[item] = now_ns
+        self._updated_ns[item] = now_ns
         line = progress_line(status, item, current, total)
-        if (place := self._bars.get(item)) is not None:
-            self._lines[place] = line
+        if (index := self._bars.get(item)) is not None:
+            self._lines[index] = line
             return
         self._bars[item] = len(self._lines)
-        self._put(line)
+        self._append(line)
 
     def tell(self, value: object) -> None:
         """Send a value for programs."""
-        self._put(aux_line(value))
+        self._append(aux_line(value))
 
     def give(self, value: object, item: str = "") -> None:
         """Send a value of a build for programs, with the id of its object."""
-        self._put(value_line(value, item))
+        self._append(value_line(value, item))
 
     def show(self, text: str) -> None:
         """Send output that clients display unchanged."""
-        self._put(stream_line(text))
+        self._append(stream_line(text))
 
     def end(self) -> None:
         """End the stream of lines."""
-        self._is_over = True
-        self._news.set()
+        self._is_finished = True
+        self._wakeup.set()
 
     async def batches(self) -> AsyncIterator[bytes]:
         """Yield the collected lines, as soon as there are any, until the end."""
-        while not (self._is_over and not self._lines):
-            await self._news.wait()
-            self._news.clear()
+        while not (self._is_finished and not self._lines):
+            await self._wakeup.wait()
+            self._wakeup.clear()
             if self._lines:
                 lines, self._lines = self._lines, []
                 self._bars.clear()
                 yield b"".join(lines)
-            if self._is_over:
-                self._news.set()
+            if self._is_finished:
+                self._wakeup.set()
 
-    def _put(self, line: bytes) -> None:
+    def _append(self, line: bytes) -> None:
         self._lines.append(line)
-        self._news.set()
+        self._wakeup.set()
 
 
 async def stream_progress(
     clock: Clock, work: Callable[[ProgressFeed], Awaitable[None]]
 ) -> AsyncIterator[bytes]:
-    """Return the work's progress lines, once the first exists; the work continues meanwhile.
+    """Start the work, and return its progress lines as soon as the first one exists.
 
-    The work ends if the client stops reading. An error after the first line becomes the last line.
-    Errors:  those of the work before its first line.
+    The work is cancelled if the client stops reading. An error after the first line is sent as the
+    last line.
+
+    Errors:  any error that the work raises before its first line.
     """
     feed = ProgressFeed(clock)
     task = asyncio.ensure_future(work(feed))
@@ -111,13 +113,13 @@ async def stream_progress(
         if not first:
             await task
     except BaseException:
-        await _stop(task)
+        await _cancel(task)
         raise
-    return _Lines(first, lines, task)
+    return _ProgressLines(first, lines, task)
 
 
-class _Lines:
-    """The progress lines of a task; closing them, read or not, ends the task."""
+class _ProgressLines:
+    """The progress lines of a task; closing the iterator cancels the task."""
 
     def __init__(
         self, first: bytes, lines: AsyncIterator[bytes], task: asyncio.Future[None]
@@ -125,21 +127,21 @@ class _Lines:
         self._first = first
         self._lines = lines
         self._task = task
-        self._is_over = False
+        self._is_finished = False
 
-    def __aiter__(self) -> _Lines:
+    def __aiter__(self) -> _ProgressLines:
         return self
 
     async def __anext__(self) -> bytes:
         if self._first:
             first, self._first = self._first, b""
             return first
-        if self._is_over:
+        if self._is_finished:
             raise StopAsyncIteration
         try:
             return await anext(self._lines)
         except StopAsyncIteration:
-            self._is_over = True
+            self._is_finished = True
             try:
                 await self._task
             except SkepError as error:
@@ -148,11 +150,11 @@ class _Lines:
             raise
 
     async def aclose(self) -> None:
-        """End the task, if it still runs."""
-        await _stop(self._task)
+        """Cancel the task, if it is still running."""
+        await _cancel(self._task)
 
 
-async def _stop(task: asyncio.Future[None]) -> None:
+async def _cancel(task: asyncio.Future[None]) -> None:
     task.cancel()
     await asyncio.wait([task])
     if not task.cancelled():

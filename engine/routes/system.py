@@ -31,7 +31,7 @@ _STREAM_TYPES = ("application/jsonl", "application/x-ndjson", _SEQUENCE)
 
 
 async def ping(request: Request) -> Response:
-    """Answer OK; the headers describe the engine to clients."""
+    """Respond with OK; the headers describe the engine to clients."""
     body = b"" if request.method == "HEAD" else b"OK"
     state = request.app.state.system_env.cluster.ping_state()
     return Whole(200, _PING_HEADERS % (len(body), state.encode()), body)
@@ -49,29 +49,31 @@ async def get_version(env: System) -> Answer:
 
 @router.get("/info")
 async def get_info(request: Request, env: System) -> Answer:
-    """Describe the engine and its machine."""
-    shown = await info(env)
+    """Describe the engine and its host."""
+    response = await info(env)
     if is_from_buildx(request):
-        shown = for_buildx(shown)
-    return Answer(for_api_version(shown, version_of(request)))
+        response = for_buildx(response)
+    return Answer(for_api_version(response, version_of(request)))
 
 
 @router.get("/events")
 async def get_events(request: Request, env: System, query: Query) -> StreamAnswer:
     """Stream events as JSON lines."""
-    is_old = version_of(request) < _LEGACY_UNTIL
+    is_legacy = version_of(request) < _LEGACY_UNTIL
     accepted = request.headers.get("accept", "")
-    usual = "application/json" if is_old else _STREAM_TYPES[0]
-    media_type = next((each for each in _STREAM_TYPES if each in accepted), usual)
-    wanted = EventQuery(
+    default_type = "application/json" if is_legacy else _STREAM_TYPES[0]
+    media_type = next(
+        (candidate for candidate in _STREAM_TYPES if candidate in accepted), default_type
+    )
+    event_query = EventQuery(
         since_ns=query.timestamp_ns("since"),
         until_ns=query.timestamp_ns("until"),
         filters=query.filters(),
-        legacy=is_old,
+        legacy=is_legacy,
         is_sequence=media_type == _SEQUENCE,
         hides_image_create=version_of(request) < _IMAGE_CREATE_SINCE,
     )
-    return StreamAnswer(EventStream(env.events, env.clock, wanted), media_type)
+    return StreamAnswer(EventStream(env.events, env.clock, event_query), media_type)
 
 
 @router.get("/system/df")

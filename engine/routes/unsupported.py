@@ -28,9 +28,9 @@ async def list_plugins() -> Response:
     return Answer([])
 
 
-def _refusal(why: str) -> Callable[[], Awaitable[Response]]:
+def _unsupported_route(reason: str) -> Callable[[], Awaitable[Response]]:
     async def refuse() -> Response:
-        raise Unsupported(why)
+        raise Unsupported(reason)
 
     return refuse
 
@@ -43,14 +43,14 @@ def _refusal(why: str) -> Callable[[], Awaitable[Response]]:
 @router.post("/plugins/{name:path}/push", response_model=None)
 @router.post("/plugins/{name:path}/set", response_model=None)
 async def find_plugin(name: str) -> Response:
-    """Answer 404, since there are no plugins. `docker inspect` looks here last."""
+    """Respond with 404, since there are no plugins. `docker inspect` looks here last."""
     raise NotFound(f'plugin "{name}" not found')
 
 
-for _method, _path, _why in (
+for _method, _path, _reason in (
     ("GET", "/images/{name:path}/attestations", _ATTESTATIONS),
     ("GET", "/plugins/privileges", _PLUGINS),
     ("POST", "/plugins/pull", _PLUGINS),
     ("POST", "/plugins/create", _PLUGINS),
 ):
-    router.add_api_route(_path, _refusal(_why), methods=[_method], response_model=None)
+    router.add_api_route(_path, _unsupported_route(_reason), methods=[_method], response_model=None)

@@ -43,18 +43,18 @@ async def get_volumes(env: Volumes, query: Query) -> Answer:
 
 @router.post("/volumes/create")
 async def create_volume(
-    env: Volumes, wanted: Annotated[VolumeCreateRequest, body(VolumeCreateRequest, optional=True)]
+    env: Volumes, request: Annotated[VolumeCreateRequest, body(VolumeCreateRequest, optional=True)]
 ) -> Answer:
     """Create a volume, or return the existing one of that name."""
-    if wanted.ClusterVolumeSpec is not None:
+    if request.ClusterVolumeSpec is not None:
         raise NotAManager
-    check_and_log_labels(wanted.Labels or {}, Place.VOLUME)
+    check_and_log_labels(request.Labels or {}, Place.VOLUME)
     record = await create(
         env,
-        wanted.Name,
-        driver=wanted.Driver,
-        options=wanted.DriverOpts,
-        labels=wanted.Labels,
+        request.Name,
+        driver=request.Driver,
+        options=request.DriverOpts,
+        labels=request.Labels,
     )
     return Answer(to_api(env, record), status=201)
 
@@ -68,7 +68,7 @@ async def prune_volumes(request: Request, env: Volumes, query: Form) -> Answer:
 
 @router.get("/volumes/{name:path}")
 async def get_volume(name: str, env: Volumes) -> Answer:
-    """Show one volume."""
+    """Inspect a volume."""
     return Answer(inspect(env, name))
 
 

@@ -19,14 +19,14 @@ _KINDS: tuple[UsageKind, ...] = ("container", "image", "volume", "build-cache")
 async def disk_usage(
     env: SystemEnv, kinds: Collection[str], version: Version, *, is_verbose: bool = False
 ) -> SystemDataUsage:
-    """Return totals and items by kind, all kinds when none is named; older fields unless verbose.
+    """Return totals and items for `kinds` (default: all), plus the legacy fields unless verbose.
 
     Errors:  InvalidArgument on an unknown kind.
     """
-    found = await _gather(env, kinds, version)
+    by_kind = await _gather_usages(env, kinds, version)
 
     def group(kind: UsageKind) -> UsageGroup | UnsetType:
-        usage = found.get(kind)
+        usage = by_kind.get(kind)
         if usage is None:
             return UNSET
         return UsageGroup(
@@ -37,9 +37,9 @@ async def disk_usage(
             Items=list(usage.items) if usage.items else UNSET,
         )
 
-    old = LegacyDataUsage() if is_verbose else _legacy(found, version)
+    legacy = LegacyDataUsage() if is_verbose else _to_legacy(by_kind, version)
     return SystemDataUsage(
-        **structs.asdict(old),
+        **structs.asdict(legacy),
         ImageUsage=group("image"),
         ContainerUsage=group("container"),
         VolumeUsage=group("volume"),
@@ -51,15 +51,17 @@ async def legacy_disk_usage(
     env: SystemEnv, kinds: Collection[str], version: Version
 ) -> LegacyDataUsage:
     """Return the objects with their sizes, in the form of API versions before 1.52."""
-    return _legacy(await _gather(env, kinds if version >= _TYPES_SINCE else (), version), version)
+    return _to_legacy(
+        await _gather_usages(env, kinds if version >= _TYPES_SINCE else (), version), version
+    )
 
 
-def _legacy(found: Mapping[UsageKind, Usage], version: Version) -> LegacyDataUsage:
+def _to_legacy(by_kind: Mapping[UsageKind, Usage], version: Version) -> LegacyDataUsage:
     def items(kind: UsageKind) -> list[object] | UnsetType:
-        usage = found.get(kind)
+        usage = by_kind.get(kind)
         return UNSET if usage is None else list(usage.items)
 
-    images = found.get("image")
+    images = by_kind.get("image")
     return LegacyDataUsage(
         LayersSize=UNSET if images is None else images.size,
         Images=items("image"),
@@ -70,17 +72,17 @@ def _legacy(found: Mapping[UsageKind, Usage], version: Version) -> LegacyDataUsa
     )
 
 
-async def _gather(
+async def _gather_usages(
     env: SystemEnv, kinds: Collection[str], version: Version
 ) -> dict[UsageKind, Usage]:
     unknown = [kind for kind in kinds if kind not in _KINDS]
     if unknown:
         raise InvalidArgument(f"unknown object type: {unknown[0]}")
-    wanted = [kind for kind in _KINDS if not kinds or kind in kinds]
-    usages = await asyncio.gather(*(_usage(env, kind, version) for kind in wanted))
-    return dict(zip(wanted, usages, strict=True))
+    selected = [kind for kind in _KINDS if not kinds or kind in kinds]
+    usages = await asyncio.gather(*(_usage(env, kind, version) for kind in selected))
+    return dict(zip(selected, usages, strict=True))
 
 
 async def _usage(env: SystemEnv, kind: UsageKind, version: Version) -> Usage:
-    ask = env.usages.get(kind)
-    return Usage() if ask is None else await ask(version)
+    provider = env.usages.get(kind)
+    return Usage() if provider is None else await provider(version)

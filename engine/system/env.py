@@ -1,4 +1,4 @@
-"""The environment of the verbs on the system."""
+"""The dependencies of system operations."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from process.clock import Clock
 
 
 @dataclass(frozen=True, slots=True)
-class Counts:
-    """Present numbers of objects."""
+class ObjectCounts:
+    """The numbers of containers, by state, and of images."""
 
     running: int = 0
     paused: int = 0
@@ -39,9 +39,9 @@ UsageKind = Literal["container", "image", "volume", "build-cache"]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SystemEnv:
-    """The ports of the system verbs; other packages provide counts and usages.
+    """The ports that system operations use; other packages provide `counts` and `usages`.
 
-    A usage is called with the client's API version, since the client gets its items.
+    A usage function takes the client's API version, because its items are sent to the client.
     """
 
     settings: LiveSettings
@@ -49,6 +49,6 @@ class SystemEnv:
     clock: Clock
     host: Host
     version: str
-    counts: Callable[[], Counts]
+    counts: Callable[[], ObjectCounts]
     usages: Mapping[UsageKind, Callable[[Version], Awaitable[Usage]]] = field(default_factory=dict)
     cluster: ClusterProvider = field(default_factory=NoCluster)

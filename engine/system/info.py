@@ -1,4 +1,4 @@
-"""Describe the engine and its machine."""
+"""GET /info: describe the engine and its host."""
 
 from __future__ import annotations
 
@@ -43,58 +43,64 @@ _PLUGINS = PluginsInfo(
 _SECURITY_OPTION_PAIRS_SINCE = (1, 25)
 _RUNTIME_STATUS_SINCE = (1, 44)
 _FIREWALL_SINCE = (1, 49)
-_LEAN_SINCE = (1, 50)
+_OLD_FIELDS_REMOVED_SINCE = (1, 50)
 
 
-def for_api_version(shown: SystemInfo, version: Version) -> SystemInfo:
-    """Return the description in the form of an API version."""
+def for_api_version(system_info: SystemInfo, version: Version) -> SystemInfo:
+    """Convert the response to the form of an API version."""
     if version < _SECURITY_OPTION_PAIRS_SINCE:
-        names = [text.partition(",")[0].removeprefix("name=") for text in shown.SecurityOptions]
-        shown = replace(shown, SecurityOptions=names)
+        names = [
+            text.partition(",")[0].removeprefix("name=") for text in system_info.SecurityOptions
+        ]
+        system_info = replace(system_info, SecurityOptions=names)
     if version < _RUNTIME_STATUS_SINCE:
-        shown = without_runtime_status(shown)
+        system_info = without_runtime_status(system_info)
     if version < _FIREWALL_SINCE:
-        shown = replace(shown, FirewallBackend=UNSET)
-    return _with_old_fields(shown) if version < _LEAN_SINCE else shown
+        system_info = replace(system_info, FirewallBackend=UNSET)
+    return _with_old_fields(system_info) if version < _OLD_FIELDS_REMOVED_SINCE else system_info
 
 
-def _with_old_fields(shown: SystemInfo) -> SystemInfo:
-    """Return the description with the fields that API 1.50 removed."""
+def _with_old_fields(system_info: SystemInfo) -> SystemInfo:
+    """Add the fields that API 1.50 removed."""
     commits = {
         name: replace(commit, Expected=commit.ID)
         for name in ("ContainerdCommit", "RuncCommit", "InitCommit")
-        for commit in [getattr(shown, name)]
+        for commit in [getattr(system_info, name)]
     }
-    return replace(shown, BridgeNfIptables=False, BridgeNfIp6tables=False, **commits)
+    return replace(system_info, BridgeNfIptables=False, BridgeNfIp6tables=False, **commits)
 
 
-def without_runtime_status(shown: SystemInfo) -> SystemInfo:
-    """Return the description without the runtimes' status, which API 1.44 added."""
-    runtimes = {name: replace(runtime, status=UNSET) for name, runtime in shown.Runtimes.items()}
-    return replace(shown, Runtimes=runtimes)
+def without_runtime_status(system_info: SystemInfo) -> SystemInfo:
+    """Remove the runtimes' status, which API 1.44 added."""
+    runtimes = {
+        name: replace(runtime, status=UNSET) for name, runtime in system_info.Runtimes.items()
+    }
+    return replace(system_info, Runtimes=runtimes)
 
 
-_LOADS_INDEXES = ["driver-type", "io.containerd.snapshotter.v1"]
+_CONTAINERD_SNAPSHOTTER_STATUS = ["driver-type", "io.containerd.snapshotter.v1"]
 
 
-def for_buildx(shown: SystemInfo) -> SystemInfo:
-    """Return the description with the values that let buildx load multi-platform images.
+def for_buildx(system_info: SystemInfo) -> SystemInfo:
+    """Add the driver status that lets buildx load multi-platform images.
 
     Buildx assumes that only containerd's snapshotters can store them. Other clients derive the
     location of images from these values, so only buildx gets them.
     """
-    return replace(shown, DriverStatus=[*shown.DriverStatus, _LOADS_INDEXES])
+    return replace(
+        system_info, DriverStatus=[*system_info.DriverStatus, _CONTAINERD_SNAPSHOTTER_STATUS]
+    )
 
 
 async def info(env: SystemEnv) -> SystemInfo:
-    """Return the values of `docker info`; counts are current, facts of the machine cached."""
-    machine = await env.host.info()
+    """Return the values of `docker info`; counts are current, host properties are cached."""
+    host = await env.host.info()
     settings = env.settings.current
     counts = env.counts()
     now_ns = env.clock.now_ns()
     forwarding = env.host.is_forwarding()
     return SystemInfo(
-        ID=machine.engine_id,
+        ID=host.engine_id,
         Containers=counts.running + counts.paused + counts.stopped,
         ContainersRunning=counts.running,
         ContainersPaused=counts.paused,
@@ -102,19 +108,19 @@ async def info(env: SystemEnv) -> SystemInfo:
         Images=counts.images,
         Driver="overlay2",
         DriverStatus=[
-            ["Backing Filesystem", machine.backing_filesystem],
+            ["Backing Filesystem", host.backing_filesystem],
             ["Supports d_type", "true"],
             ["userxattr", "false"],
         ],
         Plugins=_PLUGINS,
-        MemoryLimit=machine.limits.memory,
-        SwapLimit=machine.limits.swap,
-        CpuCfsPeriod=machine.limits.cpu_quota,
-        CpuCfsQuota=machine.limits.cpu_quota,
-        CPUShares=machine.limits.cpu_shares,
-        CPUSet=machine.limits.cpuset,
-        PidsLimit=machine.limits.pids,
-        OomKillDisable=machine.limits.oom_kill_disable,
+        MemoryLimit=host.limits.memory,
+        SwapLimit=host.limits.swap,
+        CpuCfsPeriod=host.limits.cpu_quota,
+        CpuCfsQuota=host.limits.cpu_quota,
+        CPUShares=host.limits.cpu_shares,
+        CPUSet=host.limits.cpuset,
+        PidsLimit=host.limits.pids,
+        OomKillDisable=host.limits.oom_kill_disable,
         IPv4Forwarding=forwarding,
         Debug=settings.debug,
         NFd=env.host.count_open_files() if settings.debug else 0,
@@ -122,20 +128,20 @@ async def info(env: SystemEnv) -> SystemInfo:
         SystemTime=to_api_time(now_ns),
         LoggingDriver=settings.log_driver,
         CgroupDriver="cgroupfs",
-        CgroupVersion=str(machine.cgroup_version),
+        CgroupVersion=str(host.cgroup_version),
         NEventsListener=env.events.listener_count,
-        KernelVersion=machine.kernel,
-        OperatingSystem=machine.operating_system,
-        OSVersion=machine.os_version,
-        Architecture=machine.architecture,
-        RegistryConfig=_registries(settings),
-        NCPU=machine.cpus,
-        MemTotal=machine.memory_bytes,
+        KernelVersion=host.kernel,
+        OperatingSystem=host.operating_system,
+        OSVersion=host.os_version,
+        Architecture=host.architecture,
+        RegistryConfig=_registry_config(settings),
+        NCPU=host.cpus,
+        MemTotal=host.memory_bytes,
         GenericResources=list(settings.generic_resources) or None,
         DockerRootDir=str(settings.data_root),
-        HttpProxy=_proxy("HTTP_PROXY"),
-        HttpsProxy=_proxy("HTTPS_PROXY"),
-        NoProxy=_environment("NO_PROXY"),
+        HttpProxy=_masked_proxy("HTTP_PROXY"),
+        HttpsProxy=_masked_proxy("HTTPS_PROXY"),
+        NoProxy=_getenv("NO_PROXY"),
         Name=env.host.hostname(),
         Labels=list(settings.labels),
         ServerVersion=DOCKER_RELEASE,
@@ -143,18 +149,18 @@ async def info(env: SystemEnv) -> SystemInfo:
         DefaultRuntime=settings.default_runtime,
         Swarm=await env.cluster.info(),
         LiveRestoreEnabled=settings.live_restore,
-        CDISpecDirs=[str(each) for each in settings.cdi_spec_dirs],
-        InitBinary=Path(machine.init_path).name,
-        RuncCommit=Commit(machine.runtime.commit or machine.runtime.version),
-        InitCommit=Commit(machine.init.commit or machine.init.version),
-        SecurityOptions=_security(settings, machine),
+        CDISpecDirs=[str(directory) for directory in settings.cdi_spec_dirs],
+        InitBinary=Path(host.init_path).name,
+        RuncCommit=Commit(host.runtime.commit or host.runtime.version),
+        InitCommit=Commit(host.init.commit or host.init.version),
+        SecurityOptions=_security_options(settings, host),
         DefaultAddressPools=(
             UNSET
             if settings.address_pools == DEFAULT_POOLS
             else [AddressPoolInfo(pool.base, pool.size) for pool in settings.address_pools]
         ),
         FirewallBackend=FirewallInfo("nftables", [["Table", f"inet {settings.firewall_table}"]]),
-        Warnings=_warnings(machine, is_forwarding=forwarding),
+        Warnings=_warnings(host, is_forwarding=forwarding),
     )
 
 
@@ -169,53 +175,53 @@ async def _runtimes(env: SystemEnv, settings: Settings) -> dict[str, Runtime]:
     return runtimes
 
 
-def _registries(settings: Settings) -> RegistryServiceConfig:
+def _registry_config(settings: Settings) -> RegistryServiceConfig:
     mirrors = list(settings.registry_mirrors)
     indexes = {"docker.io": IndexInfo("docker.io", mirrors, Secure=True, Official=True)}
     networks = list(_LOCAL_REGISTRIES)
-    for each in settings.insecure_registries:
-        if is_range(each):
-            networks.append(each)
+    for registry in settings.insecure_registries:
+        if is_range(registry):
+            networks.append(registry)
         else:
-            indexes[each] = IndexInfo(each, [], Secure=False, Official=False)
+            indexes[registry] = IndexInfo(registry, [], Secure=False, Official=False)
     return RegistryServiceConfig(
         InsecureRegistryCIDRs=networks, IndexConfigs=indexes, Mirrors=mirrors or None
     )
 
 
-def _security(settings: Settings, machine: HostInfo) -> list[str]:
+def _security_options(settings: Settings, host: HostInfo) -> list[str]:
     profile = settings.seccomp_profile or "builtin"
     options = [f"name=seccomp,profile={profile}"]
     if settings.id_maps is not None:
         options.append("name=userns")
-    if machine.cgroup_version == 2:
+    if host.cgroup_version == 2:
         options.append("name=cgroupns")
     if settings.no_new_privileges:
         options.append("name=no-new-privileges")
     return options
 
 
-def _warnings(machine: HostInfo, *, is_forwarding: bool) -> list[str]:
-    present: Mapping[str, bool] = {
-        "No memory limit support": machine.limits.memory,
-        "No swap limit support": machine.limits.swap,
-        "No cpu cfs quota support": machine.limits.cpu_quota,
-        "No cpu cfs period support": machine.limits.cpu_quota,
-        "No cpu shares support": machine.limits.cpu_shares,
-        "No cpuset support": machine.limits.cpuset,
-        "No pids limit support": machine.limits.pids,
+def _warnings(host: HostInfo, *, is_forwarding: bool) -> list[str]:
+    checks: Mapping[str, bool] = {
+        "No memory limit support": host.limits.memory,
+        "No swap limit support": host.limits.swap,
+        "No cpu cfs quota support": host.limits.cpu_quota,
+        "No cpu cfs period support": host.limits.cpu_quota,
+        "No cpu shares support": host.limits.cpu_shares,
+        "No cpuset support": host.limits.cpuset,
+        "No pids limit support": host.limits.pids,
         "IPv4 forwarding is disabled": is_forwarding,
     }
-    return [f"WARNING: {lack}" for lack, is_fine in present.items() if not is_fine]
+    return [f"WARNING: {warning}" for warning, is_supported in checks.items() if not is_supported]
 
 
-def _environment(name: str) -> str:
+def _getenv(name: str) -> str:
     return os.environ.get(name) or os.environ.get(name.lower(), "")
 
 
-def _proxy(name: str) -> str:
+def _masked_proxy(name: str) -> str:
     """Return a proxy's address with its credentials masked."""
-    address = _environment(name)
+    address = _getenv(name)
     if "@" not in address:
         return address
     try:

@@ -10,19 +10,19 @@ from engine.system.env import SystemEnv
 
 async def publish_reload(env: SystemEnv) -> None:
     """Publish the daemon's event: its id, its name and its present settings."""
-    machine = await env.host.info()
-    attributes = {"name": env.host.hostname(), **_shown(env.settings.current)}
-    env.events.publish("daemon", "reload", machine.engine_id, attributes)
+    host = await env.host.info()
+    attributes = {"name": env.host.hostname(), **_to_attributes(env.settings.current)}
+    env.events.publish("daemon", "reload", host.engine_id, attributes)
 
 
-def _shown(settings: Settings) -> dict[str, str]:
+def _to_attributes(settings: Settings) -> dict[str, str]:
     """Return the settings in Docker's format: numbers and booleans as text, lists as JSON."""
     return {
         "debug": str(settings.debug).lower(),
-        "labels": _json(settings.labels),
+        "labels": _to_json(settings.labels),
         "live-restore": str(settings.live_restore).lower(),
-        "insecure-registries": _json(settings.insecure_registries),
-        "registry-mirrors": _json(settings.registry_mirrors),
+        "insecure-registries": _to_json(settings.insecure_registries),
+        "registry-mirrors": _to_json(settings.registry_mirrors),
         "max-concurrent-downloads": str(settings.max_concurrent_downloads),
         "max-concurrent-uploads": str(settings.max_concurrent_uploads),
         "max-download-attempts": str(settings.max_download_attempts),
@@ -34,5 +34,5 @@ def _shown(settings: Settings) -> dict[str, str]:
     }
 
 
-def _json(values: tuple[str, ...]) -> str:
+def _to_json(values: tuple[str, ...]) -> str:
     return msgspec.json.encode(values).decode()

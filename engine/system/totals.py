@@ -17,30 +17,33 @@ _ACTIVE = frozenset({"running", "paused", "restarting"})
 
 def sum_volumes(volumes: Sequence[Volume]) -> Usage:
     """Sum volumes with usage data; those without containers can be reclaimed."""
-    counted = [(each.UsageData.RefCount, each.UsageData.Size) for each in volumes if each.UsageData]
+    usages = [
+        (volume.UsageData.RefCount, volume.UsageData.Size) for volume in volumes if volume.UsageData
+    ]
     return Usage(
         items=volumes,
-        active=sum(1 for users, _ in counted if users > 0),
-        size=sum(size for _, size in counted),
-        reclaimable=sum(size for users, size in counted if users == 0),
+        active=sum(1 for references, _ in usages if references > 0),
+        size=sum(size for _, size in usages),
+        reclaimable=sum(size for references, size in usages if references == 0),
     )
 
 
 def sum_build_cache(entries: Sequence[BuildCache]) -> Usage:
-    """Sum entries of the build cache, including those that images share."""
-    own = [each for each in entries if not each.Shared]
+    """Sum build cache entries; entries shared with images are listed, but add no size."""
+    unshared = [entry for entry in entries if not entry.Shared]
     return Usage(
         items=entries,
-        active=sum(1 for each in entries if each.InUse),
-        size=sum(each.Size for each in own),
-        reclaimable=sum(each.Size for each in own if not each.InUse),
+        active=sum(1 for entry in entries if entry.InUse),
+        size=sum(entry.Size for entry in unshared),
+        reclaimable=sum(entry.Size for entry in unshared if not entry.InUse),
     )
 
 
 def sum_containers(containers: Sequence[ContainerSummary]) -> Usage:
-    """Sum the writable trees of containers with sizes; stopped ones can be reclaimed."""
+    """Sum the writable layers of containers with sizes; stopped ones can be reclaimed."""
     sizes = [
-        (each.State in _ACTIVE, 0 if each.SizeRw is UNSET else each.SizeRw) for each in containers
+        (container.State in _ACTIVE, 0 if container.SizeRw is UNSET else container.SizeRw)
+        for container in containers
     ]
     return Usage(
         items=containers,
@@ -56,7 +59,7 @@ def sum_images(images: Sequence[ImageSummary], layers_size: int, used_size: int)
     `layers_size` is the bytes of all layers, `used_size` of the layers of images with containers;
     the rest is reclaimable.
     """
-    unused = [each for each in images if each.Containers <= 0]
+    unused = [image for image in images if image.Containers <= 0]
     return Usage(
         items=images,
         active=len(images) - len(unused),

@@ -1,4 +1,4 @@
-"""Report the versions of the engine and of the programs that it uses."""
+"""Report the versions of the engine and of the binaries that it runs."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ OLDEST_API = spell(MINIMUM)
 
 async def version(env: SystemEnv) -> SystemVersion:
     """Return versions. `GoVersion`, which clients print, names Python's instead."""
-    machine = await env.host.info()
-    language = f"none (Python {machine.python})"
+    host = await env.host.info()
+    language = f"none (Python {host.python})"
     engine = {
         "ApiVersion": NEWEST_API,
-        "Arch": machine.platform,
+        "Arch": host.platform,
         "BuildTime": "",
         "Experimental": "false",
-        "GitCommit": machine.revision,
+        "GitCommit": host.revision,
         "GoVersion": language,
-        "KernelVersion": machine.kernel,
+        "KernelVersion": host.kernel,
         "MinAPIVersion": OLDEST_API,
         "Os": "linux",
     }
@@ -30,27 +30,27 @@ async def version(env: SystemEnv) -> SystemVersion:
         Platform=PlatformName("Skep"),
         Components=[
             ComponentVersion("Engine", DOCKER_RELEASE, engine),
-            ComponentVersion(OWN_COMPONENT, env.version, {"GitCommit": machine.revision}),
-            *_tools(env, machine),
+            ComponentVersion(OWN_COMPONENT, env.version, {"GitCommit": host.revision}),
+            *_tool_components(env, host),
         ],
         Version=DOCKER_RELEASE,
         ApiVersion=NEWEST_API,
         MinAPIVersion=OLDEST_API,
-        GitCommit=machine.revision,
+        GitCommit=host.revision,
         GoVersion=language,
-        Arch=machine.platform,
-        KernelVersion=machine.kernel,
+        Arch=host.platform,
+        KernelVersion=host.kernel,
     )
 
 
-def _tools(env: SystemEnv, machine: HostInfo) -> list[ComponentVersion]:
-    named = (
-        (env.settings.current.default_runtime, machine.runtime),
-        ("conmon", machine.monitor),
-        ("init", machine.init),
+def _tool_components(env: SystemEnv, host: HostInfo) -> list[ComponentVersion]:
+    tools = (
+        (env.settings.current.default_runtime, host.runtime),
+        ("conmon", host.monitor),
+        ("init", host.init),
     )
     return [
         ComponentVersion(name, tool.version, {"GitCommit": tool.commit})
-        for name, tool in named
+        for name, tool in tools
         if tool.version
     ]

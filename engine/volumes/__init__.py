@@ -1,1 +1,1 @@
-"""Verbs on volumes, one per file."""
+"""Volume operations, one per file."""

@@ -11,4 +11,4 @@ def acquire(env: VolumesEnv, name: str, container_id: str) -> None:
     Errors:  NoSuchVolume.
     """
     env.store.get(name)
-    env.store.hold(name, container_id)
+    env.store.acquire(name, container_id)

@@ -1,4 +1,4 @@
-"""Fill an empty volume with the image's files at its mount point."""
+"""Populate an empty volume with the image's files at its mount point."""
 
 from __future__ import annotations
 
@@ -16,12 +16,14 @@ async def copy_up(
 ) -> None:
     """Copy the content of `destination` inside the root into the volume, if that is empty.
 
-    Call between `mount` of the volume and the start of the container, its root mounted.
+    Call it after mounting the volume and the rootfs, and before starting the container.
     Errors:  NoSuchVolume, Internal.
     """
     async with env.store.lock(volume):
         record = env.store.get(volume)
-        is_exclusive = len(env.store.mounters(volume)) <= 1 and not record.options and not subpath
+        is_exclusive = (
+            len(env.store.active_mounts(volume)) <= 1 and not record.options and not subpath
+        )
         await env.disk.copy_up(
             volume, subpath, container_root, destination, is_exclusive=is_exclusive
         )

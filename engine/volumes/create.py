@@ -18,8 +18,8 @@ class NoSuchVolumeDriver(NotFound):
     """Only the local driver is built in."""
 
     def __init__(self, name: str, driver: str) -> None:
-        why = f'error looking up volume plugin {driver}: plugin "{driver}" not found'
-        super().__init__(f"create {name}: {why}")
+        reason = f'error looking up volume plugin {driver}: plugin "{driver}" not found'
+        super().__init__(f"create {name}: {reason}")
 
 
 class ForeignVolume(Conflict):
@@ -40,7 +40,7 @@ async def create(
     options: Mapping[str, str] | None = None,
     labels: Mapping[str, str] | None = None,
 ) -> VolumeRecord:
-    """Return the volume of that name, creating it if need be; without a name an anonymous one.
+    """Return the named volume, creating it if necessary; without a name, create an anonymous one.
 
     An existing volume keeps its labels and options whatever the request says, as in Docker.
     Errors:  InvalidArgument (name, options), NoSuchVolumeDriver, ForeignVolume, Internal.
@@ -50,15 +50,15 @@ async def create(
         labels = {**(labels or {}), ANONYMOUS_LABEL: ""}
     if driver not in {"", DRIVER}:
         raise NoSuchVolumeDriver(name, driver)
-    _check(name, options or {})
+    _validate(name, options or {})
     async with env.store.lock(name):
         existing = env.store.find(name)
         if existing is not None:
             return existing
-        return await _make(env, name, options, labels)
+        return await _create_new(env, name, options, labels)
 
 
-def _check(name: str, options: Mapping[str, str]) -> None:
+def _validate(name: str, options: Mapping[str, str]) -> None:
     try:
         check_name(name)
         check_options(options)
@@ -66,7 +66,7 @@ def _check(name: str, options: Mapping[str, str]) -> None:
         raise InvalidArgument(f"create {name}: {error.message}") from error
 
 
-async def _make(
+async def _create_new(
     env: VolumesEnv,
     name: str,
     options: Mapping[str, str] | None,
@@ -80,7 +80,8 @@ async def _make(
     )
     if await env.disk.has_files(name):
         raise ForeignVolume(name, str(env.disk.mountpoint(name).parent))
-    # Directory first: one without a record is empty and harmless, a record without one is not.
+    # Create the directory first: after a crash, an empty directory is harmless, unlike a record
+    # without a directory.
     await env.disk.create(name)
     try:
         await env.store.put(record)

@@ -1,4 +1,4 @@
-"""The environment of the verbs on volumes."""
+"""The dependencies of volume operations."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from process.clock import Clock
 
 @dataclass(frozen=True, slots=True)
 class VolumesEnv:
-    """The ports of the volume verbs."""
+    """The store and ports that volume operations use."""
 
     store: VolumeStore
     disk: VolumeDisk

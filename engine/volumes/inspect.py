@@ -1,4 +1,4 @@
-"""Show one volume."""
+"""Inspect a volume."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from engine.volumes.record import VolumeRecord
 
 
 def inspect(env: VolumesEnv, name: str) -> Volume:
-    """Return a volume as the API shows it. Errors: NoSuchVolume."""
+    """Return a volume's API object. Errors: NoSuchVolume."""
     return to_api(env, env.store.get(name))
 
 

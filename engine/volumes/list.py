@@ -11,7 +11,7 @@ from engine.volumes.inspect import to_api
 
 
 def list_volumes(env: VolumesEnv, filters: Filters) -> VolumeListResponse:
-    """Return the volumes that pass every filter, by name. Errors: InvalidFilter."""
+    """Return the volumes that match the filters, sorted by name. Errors: InvalidFilter."""
     filters.check(LIST_KEYS)
     dangling = filters.flag("dangling")
     drivers = filters.get("driver", ())
@@ -23,6 +23,6 @@ def list_volumes(env: VolumesEnv, filters: Filters) -> VolumeListResponse:
             for record in env.store.all()
             if matches_name(filters, record.name)
             and passes_label_filters(record.labels or {}, filters)
-            and (dangling is None or dangling != bool(env.store.holders(record.name)))
+            and (dangling is None or dangling != bool(env.store.references(record.name)))
         ]
     )

@@ -17,8 +17,8 @@ async def mount(env: VolumesEnv, name: str, container_id: str, destination: str 
     async with env.store.lock(name):
         record = env.store.get(name)
         await env.disk.mount(name, record.options)
-        if container_id not in env.store.mounters(name):
-            env.store.begin_mount(name, container_id)
+        if container_id not in env.store.active_mounts(name):
+            env.store.add_mount(name, container_id)
             attributes = {"container": container_id, "driver": DRIVER}
             if destination:
                 attributes |= {"destination": destination, "propagation": "", "read/write": "true"}

@@ -14,18 +14,20 @@ from engine.volumes.remove import remove
 async def prune(env: VolumesEnv, filters: Filters, *, is_all: bool = False) -> VolumesPruneResponse:
     """Remove unused anonymous volumes; with the filter `all` or `is_all`, all unused ones.
 
-    API versions before 1.42 set `is_all`. A volume that gets a user meanwhile is kept.
+    API versions before 1.42 set `is_all`. A volume that a container acquires meanwhile is kept.
     Errors:  InvalidFilter.
     """
     filters.check(PRUNE_KEYS)
-    every = filters.flag("all") or (is_all and "all" not in filters)
+    includes_named = filters.flag("all") or (is_all and "all" not in filters)
     removed: list[str] = []
     freed = 0
     for record in env.store.all():
         is_anonymous = ANONYMOUS_LABEL in (record.labels or {})
-        if not (every or is_anonymous) or not passes_label_filters(record.labels or {}, filters):
+        if not (includes_named or is_anonymous) or not passes_label_filters(
+            record.labels or {}, filters
+        ):
             continue
-        if env.store.holders(record.name):
+        if env.store.references(record.name):
             continue
         size = await env.disk.usage(record.name)
         try:

@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 
 class VolumeRecord(Struct, frozen=True, kw_only=True):
-    """One row; `created` is RFC 3339 in seconds, UTC.
+    """A stored volume; `created` is RFC 3339 in UTC, in whole seconds.
 
     `labels` None and {} differ only in what inspect shows. `removing` is written before the
     directory is deleted, so that an interrupted removal is finished at the next start.

@@ -7,4 +7,4 @@ from engine.volumes.env import VolumesEnv
 
 def release(env: VolumesEnv, name: str, container_id: str) -> None:
     """Undo `acquire`; does nothing if the volume was not acquired."""
-    env.store.let_go(name, container_id)
+    env.store.release(name, container_id)

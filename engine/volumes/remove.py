@@ -14,8 +14,8 @@ from engine.volumes.env import VolumesEnv
 class VolumeInUse(Conflict):
     """Containers, running or not, still use the volume."""
 
-    def __init__(self, name: str, holders: Sequence[str]) -> None:
-        super().__init__(f"remove {name}: volume is in use - [{', '.join(holders)}]")
+    def __init__(self, name: str, container_ids: Sequence[str]) -> None:
+        super().__init__(f"remove {name}: volume is in use - [{', '.join(container_ids)}]")
 
 
 async def remove(env: VolumesEnv, name: str, *, force: bool = False) -> None:
@@ -27,9 +27,9 @@ async def remove(env: VolumesEnv, name: str, *, force: bool = False) -> None:
         record = env.store.find(name) if force else env.store.get(name)
         if record is None:
             return
-        holders = env.store.holders(name)
-        if holders:
-            raise VolumeInUse(name, holders)
+        container_ids = env.store.references(name)
+        if container_ids:
+            raise VolumeInUse(name, container_ids)
         await env.store.put(msgspec.structs.replace(record, removing=True))
         await env.disk.unmount(name)
         await env.disk.remove(name)

@@ -18,7 +18,7 @@ async def restore(env: VolumesEnv) -> None:
     """
     await env.store.load()
     await env.disk.sweep()
-    for record in env.store.removals():
+    for record in env.store.interrupted_removals():
         await env.disk.unmount(record.name)
         await env.disk.remove(record.name)
         await env.store.drop(record.name)

@@ -1,4 +1,4 @@
-"""Volumes in memory, written through to the records, with their users and mounts."""
+"""The volume store: records in memory, written through to the database, and their references."""
 
 from __future__ import annotations
 
@@ -13,16 +13,17 @@ from engine.volumes.record import VolumeRecord
 
 
 class VolumeStore:
-    """Volumes by name. Uses are not persisted: the restore of containers repeats them.
+    """Volumes by name. References are not persisted: restoring the containers rebuilds them.
 
-    `holders` are the containers that use the volume, running or not; `mounters` the running ones.
+    `references` are the containers that use a volume, running or not; `active_mounts` are the
+    running ones.
     """
 
     def __init__(self, records: Records) -> None:
         self._records = records
         self._volumes: dict[str, VolumeRecord] = {}
-        self._holders: dict[str, dict[str, None]] = {}
-        self._mounters: dict[str, dict[str, None]] = {}
+        self._references: dict[str, dict[str, None]] = {}
+        self._active_mounts: dict[str, dict[str, None]] = {}
         # A lock exists while it is held or waited for.
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
@@ -35,14 +36,15 @@ class VolumeStore:
         }
 
     def all(self) -> list[VolumeRecord]:
-        """Return every volume, by name."""
+        """Return all volumes, sorted by name."""
         return sorted(
-            (each for each in self._volumes.values() if not each.removing), key=lambda v: v.name
+            (record for record in self._volumes.values() if not record.removing),
+            key=lambda record: record.name,
         )
 
-    def removals(self) -> list[VolumeRecord]:
+    def interrupted_removals(self) -> list[VolumeRecord]:
         """Return the volumes whose removal was interrupted."""
-        return [each for each in self._volumes.values() if each.removing]
+        return [record for record in self._volumes.values() if record.removing]
 
     def find(self, name: str) -> VolumeRecord | None:
         """Return a volume, None if there is none."""
@@ -80,36 +82,36 @@ class VolumeStore:
         """Return the lock that serialises operations on one volume's directory."""
         return self._locks.setdefault(name, asyncio.Lock())
 
-    def hold(self, name: str, container_id: str) -> None:
-        """Add a container to the volume's holders."""
-        self._holders.setdefault(name, {})[container_id] = None
+    def acquire(self, name: str, container_id: str) -> None:
+        """Add a container to the volume's references."""
+        self._references.setdefault(name, {})[container_id] = None
 
-    def let_go(self, name: str, container_id: str) -> None:
-        """Remove a container from the holders; does nothing if it is none."""
-        _discard(self._holders, name, container_id)
+    def release(self, name: str, container_id: str) -> None:
+        """Remove a container from the volume's references, if it is among them."""
+        _discard(self._references, name, container_id)
 
-    def holders(self, name: str) -> list[str]:
+    def references(self, name: str) -> list[str]:
         """Return the ids of the containers that use the volume, in order of acquisition."""
-        return list(self._holders.get(name, ()))
+        return list(self._references.get(name, ()))
 
-    def begin_mount(self, name: str, container_id: str) -> None:
-        """Add a running container to the volume's mounters."""
-        self._mounters.setdefault(name, {})[container_id] = None
+    def add_mount(self, name: str, container_id: str) -> None:
+        """Record that a running container has mounted the volume."""
+        self._active_mounts.setdefault(name, {})[container_id] = None
 
-    def end_mount(self, name: str, container_id: str) -> bool:
-        """Remove a container from the mounters; return whether it was one."""
-        return _discard(self._mounters, name, container_id)
+    def remove_mount(self, name: str, container_id: str) -> bool:
+        """Record that a container has unmounted the volume; return whether it had mounted it."""
+        return _discard(self._active_mounts, name, container_id)
 
-    def mounters(self, name: str) -> list[str]:
+    def active_mounts(self, name: str) -> list[str]:
         """Return the ids of the running containers that use the volume."""
-        return list(self._mounters.get(name, ()))
+        return list(self._active_mounts.get(name, ()))
 
 
 def _discard(uses: dict[str, dict[str, None]], name: str, container_id: str) -> bool:
-    holders = uses.get(name)
-    if holders is None or container_id not in holders:
+    container_ids = uses.get(name)
+    if container_ids is None or container_id not in container_ids:
         return False
-    del holders[container_id]
-    if not holders:
+    del container_ids[container_id]
+    if not container_ids:
         del uses[name]
     return True

@@ -9,9 +9,9 @@ from engine.volumes.env import VolumesEnv
 async def unmount(env: VolumesEnv, name: str, container_id: str) -> None:
     """Undo `mount`; the last container's exit unmounts the device. Idempotent."""
     async with env.store.lock(name):
-        if not env.store.end_mount(name, container_id):
+        if not env.store.remove_mount(name, container_id):
             return
         record = env.store.find(name)
-        if record is not None and record.options and not env.store.mounters(name):
+        if record is not None and record.options and not env.store.active_mounts(name):
             await env.disk.unmount(name)
         env.events.publish("volume", "unmount", name, {"container": container_id, "driver": DRIVER})

@@ -9,9 +9,9 @@ from engine.volumes.inspect import to_api
 
 async def usage(env: VolumesEnv) -> list[Volume]:
     """Return every volume with its size in bytes and its number of containers."""
-    found: list[Volume] = []
+    volumes: list[Volume] = []
     for record in env.store.all():
         size = await env.disk.usage(record.name)
-        counted = VolumeUsage(RefCount=len(env.store.holders(record.name)), Size=size)
-        found.append(to_api(env, record, counted))
-    return found
+        usage_data = VolumeUsage(RefCount=len(env.store.references(record.name)), Size=size)
+        volumes.append(to_api(env, record, usage_data))
+    return volumes

@@ -14,7 +14,7 @@ from api.http.app import Api
 from engine.events.bus import EventBus
 from engine.routes import system
 from engine.settings import LiveSettings, Settings
-from engine.system.env import Counts, SystemEnv
+from engine.system.env import ObjectCounts, SystemEnv
 from process.clock import SystemClock
 from tests.api.served import Client, serve
 from tests.fakes.host import FakeHost
@@ -30,7 +30,7 @@ def env() -> SystemEnv:
         clock=clock,
         host=FakeHost(),
         version="0.1.0",
-        counts=lambda: Counts(running=1),
+        counts=lambda: ObjectCounts(running=1),
     )
 
 

@@ -94,7 +94,7 @@ def container_of(
     return ContainerRecord(
         id=container_id, name="", created_ns=0, image_id="", image_ref="", chain_ids=[],
         config=config, host_config=host, path=path, args=args, state=LifecycleState(),
-        asked_endpoints=endpoints, runtime=host.Runtime,
+        requested_endpoints=endpoints, runtime=host.Runtime,
     )  # fmt: skip
 
 

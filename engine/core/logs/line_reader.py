@@ -52,16 +52,16 @@ class BufferedOutput(Struct, frozen=True, array_like=True):
 
 
 class LineReader:
-    """Turns blocks of a log, cut anywhere, into lines; `held` lets another one go on."""
+    """Turns blocks of a log, cut anywhere, into lines; `buffered` lets another one go on."""
 
-    def __init__(self, held: BufferedOutput | None = None) -> None:
-        held = held or BufferedOutput()
-        self._cut = held.cut
-        opened = {b"stdout": held.stdout, b"stderr": held.stderr}
+    def __init__(self, buffered: BufferedOutput | None = None) -> None:
+        buffered = buffered or BufferedOutput()
+        self._cut = buffered.cut
+        opened = {b"stdout": buffered.stdout, b"stderr": buffered.stderr}
         self._open = {stream: line for stream, line in opened.items() if line is not None}
 
     @property
-    def held(self) -> BufferedOutput:
+    def buffered(self) -> BufferedOutput:
         """Return what the next reader needs in order to go on."""
         return BufferedOutput(self._cut, self._open.get(b"stdout"), self._open.get(b"stderr"))
 
@@ -82,10 +82,10 @@ class LineReader:
 
     def flush(self) -> list[LogLine]:
         """Return the lines that were never ended, now that nothing more will come."""
-        held, self._open = self._open, {}
+        buffered, self._open = self._open, {}
         return [
             LogLine(stream, line.timestamp, line.text, line.sent and line.sent + 1)
-            for stream, line in held.items()
+            for stream, line in buffered.items()
             if line.text
         ]
 

@@ -43,7 +43,7 @@ def networks_of(daemon: Daemon, container_id: str) -> set[str]:
     sandbox = daemon.env.networks.store.sandbox(container_id)
     assert sandbox is not None
     names = {each.network_name for each in sandbox.endpoints}
-    assert names == set(record.endpoints) == set(record.asked_endpoints)
+    assert names == set(record.endpoints) == set(record.requested_endpoints)
     assert sandbox.ports == record.ports
     extra = {f"{container_id}/{each.name}" for each in sandbox.endpoints[1:]}
     assert extra == daemon.machine.keys("link")

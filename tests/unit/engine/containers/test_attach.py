@@ -86,7 +86,7 @@ async def test_attach_before_start_gets_the_first_byte(world: World) -> None:
     async def open_stream() -> FakeMonitorStream:
         return stream
 
-    await attacher.connected(open_stream)
+    await attacher.on_created(open_stream)
     stream.output(1, b"hello")
     stream.end()
     world.exit()
@@ -141,7 +141,7 @@ async def test_cancelled_attach_closes_a_stream_that_nobody_took(world: World) -
     async def open_stream() -> FakeMonitorStream:
         return stream
 
-    await attacher.connected(open_stream)
+    await attacher.on_created(open_stream)
     serving.cancel()
     await asyncio.gather(serving, return_exceptions=True)
 

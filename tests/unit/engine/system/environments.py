@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from engine.events.bus import EventBus
 from engine.settings import LiveSettings, Settings
-from engine.system.env import Counts, SystemEnv
+from engine.system.env import ObjectCounts, SystemEnv
 from tests.fakes.clock import FakeClock
 from tests.fakes.host import FakeHost
 
@@ -18,5 +18,5 @@ def environment(settings: Settings | None = None, host: FakeHost | None = None) 
         clock=clock,
         host=host or FakeHost(),
         version="0.1.0",
-        counts=lambda: Counts(running=1, paused=0, stopped=2, images=2),
+        counts=lambda: ObjectCounts(running=1, paused=0, stopped=2, images=2),
     )

@@ -10,7 +10,7 @@ from api.types.volumes import Volume, VolumeUsage
 from engine.events.bus import EventBus
 from engine.settings import LiveSettings, Settings
 from engine.system.disk_usage import disk_usage, legacy_disk_usage
-from engine.system.env import Counts, SystemEnv, Usage, Version
+from engine.system.env import ObjectCounts, SystemEnv, Usage, Version
 from engine.system.totals import sum_volumes
 from tests.fakes.clock import FakeClock
 from tests.fakes.host import FakeHost
@@ -35,7 +35,7 @@ def environment() -> SystemEnv:
         clock=clock,
         host=FakeHost(),
         version="0.1.0",
-        counts=Counts,
+        counts=ObjectCounts,
         usages={"volume": volumes},
     )
 

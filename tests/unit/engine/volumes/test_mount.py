@@ -35,4 +35,4 @@ async def test_failed_mount_is_not_counted(bench: Bench) -> None:
     with pytest.raises(Internal):
         await mount(bench.env, "scratch", "c1")
 
-    assert [] == bench.env.store.mounters("scratch")
+    assert [] == bench.env.store.active_mounts("scratch")

@@ -76,7 +76,7 @@ def test_another_reader_goes_on_at_any_cut(
     for end in [*sorted(cuts), len(log)]:
         reader = LineReader(held)
         found += reader.feed(log[start:end])
-        held = msgpack.decode(msgpack.encode(reader.held), type=BufferedOutput)
+        held = msgpack.decode(msgpack.encode(reader.buffered), type=BufferedOutput)
         start = max(start, end)
 
     found += LineReader(held).flush()
