@@ -16,7 +16,7 @@ from pathlib import Path
 import structlog
 
 from api.errors import Internal, SkepError
-from engine.adapters.images.tree_usage import usage_of
+from engine.adapters.images.disk_usage import usage_of
 from engine.adapters.trash import Trash
 from engine.core.runtime.id_maps import IdMaps
 from process.linux import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount

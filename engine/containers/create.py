@@ -47,8 +47,8 @@ from engine.core.runtime.mount_points import (
     with_hidden_files,
 )
 from engine.core.runtime.oci_spec import check_cwd
-from engine.images.choose import choose_image
 from engine.images.record import ImageRecord
+from engine.images.select_platform import choose_image
 from engine.networks.publish import may_publish
 from engine.volumes.acquire import acquire
 from engine.volumes.create import create as create_volume

@@ -11,10 +11,10 @@ from api.references import parse_normalized
 from engine.core.images.index_document import attested
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import fits, normalized
+from engine.images.create_index import image_entry, index_of_entries
 from engine.images.env import ImagesEnv
-from engine.images.make_index import image_entry, index_of_entries
-from engine.images.name_index import name_index
 from engine.images.record import ImageRecord, IndexEntry
+from engine.images.tag_index import name_index
 
 
 async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str]) -> ImageRecord:

@@ -7,9 +7,9 @@ from api.types.images import ImageHistoryItem
 from engine.core.images.image_config import History, read_config
 from engine.core.images.image_filters import ImageFacts
 from engine.core.images.manifest import Platform
-from engine.images.choose import choose_image
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
+from engine.images.select_platform import choose_image
 
 _MISSING = "<missing>"
 _SECOND_NS = 1_000_000_000

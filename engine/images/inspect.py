@@ -9,10 +9,10 @@ from api.references import parse_normalized
 from api.types.containers import ContainerConfig, DriverData
 from api.types.images import FullImageConfig, ImageConfig, ImageInspect, ImageMetadata, RootFS
 from engine.core.images.manifest import Platform
-from engine.images.choose import choose_image
 from engine.images.env import ImagesEnv
 from engine.images.manifests import summaries
 from engine.images.record import ImageRecord
+from engine.images.select_platform import choose_image
 from process.times import to_api_time
 
 _SPEC_CONFIG_SINCE = (1, 50)

@@ -15,12 +15,12 @@ from engine.core.images.platform import fits, write_platform
 from engine.images.archive_plan import Planned, PlannedIndex, plan_archive
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
-from engine.images.layer_forms import has_foreign_compression
-from engine.images.name_index import all_or_none, name_index
+from engine.images.layer_compression import has_foreign_compression
 from engine.images.progress import SILENCE, Progress
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from engine.images.register import LayerBlob, register_image, unpack_layers
 from engine.images.release import release
+from engine.images.tag_index import all_or_none, name_index
 from engine.ports.storage import Staging
 
 

@@ -25,11 +25,11 @@ from engine.core.images.pull_plan import (
 from engine.images.add_platform import add_platform
 from engine.images.env import ImagesEnv
 from engine.images.fetch import fetch_layer
-from engine.images.name_index import all_or_none
 from engine.images.progress import SILENCE, Progress
 from engine.images.record import ImageRecord
 from engine.images.register import once, register_image
 from engine.images.release import release
+from engine.images.tag_index import all_or_none
 from engine.ports.registry import FetchedManifest
 from engine.ports.storage import Layer
 from process.error_groups import single

@@ -21,11 +21,11 @@ from engine.core.images.manifest import (
 from engine.core.images.platform import write_platform
 from engine.core.images.push_plan import encode_manifest, make_manifest, names_of
 from engine.images.attested_tag import attested_tag
-from engine.images.choose import choose_image
 from engine.images.env import ImagesEnv
 from engine.images.progress import SILENCE, Progress
 from engine.images.push_index import push_index
 from engine.images.record import ImageRecord, IndexRecord
+from engine.images.select_platform import choose_image
 from engine.images.upload import PushedLayer, Target, layer_kind, origins_of, push_layer, push_small
 from process.error_groups import single
 

@@ -10,11 +10,11 @@ from api.references import Reference, parse_normalized
 from api.types.images import ImageDeleteItem
 from engine.core.images.image_removal import Use, plan_removal
 from engine.core.images.manifest import Platform
-from engine.images.choose import check_platform, entries_for, is_id
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
 from engine.images.release import release
+from engine.images.select_platform import check_platform, entries_for, is_id
 
 
 async def remove(

@@ -18,13 +18,13 @@ from api.references import Reference, parse_normalized
 from engine.core.images.digest import blob_member, hex_of, is_canonical
 from engine.core.images.index_document import attested, describe, without_others
 from engine.core.images.manifest import OCI_INDEX, OCI_LAYER, Descriptor, Platform
-from engine.images.choose import choose_image, entries_for, is_id
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
-from engine.images.layer_forms import layers_to_decompress
+from engine.images.layer_compression import layers_to_decompress
 from engine.images.manifests import new_manifest, stored_manifest
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.register import LayerBlob
+from engine.images.select_platform import choose_image, entries_for, is_id
 
 _BLOCK = 512
 

@@ -32,7 +32,7 @@ import structlog
 from api.errors import Internal, InvalidArgument, NotFound, SkepError
 from engine.adapters.ext4_topdir import set_topdir_flag
 from engine.adapters.images import docker_layout
-from engine.adapters.images.tree_usage import usage_of
+from engine.adapters.images.disk_usage import usage_of
 from engine.adapters.images.unlisted import is_settled, settle
 from engine.adapters.images.unpack_process import UnpackProcesses
 from engine.adapters.mounts import detach, own_mounts, own_working_directory

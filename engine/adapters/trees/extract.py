@@ -9,7 +9,7 @@ import errno
 import os
 import stat
 
-from engine.adapters.unpacking import tar, tree
+from engine.adapters.unpacking import applier, tar
 from engine.adapters.unpacking.source import Stream
 from engine.adapters.unpacking.tar import Entry
 from engine.core.runtime.id_maps import IdMaps
@@ -38,9 +38,9 @@ def extract(
         os.chdir(directory)
     except NotADirectoryError:
         raise tar.TarError("extraction point is not a directory") from None
-    target = tree.Tree(source, over_lower=False, ids=ids)
+    target = applier.Tree(source, over_lower=False, ids=ids)
     for entry in tar.entries(source):
-        path = tree.clean(entry.name)
+        path = applier.clean(entry.name)
         if path == b".":
             continue
         if no_overwrite_dir_non_dir:

@@ -21,8 +21,8 @@ import sys
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from engine.adapters.unpacking.applier import Tree
     from engine.adapters.unpacking.source import PlainFile, Stream
-    from engine.adapters.unpacking.tree import Tree
 
 _PROGRESS_BYTES = 8 << 20
 _MEMORY_BYTES = 1 << 30
@@ -44,8 +44,8 @@ def say(**words: object) -> None:
 def main(arguments: list[str]) -> str | None:
     """Unpack and report the result; return the error, if any."""
     directory, over_lower, ids, zstd_path, with_hash = arguments
+    from engine.adapters.unpacking import applier  # noqa: PLC0415 loaded before the root changes
     from engine.adapters.unpacking import source as sources  # noqa: PLC0415 needs sys.path
-    from engine.adapters.unpacking import tree  # noqa: PLC0415 loaded before the root changes
     from engine.adapters.unpacking.tar import TarError  # noqa: PLC0415 needs sys.path
     from engine.core.runtime.id_maps import IdMaps  # noqa: PLC0415 needs sys.path
 
@@ -68,7 +68,7 @@ def main(arguments: list[str]) -> str | None:
             source = sources.PlainFile(0)
         else:
             source = sources.Stream(sources.decompressed(_Blob().read), digest)
-        target = tree.Tree(source, over_lower=over_lower == "1", ids=IdMaps.from_text(ids))
+        target = applier.Tree(source, over_lower=over_lower == "1", ids=IdMaps.from_text(ids))
         _unpack(source, target, tells=digest is None)
         if over_lower == "1":
             with open(unlisted, "wb") as file:

@@ -24,7 +24,7 @@ from engine.core.images.manifest import (
     read_manifest,
 )
 from engine.core.images.push_plan import encode_manifest
-from engine.images.make_index import attestation, store_document
+from engine.images.create_index import attestation, store_document
 from engine.images.manifests import manifest_of
 from engine.images.record import ImageRecord, IndexEntry
 from engine.images.upload import Target

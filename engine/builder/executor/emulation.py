@@ -11,9 +11,9 @@ from api.errors import Unsupported
 from engine.builder.env import BuildEnv
 from engine.builder.executor.runc import Output
 from engine.containers.env import ContainersEnv
+from engine.core.images.binfmt import HEADER_BYTES, emulated, platform_of, read_handlers
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import fits, write_platform
-from engine.core.images.programs import HEADER_BYTES, emulated, platform_of, read_handlers
 
 _STDERR = 2
 _KEPT_BYTES = 300

@@ -26,7 +26,7 @@ from engine.builder.requests import BuildResult, BuiltImage, Export
 from engine.builder.sources.blob_stores import open_client_store
 from engine.core.images.manifest import Descriptor
 from engine.images.env import ImagesEnv
-from engine.images.layer_forms import layers_to_decompress
+from engine.images.layer_compression import layers_to_decompress
 from engine.images.manifests import manifest_of
 from engine.images.record import ImageRecord
 from engine.images.release import release

@@ -16,13 +16,13 @@ from engine.builder.exporters.image import Say, export_image
 from engine.builder.plan.export_options import index_annotations, manifest_annotations
 from engine.builder.requests import BuildResult
 from engine.core.images.platform import fits
+from engine.images.create_index import IndexOrder, Part, make_index, store_document
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
-from engine.images.make_index import IndexOrder, Part, make_index, store_document
 from engine.images.manifests import manifest_of
-from engine.images.name_index import all_or_none, name_index
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.release import release
+from engine.images.tag_index import all_or_none, name_index
 from engine.images.upload import layer_kind
 
 

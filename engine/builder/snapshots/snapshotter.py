@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from api.errors import InvalidArgument
+from engine.adapters.images.disk_usage import usage_of
 from engine.adapters.images.overlayfs import OverlaySnapshotter, staging_in
-from engine.adapters.images.tree_usage import usage_of
 from engine.adapters.mounts import detach
 from engine.builder.fileops.file_tree import NewLayer
 from engine.builder.snapshots.mount_points import MountPoint, create_mount_points

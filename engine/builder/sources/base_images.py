@@ -20,10 +20,10 @@ from engine.builder.sources.credentials import get_registry_auth
 from engine.builder.sources.oci_layout import LAYOUT, find_in_layout
 from engine.core.images.image_config import read_config
 from engine.core.images.platform import parse_platform
-from engine.images.choose import choose_image
 from engine.images.pull import pull
 from engine.images.record import ImageRecord
 from engine.images.release import release
+from engine.images.select_platform import choose_image
 from process.error_groups import single
 
 _INPUT = "input:"

@@ -17,18 +17,18 @@ import pytest_asyncio
 from api.errors import Conflict, NotFound
 from engine.core.images.manifest import OCI_CONFIG, OCI_INDEX, Descriptor, Manifest, Platform
 from engine.core.images.media_types import ACCEPTED_MANIFESTS
+from engine.images.create_index import IndexOrder, Part, attestation, make_index, store_document
 from engine.images.env import ImageUse
 from engine.images.inspect import inspect
 from engine.images.list import list_images
-from engine.images.make_index import IndexOrder, Part, attestation, make_index, store_document
 from engine.images.manifests import manifest_of
-from engine.images.name_index import name_index
 from engine.images.prune import prune
 from engine.images.push import push
 from engine.images.release import restore
 from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.tag import tag
+from engine.images.tag_index import name_index
 from tests.integration.node.image_store import NOTHING, Images
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 from tests.integration.node.registry import BINARY, run_registry

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from engine.adapters.unpacking import tar
-from engine.adapters.unpacking.tree import clean
+from engine.adapters.unpacking.applier import clean
 
 
 @given(path=st.lists(st.sampled_from(["..", ".", "", "a", "b"])).map("/".join))

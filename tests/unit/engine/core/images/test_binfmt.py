@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from engine.core.images.binfmt import emulated, platform_of, read_handlers
 from engine.core.images.manifest import Platform
-from engine.core.images.programs import emulated, platform_of, read_handlers
 
 # As Debian's qemu-user-static registers it, without and with the flag F.
 ARM64 = """enabled
