@@ -33,8 +33,8 @@ from agent.swarm.node import SwarmNode
 from api.http.listeners import Access, Listener, listen
 from api.http.server import ApiServer
 from api.types.nodes import NodeDescription
-from engine.images.credentials import credentials
-from engine.images.distribution import distribution
+from engine.images.credentials import parse_credentials
+from engine.images.distribution import inspect_distribution
 from engine.ports.cluster import NoCluster
 from engine.system.info import info
 from engine.wiring import Engine
@@ -122,7 +122,9 @@ def install(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> SwarmEnv:
         return node
 
     async def find_digest(image: str, auth: str) -> str:
-        inspection = await distribution(engine.containers.images, image, credentials(auth))
+        inspection = await inspect_distribution(
+            engine.containers.images, image, parse_credentials(auth)
+        )
         return inspection.descriptor.digest
 
     async def remove_tasks(node_id: str) -> None:

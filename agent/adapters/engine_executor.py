@@ -25,7 +25,7 @@ from engine.containers.start import start
 from engine.containers.stop import stop
 from engine.containers.wait import wait
 from engine.core.containers.health import HealthStatus, probe_of
-from engine.images.credentials import credentials
+from engine.images.credentials import parse_credentials
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
@@ -172,7 +172,7 @@ class EngineExecutor:
             await self._pull(reference, auth)
             return
         try:
-            await refresh_tag(self._env.images, reference, credentials(auth))
+            await refresh_tag(self._env.images, reference, parse_credentials(auth))
         except SkepError as error:
             log.warning("task.image_not_refreshed", image=reference, error=error.message)
 
@@ -181,7 +181,9 @@ class EngineExecutor:
         if not named.tag and not named.digest:
             named = named.with_tag("latest")
         try:
-            await pull(self._env.images, str(named), named.digest or "", "", credentials(auth))
+            await pull(
+                self._env.images, str(named), named.digest or "", "", parse_credentials(auth)
+            )
         except SkepError as error:
             raise Internal(error.message) from error
 

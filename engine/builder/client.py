@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Protocol
 
 from api.types.registry import AuthConfig
-from engine.ports.registry import KeptLogin, LoginKeeper, Registry
+from engine.ports.registry import AuthProvider, DelegatedAuth, Registry
 
 SMALL_FILE_BYTES = 16 << 20
 """Largest file that is read into memory: a Dockerfile, an ignore file."""
@@ -24,14 +24,14 @@ class RegistryCredentials:
 
     username: str
     secret: str
-    keeper: LoginKeeper | None = None
+    keeper: AuthProvider | None = None
     identity: str = ""
 
     @property
     def auth(self) -> AuthConfig:
         """The login in the form that `Registry` accepts."""
         if self.keeper is not None:
-            return KeptLogin(keeper=self.keeper, identity=self.identity)
+            return DelegatedAuth(provider=self.keeper, identity=self.identity)
         if self.username:
             return AuthConfig(username=self.username, password=self.secret)
         return AuthConfig(identitytoken=self.secret)

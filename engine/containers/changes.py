@@ -29,5 +29,5 @@ async def changes(env: ContainersEnv, ref: str) -> list[FilesystemChange] | None
 
 def layer_paths(env: ContainersEnv, record: ContainerRecord) -> LayerPaths:
     """Return the paths of a container's writable layer and of its image's layers."""
-    upper, lowers = env.images.snapshotter.tree_paths(record.id, record.chain_ids)
+    upper, lowers = env.images.snapshotter.rootfs_paths(record.id, record.chain_ids)
     return LayerPaths(upper, lowers, _PLACEHOLDERS, export_id_maps(env))

@@ -18,7 +18,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.unpause import unpause
 from engine.core.containers.container_state import Status
 from engine.core.containers.merge import merge
-from engine.images.commit import CommitOrder, commit_image, commit_reference
+from engine.images.commit import CommitSpec, commit_image, commit_reference
 from process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
@@ -50,7 +50,7 @@ async def commit(env: ContainersEnv, ref: str, request: CommitRequest) -> str:
     config = record.config
     if request.config is not None and request.config != ContainerConfig():
         config = merge(request.config, config)
-    spec = CommitOrder(
+    spec = CommitSpec(
         parent_id=record.image_id,
         config=request.apply_changes(config),
         command=" ".join(record.config.Cmd or []),

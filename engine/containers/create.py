@@ -34,7 +34,7 @@ from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.merge import command_line, merge
 from engine.core.containers.names import check_name, random_name
 from engine.core.images.manifest import Platform
-from engine.core.images.platform import fits, parse_platform, write_platform
+from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.runtime.bind_defaults import (
     check_data_root_propagation,
     with_data_root_propagation,
@@ -93,7 +93,7 @@ async def create(
         image = choose_image(env.images, request.Image, *platforms)
         platform_warnings = (
             []
-            if platforms or fits(image.platform, host_platform)
+            if platforms or matches_platform(image.platform, host_platform)
             else [_platform_warning(image, host_platform)]
         )
         undo.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
@@ -117,8 +117,8 @@ async def create(
 def _platform_warning(image: ImageRecord, host: Platform) -> str:
     """Return the warning that the image's platform differs from the host's."""
     return (
-        f"The requested image's platform ({write_platform(image.platform)}) does not match the "
-        f"detected host platform ({write_platform(host)}) and no specific platform was requested"
+        f"The requested image's platform ({format_platform(image.platform)}) does not match the "
+        f"detected host platform ({format_platform(host)}) and no specific platform was requested"
     )
 
 

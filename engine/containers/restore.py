@@ -89,7 +89,7 @@ async def _stop(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> 
 
 async def _undo_interrupted_creations(env: ContainersEnv) -> None:
     """Roll back interrupted creates, which left records without a writable layer."""
-    with_layer = env.images.snapshotter.known()
+    with_layer = env.images.snapshotter.container_ids()
     for record in env.store.all():
         if record.id in with_layer and record.state.status is not Status.REMOVING:
             continue
@@ -143,7 +143,7 @@ async def _remove_leftovers(env: ContainersEnv, adopted: dict[str, MonitoredProc
             await teardown(env, record)
         else:
             await _remove_unknown(env, container_id, fallback)
-    for container_id in env.images.snapshotter.known() - set(records):
+    for container_id in env.images.snapshotter.container_ids() - set(records):
         await env.images.snapshotter.remove(container_id)
     for container_id in await env.volumes.pins.list_ids() - set(records):
         await env.volumes.pins.release(container_id)

@@ -8,13 +8,13 @@ from contextlib import ExitStack
 from msgspec.structs import replace
 
 from api.references import parse_normalized
-from engine.core.images.index_document import attested
+from engine.core.images.index_document import attested_digest
 from engine.core.images.manifest import Platform
-from engine.core.images.platform import fits, normalized
-from engine.images.create_index import image_entry, index_of_entries
+from engine.core.images.platform import matches_platform, normalized
+from engine.images.create_index import store_image_entry, store_index
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexEntry
-from engine.images.tag_index import name_index
+from engine.images.tag_index import tag_index
 
 
 async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str]) -> ImageRecord:
@@ -31,13 +31,15 @@ async def add_platform(env: ImagesEnv, image: ImageRecord, names: Sequence[str])
                 image = replace(image, tagged_ns=env.clock.now_ns())
                 await env.store.put(image, [], names)
                 return image
-            own = await image_entry(env, image, image.platform, held)
-            entries = sorted([*others, own], key=lambda each: not each.image)
-            index = await index_of_entries(env, _own(env, entries), entries, held)
-            digests = {each for listed in index.images for each in env.store.references(listed)}
+            own = await store_image_entry(env, image, image.platform, held)
+            entries = sorted([*others, own], key=lambda entry: not entry.image)
+            index = await store_index(env, _own(env, entries), entries, held)
+            digests = {
+                reference for listed in index.images for reference in env.store.references(listed)
+            }
             repository = f"{parse_normalized(name).name}@"
-            same = [each for each in digests if each.startswith(repository)]
-            await name_index(env, index, sorted({*names, *same}))
+            same = [digest for digest in digests if digest.startswith(repository)]
+            await tag_index(env, index, sorted({*names, *same}))
             return image
 
 
@@ -50,21 +52,26 @@ async def _others(
         held.enter_context(env.store.holding(index.blobs))
         entries = index.entries
     else:
-        entries = [await image_entry(env, image, image.platform, held)] if image else []
+        entries = [await store_image_entry(env, image, image.platform, held)] if image else []
     replaced = {
-        each.descriptor.digest
-        for each in entries
-        if each.image and normalized(each.descriptor.platform or Platform()) == normalized(platform)
+        entry.descriptor.digest
+        for entry in entries
+        if entry.image
+        and normalized(entry.descriptor.platform or Platform()) == normalized(platform)
     }
     return [
-        each
-        for each in entries
-        if not {each.descriptor.digest, attested(each.descriptor)} & replaced
+        entry
+        for entry in entries
+        if not {entry.descriptor.digest, attested_digest(entry.descriptor)} & replaced
     ]
 
 
 def _own(env: ImagesEnv, entries: Sequence[IndexEntry]) -> str:
     """Return the image that this machine runs; the first if it runs none."""
-    images = [each for each in entries if each.image]
-    own = (each for each in images if fits(each.descriptor.platform or Platform(), env.platform))
+    images = [entry for entry in entries if entry.image]
+    own = (
+        image
+        for image in images
+        if matches_platform(image.descriptor.platform or Platform(), env.platform)
+    )
     return next(own, images[0]).image

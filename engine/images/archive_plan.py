@@ -19,14 +19,14 @@ from engine.core.images.index_document import REFERENCE_TYPE
 from engine.core.images.manifest import (
     MAX_MANIFEST_BYTES,
     Descriptor,
-    Index,
+    ImageIndex,
     Manifest,
     Platform,
     read_manifest,
 )
 from engine.core.images.media_types import INDEXES, is_config
-from engine.core.images.platform import choose
-from engine.ports.storage import Staging
+from engine.core.images.platform import best_match
+from engine.ports.storage import StagedArchive
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,8 +50,8 @@ class PlannedEntry:
     def members(self) -> list[str]:
         """The names of its members: its document, its configuration, its layers."""
         return [
-            blob_member(each.digest)
-            for each in (self.descriptor, self.manifest.config, *self.manifest.layers)
+            blob_member(blob.digest)
+            for blob in (self.descriptor, self.manifest.config, *self.manifest.layers)
         ]
 
 
@@ -82,7 +82,7 @@ class _ForeignManifest(InvalidArgument):
 
 
 def plan_archive(
-    staging: Staging, machine: Platform, asked: Platform | None = None
+    staging: StagedArchive, machine: Platform, asked: Platform | None = None
 ) -> list[Planned]:
     """Return the images to load, of an index the one for a platform.
 
@@ -110,7 +110,7 @@ def _cleaner() -> Clean:
     return go_cleaner(list[LoadManifestItem])
 
 
-def _plan_docker(staging: Staging) -> list[Planned]:
+def _plan_docker(staging: StagedArchive) -> list[Planned]:
     document = staging.read("manifest.json", MAX_MANIFEST_BYTES)
     try:
         items = msgspec.convert(_cleaner()(msgspec.json.decode(document)), list[LoadManifestItem])
@@ -128,7 +128,7 @@ def _plan_docker(staging: Staging) -> list[Planned]:
     return planned
 
 
-def _has_index(staging: Staging) -> bool:
+def _has_index(staging: StagedArchive) -> bool:
     """Return whether an OCI layout names an index, which a manifest.json cannot tell of.
 
     Errors:  InvalidArgument when the index or a part of it is damaged.
@@ -139,13 +139,15 @@ def _has_index(staging: Staging) -> bool:
         layout = read_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
     except InvalidArgument:
         return False  # what matters is in the manifest.json
-    listed = layout.manifests if isinstance(layout, Index) else []
-    return any(_index(staging, each) for each in listed if each.mediaType in INDEXES)
+    listed = layout.manifests if isinstance(layout, ImageIndex) else []
+    return any(
+        _index(staging, descriptor) for descriptor in listed if descriptor.mediaType in INDEXES
+    )
 
 
-def _plan_oci(staging: Staging, machine: Platform, asked: Platform | None) -> list[Planned]:
+def _plan_oci(staging: StagedArchive, machine: Platform, asked: Platform | None) -> list[Planned]:
     index = read_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
-    if not isinstance(index, Index):
+    if not isinstance(index, ImageIndex):
         raise InvalidArgument("invalid archive: index.json is not an image index")
     planned: list[Planned] = []
     for descriptor in index.manifests:
@@ -170,7 +172,7 @@ def _plan_oci(staging: Staging, machine: Platform, asked: Platform | None) -> li
 
 
 def _choose(
-    staging: Staging, descriptor: Descriptor, platform: Platform
+    staging: StagedArchive, descriptor: Descriptor, platform: Platform
 ) -> tuple[Descriptor, Manifest] | None:
     """Return the image manifest behind a descriptor; of an index, the one for the platform."""
     if REFERENCE_TYPE in descriptor.annotations:
@@ -178,7 +180,7 @@ def _choose(
     found = read_manifest(staging.read(_checked(staging, descriptor), MAX_MANIFEST_BYTES))
     if isinstance(found, Manifest):
         return descriptor, found
-    chosen = choose(found.manifests, platform)
+    chosen = best_match(found.manifests, platform)
     if chosen is None or blob_member(chosen.digest) not in staging.names():
         return None
     inner = read_manifest(staging.read(_checked(staging, chosen), MAX_MANIFEST_BYTES))
@@ -187,7 +189,7 @@ def _choose(
     return chosen, inner
 
 
-def _index(staging: Staging, descriptor: Descriptor) -> PlannedIndex | None:
+def _index(staging: StagedArchive, descriptor: Descriptor) -> PlannedIndex | None:
     """Return an index of which all is there; None for another manifest, or if a part is missing.
 
     Errors:  InvalidArgument: malformed, or wrong digests.
@@ -196,16 +198,16 @@ def _index(staging: Staging, descriptor: Descriptor) -> PlannedIndex | None:
     if blob_member(descriptor.digest) not in names:
         return None
     index = read_manifest(staging.read(_checked(staging, descriptor), MAX_MANIFEST_BYTES))
-    if not isinstance(index, Index):
+    if not isinstance(index, ImageIndex):
         return None
     entries = []
-    for each in index.manifests:
-        if blob_member(each.digest) not in names:
+    for child in index.manifests:
+        if blob_member(child.digest) not in names:
             return None
-        manifest = read_manifest(staging.read(_checked(staging, each), MAX_MANIFEST_BYTES))
+        manifest = read_manifest(staging.read(_checked(staging, child), MAX_MANIFEST_BYTES))
         if not isinstance(manifest, Manifest):
             return None
-        entries.append(PlannedEntry(each, manifest))
+        entries.append(PlannedEntry(child, manifest))
         if not names.issuperset(entries[-1].members):
             return None
         for blob in (manifest.config, *manifest.layers):
@@ -216,7 +218,7 @@ def _index(staging: Staging, descriptor: Descriptor) -> PlannedIndex | None:
 def _first(index: PlannedIndex | None) -> tuple[Descriptor, Manifest] | None:
     """Return the first image of an index that has none for this machine."""
     entries = index.entries if index else ()
-    return next(((each.descriptor, each.manifest) for each in entries if each.is_image), None)
+    return next(((entry.descriptor, entry.manifest) for entry in entries if entry.is_image), None)
 
 
 def _annotated(descriptor: Descriptor) -> list[str]:
@@ -228,7 +230,7 @@ def _annotated(descriptor: Descriptor) -> list[str]:
     return [str(check_new(parse_normalized(name)).with_default_tag())]
 
 
-def _checked(staging: Staging, descriptor: Descriptor) -> str:
+def _checked(staging: StagedArchive, descriptor: Descriptor) -> str:
     """Verify the digest and the size of a member, and return its name."""
     name = blob_member(descriptor.digest)
     if staging.digest(name) != descriptor.digest or staging.size(name) != descriptor.size:

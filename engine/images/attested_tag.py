@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from api.errors import SkepError
-from engine.core.images.index_document import attested
-from engine.core.images.manifest import Index, read_manifest
+from engine.core.images.index_document import attested_digest
+from engine.core.images.manifest import ImageIndex, read_manifest
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
-from engine.images.upload import Target
+from engine.images.upload import PushTarget
 
 
 async def attested_tag(
-    env: ImagesEnv, target: Target, image: ImageRecord
+    env: ImagesEnv, target: PushTarget, image: ImageRecord
 ) -> tuple[bytes, str] | None:
     """Return the index by which a tag names this very image there, and its attestations.
 
@@ -27,8 +27,8 @@ async def attested_tag(
         index = read_manifest(found.document)
     except SkepError:
         return None
-    if prefix + found.digest not in known or not isinstance(index, Index):
+    if prefix + found.digest not in known or not isinstance(index, ImageIndex):
         return None
-    others = [each for each in index.manifests if not attested(each)]
+    others = [manifest for manifest in index.manifests if not attested_digest(manifest)]
     is_one = len(others) == 1 and len(index.manifests) > 1
     return (found.document, found.media_type) if is_one else None

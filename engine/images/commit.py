@@ -12,9 +12,9 @@ from api.references import parse_normalized
 from api.types.containers import ContainerConfig
 from engine.core.images.chain import chain_id
 from engine.core.images.image_config import (
+    ConfigRootFS,
     History,
     ImageConfigFile,
-    RootFS,
     encode_config,
     read_config,
 )
@@ -23,7 +23,7 @@ from engine.core.images.manifest import MAX_LAYERS
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
-from engine.images.register import LayerBlob, once, register_image, unpack_layer
+from engine.images.register import LayerBlob, register_image, single_chunk, unpack_layer
 from engine.images.release import release
 from engine.ports.storage import Layer
 from process.times import to_api_time
@@ -33,7 +33,7 @@ _EMPTY_TAR = "sha256:5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10ace
 
 
 @dataclass(frozen=True, slots=True)
-class CommitOrder:
+class CommitSpec:
     """Properties of the new image; `reference` in full or "", `command` the container's."""
 
     parent_id: str
@@ -50,7 +50,7 @@ def commit_reference(repository: str, tag: str) -> str:
 
 
 async def commit_image(
-    env: ImagesEnv, order: CommitOrder, write: Callable[[int], Awaitable[None]]
+    env: ImagesEnv, order: CommitSpec, write: Callable[[int], Awaitable[None]]
 ) -> ImageRecord:
     """Store the layer's tar, register the image, and publish events.
 
@@ -66,7 +66,7 @@ async def commit_image(
         with env.store.holding([digest, chain, parent.id, *parent.chain_ids]):
             added = [] if digest == _EMPTY_TAR else [await _unpack(env, parent, top, digest)]
             document = _document(env, order, parent, added)
-            config_digest, _ = await env.blobs.ingest(once(document))
+            config_digest, _ = await env.blobs.ingest(single_chunk(document))
             image = await register_image(
                 env,
                 config_digest,
@@ -101,7 +101,7 @@ def _layers(env: ImagesEnv, image: ImageRecord) -> list[Layer]:
     return found
 
 
-def _document(env: ImagesEnv, order: CommitOrder, parent: ImageRecord, added: list[Layer]) -> bytes:
+def _document(env: ImagesEnv, order: CommitSpec, parent: ImageRecord, added: list[Layer]) -> bytes:
     created = to_api_time(env.clock.now_ns())
     step = History(
         created=created,
@@ -121,7 +121,7 @@ def _document(env: ImagesEnv, order: CommitOrder, parent: ImageRecord, added: li
             os=before.os,
             os_version=before.os_version,
             config=_portable(order.config),
-            rootfs=RootFS([*parent.diff_ids, *(layer.diff_id for layer in added)]),
+            rootfs=ConfigRootFS([*parent.diff_ids, *(layer.diff_id for layer in added)]),
             history=[*before.history, step],
         )
     )

@@ -15,12 +15,12 @@ from engine.core.images.push_plan import encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.manifests import manifest_of
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
-from engine.images.register import once
+from engine.images.register import single_chunk
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Part:
-    """An image for a platform, and the manifests that accompany it: see `attestation`.
+class PlatformImage:
+    """An image for a platform, and the manifests that accompany it: see `store_attestation`.
 
     The index lists the image's layers as they are stored.
     """
@@ -31,25 +31,27 @@ class Part:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class IndexOrder:
+class IndexSpec:
     """The images of an index; `image` is the id of the one that this machine runs."""
 
     image: str
-    parts: Sequence[Part]
+    parts: Sequence[PlatformImage]
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
-async def make_index(env: ImagesEnv, order: IndexOrder, held: ExitStack) -> IndexRecord:
+async def create_index(env: ImagesEnv, order: IndexSpec, held: ExitStack) -> IndexRecord:
     """Store the documents of an index; `held` keeps all its blobs from being removed.
 
     Errors:  NoSpaceLeft, Internal.
     """
-    entries = [await image_entry(env, each.image, each.platform, held) for each in order.parts]
-    entries += [each for part in order.parts for each in part.attestations]
-    return await index_of_entries(env, order.image, entries, held, order.annotations)
+    entries = [
+        await store_image_entry(env, part.image, part.platform, held) for part in order.parts
+    ]
+    entries += [attestation for part in order.parts for attestation in part.attestations]
+    return await store_index(env, order.image, entries, held, order.annotations)
 
 
-async def index_of_entries(
+async def store_index(
     env: ImagesEnv,
     image: str,
     entries: Sequence[IndexEntry],
@@ -57,13 +59,13 @@ async def index_of_entries(
     annotations: Mapping[str, str] | None = None,
 ) -> IndexRecord:
     """Store an index of manifests that are here. Errors: NoSpaceLeft, Internal."""
-    document = encode_index([each.descriptor for each in entries], annotations or {})
+    document = encode_index([entry.descriptor for entry in entries], annotations or {})
     await store_document(env, document, held)
     descriptor = describe(document, OCI_INDEX)
     return IndexRecord(image=image, descriptor=descriptor, entries=list(entries))
 
 
-async def image_entry(
+async def store_image_entry(
     env: ImagesEnv, image: ImageRecord, platform: Platform, held: ExitStack
 ) -> IndexEntry:
     """Store an image's manifest, as an index lists it. Errors: NoSpaceLeft, Internal."""
@@ -75,7 +77,7 @@ async def image_entry(
     return IndexEntry(descriptor=described, blobs=blobs, image=image.id)
 
 
-async def attestation(
+async def store_attestation(
     env: ImagesEnv, image: Descriptor, manifest: Manifest, held: ExitStack
 ) -> IndexEntry:
     """Store a manifest of attestations, as an index lists it beside the image that they speak of.
@@ -96,5 +98,5 @@ async def store_document(env: ImagesEnv, document: bytes, held: ExitStack) -> st
     digest = digest_of(document)
     held.enter_context(env.store.holding([digest]))
     env.store.indexes.loose.add(digest)
-    await env.blobs.ingest(once(document), digest)
+    await env.blobs.ingest(single_chunk(document), digest)
     return digest

@@ -10,7 +10,7 @@ from engine.core.images.auth import MalformedAuth, auth_from_header
 log = structlog.get_logger(__name__)
 
 
-def credentials(header: str) -> AuthConfig | None:
+def parse_credentials(header: str) -> AuthConfig | None:
     """Parse an X-Registry-Auth header; return None if it is empty or malformed.
 
     Docker ignores malformed headers too, and programs rely on it; public images need none.

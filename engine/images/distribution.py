@@ -9,13 +9,13 @@ from msgspec import Struct, field
 from api.references import Reference, parse_normalized
 from api.types.registry import AuthConfig
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
-from engine.core.images.manifest import Descriptor, Index, Platform, read_manifest
+from engine.core.images.manifest import Descriptor, ImageIndex, Platform, read_manifest
 from engine.core.images.media_types import is_config
 from engine.core.images.pull_plan import check_type
 from engine.core.images.registry_errors import RegistryUnreachable
 from engine.images.env import ImagesEnv
 
-LIMIT_S = 20.0
+TIMEOUT_S = 20.0
 """Time limit for all answers of the registry: `docker service create` waits for them first.
 
 Docker gives the first answer 15 seconds.
@@ -29,8 +29,8 @@ class DistributionInspect(Struct, frozen=True):
     platforms: list[Platform] = field(name="Platforms")
 
 
-async def distribution(
-    env: ImagesEnv, name: str, auth: AuthConfig | None, limit_s: float = LIMIT_S
+async def inspect_distribution(
+    env: ImagesEnv, name: str, auth: AuthConfig | None, limit_s: float = TIMEOUT_S
 ) -> DistributionInspect:
     """Return the descriptor of a tag or digest and its platforms.
 
@@ -39,13 +39,13 @@ async def distribution(
     reference = parse_normalized(name).with_default_tag()
     try:
         async with asyncio.timeout(limit_s):
-            return await _look(env, reference, auth)
+            return await _inspect(env, reference, auth)
     except TimeoutError as error:
         url = f"https://{reference.domain}/v2/{reference.path}/"
         raise RegistryUnreachable(url, f"no answer within {limit_s:g} seconds") from error
 
 
-async def _look(
+async def _inspect(
     env: ImagesEnv, reference: Reference, auth: AuthConfig | None
 ) -> DistributionInspect:
     found = await env.registry.manifest(reference, auth)
@@ -53,8 +53,8 @@ async def _look(
     check_type(reference.familiar, found.media_type, manifest)
     media_type = found.media_type or manifest.mediaType
     descriptor = Descriptor(mediaType=media_type, digest=found.digest, size=len(found.document))
-    if isinstance(manifest, Index):
-        platforms = [each.platform for each in manifest.manifests if each.platform is not None]
+    if isinstance(manifest, ImageIndex):
+        platforms = [entry.platform for entry in manifest.manifests if entry.platform is not None]
     elif is_config(manifest.config.mediaType) and manifest.config.size <= MAX_CONFIG_BYTES:
         config = read_config(await env.registry.read_blob(reference, manifest.config, auth))
         platforms = [

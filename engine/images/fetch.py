@@ -11,9 +11,9 @@ from api.types.registry import AuthConfig
 from engine.core.images.manifest import Descriptor
 from engine.core.images.pull_plan import LayerPlan
 from engine.images.env import ImagesEnv
-from engine.images.progress import Bar, Progress
+from engine.images.progress import ProgressBar, ProgressOutput
 from engine.images.register import LayerBlob, unpack_layer
-from engine.images.transfers import Report
+from engine.images.transfers import ReportBytes
 from engine.ports.storage import Layer
 
 
@@ -22,7 +22,7 @@ async def fetch_layer(
     reference: Reference,
     plan: LayerPlan,
     auth: AuthConfig | None,
-    progress: Progress,
+    progress: ProgressOutput,
 ) -> Layer:
     """Return the layer, unpacked; its blob is in the store.
 
@@ -30,29 +30,29 @@ async def fetch_layer(
     """
     item = short_id(plan.blob.digest)
     if not env.blobs.has(plan.blob.digest) or env.blobs.size(plan.blob.digest) < plan.blob.size:
-        bar = Bar(progress, item, plan.blob.size, "Downloading", last="Verifying Checksum")
+        bar = ProgressBar(progress, item, plan.blob.size, "Downloading", last="Verifying Checksum")
         await env.transfers.share(plan.blob.digest, _download(env, reference, plan.blob, auth), bar)
-    progress.step("Download complete", item)
+    progress.report_step("Download complete", item)
 
     def extracting(count: int) -> None:
-        progress.move("Extracting", item, count, plan.blob.size)
+        progress.report_bytes("Extracting", item, count, plan.blob.size)
 
     blob = LayerBlob(plan.blob.digest, plan.diff_id)
     layer = await unpack_layer(env, plan.parent, blob, extracting)
-    progress.step("Pull complete", item)
+    progress.report_step("Pull complete", item)
     return layer
 
 
 def _download(
     env: ImagesEnv, reference: Reference, blob: Descriptor, auth: AuthConfig | None
-) -> Callable[[Report], Awaitable[None]]:
+) -> Callable[[ReportBytes], Awaitable[None]]:
     """Return the work of one transfer.
 
     A resumed download with a wrong digest is repeated once from its beginning: the part from an
     earlier one may have been damaged.
     """
 
-    async def work(report: Report) -> None:
+    async def work(report: ReportBytes) -> None:
         path, resumed_at = env.blobs.partial(blob.digest)
         await env.registry.download(reference, blob, auth, path, report)
         try:

@@ -44,8 +44,8 @@ def _row(step: History, size: int) -> ImageHistoryItem:
 
 
 def _head(env: ImagesEnv, image: ImageRecord, row: ImageHistoryItem) -> ImageHistoryItem:
-    names = [parse_normalized(each) for each in env.store.references(image.id)]
-    tags = [each.familiar for each in names if each.tag]
+    names = [parse_normalized(reference) for reference in env.store.references(image.id)]
+    tags = [name.familiar for name in names if name.tag]
     return ImageHistoryItem(
         Comment=row.Comment, Created=row.Created, CreatedBy=row.CreatedBy, Size=row.Size,
         Id=image.id, Tags=tags or None,

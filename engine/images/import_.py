@@ -9,13 +9,13 @@ from urllib.parse import urlsplit
 
 from api.errors import InvalidArgument, Unsupported
 from api.types.containers import ContainerConfig
-from engine.core.images.image_config import History, ImageConfigFile, RootFS, encode_config
+from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFile, encode_config
 from engine.core.images.image_names import new_name
 from engine.core.images.manifest import Platform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
-from engine.images.register import LayerBlob, once, register_image, unpack_layer
+from engine.images.register import LayerBlob, register_image, single_chunk, unpack_layer
 from engine.images.release import release
 from process.times import to_api_time
 
@@ -23,7 +23,7 @@ _BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 
 
 @dataclass(frozen=True, slots=True)
-class ImportOrder:
+class ImportSpec:
     """Properties of the new image: its name (or ""), comment and configuration."""
 
     repository: str = ""
@@ -51,7 +51,7 @@ def check_source(text: str) -> None:
 
 
 async def import_image(
-    env: ImagesEnv, chunks: AsyncIterator[bytes], order: ImportOrder
+    env: ImagesEnv, chunks: AsyncIterator[bytes], order: ImportSpec
 ) -> ImageRecord:
     """Import a tar (plain, gzip, bzip2, xz or zstd) as a one-layer image.
 
@@ -65,7 +65,7 @@ async def import_image(
     config_digest = ""
     try:
         with env.store.holding([digest]):
-            config_digest, _ = await env.blobs.ingest(once(document))
+            config_digest, _ = await env.blobs.ingest(single_chunk(document))
             layer = await unpack_layer(env, None, LayerBlob(digest, digest))
             image = await register_image(env, config_digest, "", [layer], [digest], reference)
     except BaseException:
@@ -75,11 +75,11 @@ async def import_image(
     return image
 
 
-def _reference(order: ImportOrder) -> list[str]:
+def _reference(order: ImportSpec) -> list[str]:
     return [str(new_name(order.repository, order.tag))] if order.repository else []
 
 
-def _document(env: ImagesEnv, order: ImportOrder, config: ContainerConfig, diff_id: str) -> bytes:
+def _document(env: ImagesEnv, order: ImportSpec, config: ContainerConfig, diff_id: str) -> bytes:
     created = to_api_time(env.clock.now_ns())
     comment = order.message or "Imported from -"
     platform = order.platform or env.platform
@@ -91,7 +91,7 @@ def _document(env: ImagesEnv, order: ImportOrder, config: ContainerConfig, diff_
             variant=platform.variant,
             os=platform.os,
             config=config,
-            rootfs=RootFS([diff_id]),
+            rootfs=ConfigRootFS([diff_id]),
             history=[History(created=created, comment=comment)],
         )
     )

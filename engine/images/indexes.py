@@ -39,7 +39,11 @@ class Indexes:
         """Return the images that are listed by indexes of these references and by no others."""
         gone = set(names)
         images = (image for name in gone if name in self._by_name for image in self._images(name))
-        return [each for each in dict.fromkeys(images) if gone.issuperset(self.listing(each))]
+        return [
+            image_id
+            for image_id in dict.fromkeys(images)
+            if gone.issuperset(self.listing(image_id))
+        ]
 
     def digests(self) -> set[str]:
         """Return the blobs that all indexes need."""
@@ -62,4 +66,4 @@ class Indexes:
     def _images(self, name: str) -> list[str]:
         """Return the images that an index lists besides the one that its reference names."""
         index = self._by_name[name]
-        return [each for each in index.images if each != index.image]
+        return [image for image in index.images if image != index.image]

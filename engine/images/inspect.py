@@ -36,12 +36,12 @@ def inspect(
     Errors:  NoSuchImage; NotFound when it is for another platform than asked for.
     """
     image = choose_image(env, ref, *filter(None, [platform]))
-    names = [parse_normalized(each) for each in env.store.references(image.id)]
+    names = [parse_normalized(reference) for reference in env.store.references(image.id)]
     old = version < _CONTAINER_BEFORE
     return ImageInspect(
         Id=image.id,
-        RepoTags=[each.familiar for each in names if each.tag and not each.digest],
-        RepoDigests=[each.familiar for each in names if each.digest],
+        RepoTags=[name.familiar for name in names if name.tag and not name.digest],
+        RepoDigests=[name.familiar for name in names if name.digest],
         Comment=image.comment,
         Created=image.created or (to_api_time(0) if version < _VIRTUAL_BEFORE else UNSET),
         Author=image.author,

@@ -66,15 +66,17 @@ def list_images(
         references = env.store.references(image.id)
         if not references and env.store.indexes.listing(image.id):
             continue
-        names = [parse_normalized(each) for each in references]
-        kept = [each for each in names if matches_reference(each, wanted.get("reference", ()))]
+        names = [parse_normalized(reference) for reference in references]
+        kept = [name for name in names if matches_reference(name, wanted.get("reference", ()))]
         if wanted.get("reference") and not kept:
             continue
-        if (dangling and any(each.tag for each in names)) or (dangling is False and not names):
+        if (dangling and any(name.tag for name in names)) or (dangling is False and not names):
             continue
         size = -1 if shared is None else sum(shared.get(chain, 0) for chain in image.chain_ids)
         index = next(filter(None, map(env.store.indexes.of, references)), None)
-        containers = sum(counts[each] for each in {image.id, *(index.images if index else ())})
+        containers = sum(
+            counts[image_id] for image_id in {image.id, *(index.images if index else ())}
+        )
         row = _row(image, kept, created, containers if counts_containers else -1, size, version)
         if image.parent:
             row = replace(row, ParentId=parent_of(env, image))
@@ -85,7 +87,7 @@ def list_images(
     return [row for _, row in rows]
 
 
-def listing(env: ImagesEnv, version: tuple[int, int]) -> bytes:
+def cached_image_list(env: ImagesEnv, version: tuple[int, int]) -> bytes:
     """Return the list without filters as a line of JSON, cached until something changes."""
     counts = version >= COUNTS_CONTAINERS_SINCE
     key = ("listing", version < _NONE_BEFORE, version < _VIRTUAL_BEFORE, counts)
@@ -108,8 +110,8 @@ def _row(
     shared_size: int,
     version: tuple[int, int],
 ) -> ImageSummary:
-    tags = [each.familiar for each in names if each.tag and not each.digest]
-    digests = [each.familiar for each in names if each.digest]
+    tags = [name.familiar for name in names if name.tag and not name.digest]
+    digests = [name.familiar for name in names if name.digest]
     if version < _NONE_BEFORE and not names:
         tags, digests = ["<none>:<none>"], ["<none>@<none>"]
     return ImageSummary(

@@ -11,21 +11,21 @@ from engine.core.images.chain import chain_ids
 from engine.core.images.digest import blob_member
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
 from engine.core.images.manifest import Platform
-from engine.core.images.platform import fits, write_platform
+from engine.core.images.platform import format_platform, matches_platform
 from engine.images.archive_plan import Planned, PlannedIndex, plan_archive
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.layer_compression import has_foreign_compression
-from engine.images.progress import SILENCE, Progress
+from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from engine.images.register import LayerBlob, register_image, unpack_layers
 from engine.images.release import release
-from engine.images.tag_index import all_or_none, name_index
-from engine.ports.storage import Staging
+from engine.images.tag_index import rollback_on_failure, tag_index
+from engine.ports.storage import StagedArchive
 
 
 @dataclass(frozen=True, slots=True)
-class Loaded:
+class LoadedImage:
     """An image from an archive, with its full references there."""
 
     image: ImageRecord
@@ -36,8 +36,8 @@ async def load(
     env: ImagesEnv,
     chunks: AsyncIterator[bytes],
     platform: Platform | None = None,
-    progress: Progress = SILENCE,
-) -> AsyncIterator[Loaded]:
+    progress: ProgressOutput = NO_PROGRESS,
+) -> AsyncIterator[LoadedImage]:
     """Load the images of an archive, and yield each.
 
     The archive is unpacked while it arrives; a refused archive leaves nothing behind.
@@ -52,25 +52,25 @@ async def load(
             else:
                 image = await _load_index(env, staging, planned, planned.index, progress)
             publish_event(env, "load", image)
-            yield Loaded(image, tuple(planned.references))
+            yield LoadedImage(image, tuple(planned.references))
     finally:
         await staging.discard()
 
 
-def _check_platform(staging: Staging, planned: Planned, wanted: Platform | None) -> None:
+def _check_platform(staging: StagedArchive, planned: Planned, wanted: Platform | None) -> None:
     """Refuse an image for another platform than requested. Errors: NotFound."""
     config = read_config(staging.read(planned.config, MAX_CONFIG_BYTES))
     has = Platform(os=config.os, architecture=config.architecture, variant=config.variant)
-    if wanted is not None and not fits(has, wanted):
+    if wanted is not None and not matches_platform(has, wanted):
         name = planned.references[0] if planned.references else planned.config
         raise NotFound(
-            f"image {name} was found but its platform ({write_platform(has)}) does not match the "
-            f"specified platform ({write_platform(wanted)})"
+            f"image {name} was found but its platform ({format_platform(has)}) does not match the "
+            f"specified platform ({format_platform(wanted)})"
         )
 
 
 async def _load_image(
-    env: ImagesEnv, staging: Staging, planned: Planned, progress: Progress
+    env: ImagesEnv, staging: StagedArchive, planned: Planned, progress: ProgressOutput
 ) -> ImageRecord:
     config = read_config(staging.read(planned.config, MAX_CONFIG_BYTES))
     diff_ids = config.rootfs.diff_ids
@@ -116,14 +116,18 @@ async def _pushable(env: ImagesEnv, blob: LayerBlob) -> str:
 
 
 async def _load_index(
-    env: ImagesEnv, staging: Staging, planned: Planned, index: PlannedIndex, progress: Progress
+    env: ImagesEnv,
+    staging: StagedArchive,
+    planned: Planned,
+    index: PlannedIndex,
+    progress: ProgressOutput,
 ) -> ImageRecord:
     """Load all that an index lists, then give it its names. Return the image for this machine."""
     members = [blob_member(index.descriptor.digest)]
     members += [name for entry in index.entries for name in entry.members]
     digests = [staging.digest(name) for name in members]
     entries = []
-    async with all_or_none(env, digests):
+    async with rollback_on_failure(env, digests):
         for name in members:
             await staging.keep(name)
         for entry in index.entries:
@@ -135,14 +139,14 @@ async def _load_index(
             blobs = [staging.digest(name) for name in entry.members]
             entries.append(IndexEntry(descriptor=entry.descriptor, blobs=blobs, image=image_id))
         main = next(
-            each.image for each in entries if each.blobs[0] == staging.digest(planned.manifest)
+            entry.image for entry in entries if entry.blobs[0] == staging.digest(planned.manifest)
         )
         record = IndexRecord(image=main, descriptor=index.descriptor, entries=entries)
-        return await name_index(env, record, planned.references)
+        return await tag_index(env, record, planned.references)
 
 
 def _bars(
-    staging: Staging, planned: Planned, diff_ids: Sequence[str], progress: Progress
+    staging: StagedArchive, planned: Planned, diff_ids: Sequence[str], progress: ProgressOutput
 ) -> Callable[[int, int], None]:
     """Return a function that reports the bytes read of a layer, by its index."""
     sizes = [staging.size(name) for name in planned.layers]
@@ -150,6 +154,6 @@ def _bars(
 
     def move(index: int, count: int) -> None:
         size = sizes[index]
-        progress.move("Loading layer", names[index], min(count, size), size)
+        progress.report_bytes("Loading layer", names[index], min(count, size), size)
 
     return move

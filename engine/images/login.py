@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from api.types.registry import AuthConfig, AuthResponse
-from engine.core.images.auth import complete
+from engine.core.images.auth import expand_auth_field
 from engine.images.env import ImagesEnv
 
 
@@ -12,4 +12,4 @@ async def login(env: ImagesEnv, auth: AuthConfig) -> AuthResponse:
 
     Errors:  LoginFailed (401), Internal (no answer).
     """
-    return AuthResponse("Login Succeeded", await env.registry.login(complete(auth)))
+    return AuthResponse("Login Succeeded", await env.registry.login(expand_auth_field(auth)))

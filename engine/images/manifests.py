@@ -14,7 +14,7 @@ from api.types.images import (
     ManifestSize,
     UnpackedSize,
 )
-from engine.core.images.index_document import attested, describe
+from engine.core.images.index_document import attested_digest, describe
 from engine.core.images.manifest import (
     OCI_CONFIG,
     OCI_LAYER,
@@ -90,7 +90,7 @@ def summaries(
         if listed is not None:
             found.append(_image_summary(env, listed, entry.descriptor, content))
             continue
-        of = attested(entry.descriptor)
+        of = attested_digest(entry.descriptor)
         found.append(
             ImageManifestSummary(
                 ID=entry.descriptor.digest,

@@ -34,8 +34,8 @@ async def prune(env: ImagesEnv, wanted: Mapping[str, Collection[str]]) -> Images
     for image in env.store.all():
         if env.store.find(image.id) is None or env.store.indexes.listing(image.id):
             continue  # deleted with an index, or kept by one
-        names = [parse_normalized(each) for each in env.store.references(image.id)]
-        is_dangling = not any(each.tag for each in names)
+        names = [parse_normalized(reference) for reference in env.store.references(image.id)]
+        is_dangling = not any(name.tag for name in names)
         facts = ImageFacts(image.created, image.config.Labels or {})
         if image.id in used or env.store.is_held(image.id) or not (is_dangling or everything):
             continue

@@ -13,8 +13,8 @@ from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, digest_of
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
 from engine.core.images.image_names import check_new
-from engine.core.images.manifest import Descriptor, Index, Manifest, Platform, read_manifest
-from engine.core.images.platform import fits, parse_platform, write_platform
+from engine.core.images.manifest import Descriptor, ImageIndex, Manifest, Platform, read_manifest
+from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.images.pull_plan import (
     LayerPlan,
     check_image,
@@ -25,11 +25,11 @@ from engine.core.images.pull_plan import (
 from engine.images.add_platform import add_platform
 from engine.images.env import ImagesEnv
 from engine.images.fetch import fetch_layer
-from engine.images.progress import SILENCE, Progress
+from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.record import ImageRecord
-from engine.images.register import once, register_image
+from engine.images.register import register_image, single_chunk
 from engine.images.release import release
-from engine.images.tag_index import all_or_none
+from engine.images.tag_index import rollback_on_failure
 from engine.ports.registry import FetchedManifest
 from engine.ports.storage import Layer
 from process.error_groups import single
@@ -41,8 +41,8 @@ class PlatformMismatch(NotFound):
     def __init__(self, reference: Reference, wanted: Platform, actual: Platform) -> None:
         super().__init__(
             f"image with reference {reference.familiar} was found but does not match the "
-            f"specified platform: wanted {write_platform(wanted)}, actual: "
-            f"{write_platform(actual)}"
+            f"specified platform: wanted {format_platform(wanted)}, actual: "
+            f"{format_platform(actual)}"
         )
 
 
@@ -75,7 +75,7 @@ async def pull(
     tag: str,
     platform: str,
     auth: AuthConfig | None,
-    progress: Progress = SILENCE,
+    progress: ProgressOutput = NO_PROGRESS,
     *,
     keeps_others: bool = False,
 ) -> list[ImageRecord]:
@@ -91,7 +91,7 @@ async def pull(
     if named.tag or named.digest:
         references = [named]
     else:
-        references = [named.with_tag(each) for each in await env.registry.tags(named, auth)]
+        references = [named.with_tag(tag_name) for tag_name in await env.registry.tags(named, auth)]
     if not references:
         raise NotFound(f"repository {named.familiar_name} has no tags")
     first = await env.registry.manifest(references[0], auth)
@@ -111,22 +111,22 @@ async def _pull_all(
     references: list[Reference],
     first: FetchedManifest,
     request: _Request,
-    progress: Progress,
+    progress: ProgressOutput,
 ) -> list[ImageRecord]:
     records: list[ImageRecord] = []
     is_newer = False
     fetched: FetchedManifest | None = first
     for reference in references:
-        progress.say(f"Pulling from {reference.path}", reference.digest or reference.tag)
+        progress.report_message(f"Pulling from {reference.path}", reference.digest or reference.tag)
         fetched = fetched or await env.registry.manifest(reference, request.auth)
         record, is_other = await _pull_one(env, reference, fetched, request, progress)
         records.append(record)
         is_newer |= is_other
-        progress.say(f"Digest: {fetched.digest}")
+        progress.report_message(f"Digest: {fetched.digest}")
         fetched = None
     name = references[0].familiar if len(references) == 1 else references[0].familiar_name
     words = "Downloaded newer image for" if is_newer else "Image is up to date for"
-    progress.say(f"Status: {words} {name}")
+    progress.report_message(f"Status: {words} {name}")
     return records
 
 
@@ -135,14 +135,14 @@ async def _pull_one(
     reference: Reference,
     fetched: FetchedManifest,
     request: _Request,
-    progress: Progress,
+    progress: ProgressOutput,
 ) -> tuple[ImageRecord, bool]:
     """Pull one image; return whether the reference named another image, or none, before."""
     found = await _find(env, reference, fetched, request)
     manifest = found.manifest
     config = read_config(found.config)
     actual = Platform(os=config.os, architecture=config.architecture, variant=config.variant)
-    if request.platform and not fits(actual, request.wanted):
+    if request.platform and not matches_platform(actual, request.wanted):
         raise PlatformMismatch(reference, request.wanted, actual)
     plans = plan_layers(
         manifest,
@@ -171,7 +171,7 @@ async def _bring(
     plans: list[LayerPlan],
     names: list[str],
     request: _Request,
-    progress: Progress,
+    progress: ProgressOutput,
 ) -> ImageRecord:
     """Fetch the missing blobs, and register the image.
 
@@ -185,12 +185,12 @@ async def _bring(
         with env.store.holding([*blobs, *chains]):
             sources = _sources(env, plans)
             layers = await _fetch_layers(env, reference, plans, sources, request, progress)
-            await env.blobs.ingest(once(found.config), config_digest, len(found.config))
-            await env.blobs.ingest(once(found.document), found.digest, len(found.document))
+            await env.blobs.ingest(single_chunk(found.config), config_digest, len(found.config))
+            await env.blobs.ingest(single_chunk(found.document), found.digest, len(found.document))
             is_same = sources == [plan.blob.digest for plan in plans]
             manifest_digest = found.digest if is_same else ""
             if request.keeps_others:
-                async with all_or_none(env):
+                async with rollback_on_failure(env):
                     image = await register_image(
                         env, config_digest, manifest_digest, layers, sources, []
                     )
@@ -209,14 +209,14 @@ async def _find(
     manifest = read_manifest(fetched.document)
     check_type(reference.familiar, fetched.media_type, manifest)
     digest, document = fetched.digest, fetched.document
-    if isinstance(manifest, Index):
+    if isinstance(manifest, ImageIndex):
         entry = choose_manifest(manifest, request.wanted)
         inner = await env.registry.manifest(
             reference.bare().with_digest(entry.digest), request.auth
         )
         manifest = read_manifest(inner.document)
         check_type(reference.familiar, inner.media_type, manifest)
-        if isinstance(manifest, Index) or len(inner.document) != entry.size:
+        if isinstance(manifest, ImageIndex) or len(inner.document) != entry.size:
             raise InvalidArgument(f"{entry.digest} is not what the manifest list promised")
         digest, document = inner.digest, inner.document
     check_image(manifest)
@@ -261,7 +261,7 @@ async def _fetch_layers(
     plans: list[LayerPlan],
     sources: list[str],
     request: _Request,
-    progress: Progress,
+    progress: ProgressOutput,
 ) -> list[Layer]:
     """Return all layers, unpacked; missing ones are fetched in parallel."""
     layers: dict[int, Layer] = {}
@@ -270,9 +270,9 @@ async def _fetch_layers(
         known = env.store.layer(plan.chain_id)
         if plan.unpacked and known is not None and env.blobs.has(sources[index]):
             layers[index] = Layer(known.diff_id, known.chain_id, known.size)
-            progress.step("Already exists", short_id(plan.blob.digest))
+            progress.report_step("Already exists", short_id(plan.blob.digest))
         else:
-            progress.step("Pulling fs layer", short_id(plan.blob.digest))
+            progress.report_step("Pulling fs layer", short_id(plan.blob.digest))
             missing.append(index)
     try:
         async with asyncio.TaskGroup() as group:

@@ -18,19 +18,26 @@ from engine.core.images.manifest import (
     Platform,
     read_manifest,
 )
-from engine.core.images.platform import write_platform
-from engine.core.images.push_plan import encode_manifest, make_manifest, names_of
+from engine.core.images.platform import format_platform
+from engine.core.images.push_plan import build_manifest, encode_manifest, names_of
 from engine.images.attested_tag import attested_tag
 from engine.images.env import ImagesEnv
-from engine.images.progress import SILENCE, Progress
+from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.push_index import push_index
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.select_platform import choose_image
-from engine.images.upload import PushedLayer, Target, layer_kind, origins_of, push_layer, push_small
+from engine.images.upload import (
+    PushedLayer,
+    PushTarget,
+    layer_compression,
+    mount_candidates,
+    push_blob,
+    push_layer,
+)
 from process.error_groups import single
 
 
-class NotHere(NotFound):
+class NoLocalImage(NotFound):
     """No image has a name in this repository."""
 
     def __init__(self, reference: Reference) -> None:
@@ -45,13 +52,13 @@ class NoSuchTag(NotFound):
         super().__init__(f"tag does not exist: {reference.familiar}")
 
 
-Accompany = Callable[[Target, bytes, str], Awaitable[tuple[bytes, str]]]
+ManifestHook = Callable[[PushTarget, bytes, str], Awaitable[tuple[bytes, str]]]
 """Gets the manifest of an image whose blobs are pushed, and its media type. Pushes what goes with
 it, and returns the same of what the tag is to name instead."""
 
 
 @dataclass(frozen=True, slots=True)
-class Pushed:
+class PushResult:
     """A tag in the registry, with the digest and size of its manifest."""
 
     tag: str
@@ -73,9 +80,9 @@ async def push(
     tag: str,
     platform: Platform | None,
     auth: AuthConfig | None,
-    progress: Progress = SILENCE,
-    accompany: Accompany | None = None,
-) -> list[Pushed]:
+    progress: ProgressOutput = NO_PROGRESS,
+    accompany: ManifestHook | None = None,
+) -> list[PushResult]:
     """Push one tag, or without a tag in either argument all of the repository; return them.
 
     Errors:  InvalidArgument, NotFound, Internal (registry unreachable or refusing).
@@ -93,20 +100,20 @@ async def _push_all(
     named: Reference,
     platform: Platform | None,
     auth: AuthConfig | None,
-    progress: Progress,
-    accompany: Accompany | None,
-) -> list[Pushed]:
-    progress.say(f"The push refers to repository [{named.name}]")
+    progress: ProgressOutput,
+    accompany: ManifestHook | None,
+) -> list[PushResult]:
+    progress.report_message(f"The push refers to repository [{named.name}]")
     names = names_of(named, env.store.by_reference())
     if not names:
-        raise NotHere(named)
+        raise NoLocalImage(named)
     pushed = []
-    for reference in [named] if named.tag else [each for each in names if each.tag]:
+    for reference in [named] if named.tag else [name for name in names if name.tag]:
         if env.store.target(str(reference)) is None:
             raise NoSuchTag(reference)
         image = _choose(env, reference, platform)
         index = None if platform else env.store.indexes.of(str(reference))
-        target = Target(reference, auth)
+        target = PushTarget(reference, auth)
         pushed.append(await _push_one(env, target, image, index, progress, accompany))
     return pushed
 
@@ -121,25 +128,25 @@ def _choose(env: ImagesEnv, reference: Reference, wanted: Platform | None) -> Im
         actual = env.store.resolve(str(reference)).platform
         raise NotFound(
             f"image with reference {reference.familiar} was found but does not match the specified "
-            f"platform: wanted {write_platform(wanted)}, actual: {write_platform(actual)}"
+            f"platform: wanted {format_platform(wanted)}, actual: {format_platform(actual)}"
         ) from error
 
 
 async def _push_one(
     env: ImagesEnv,
-    target: Target,
+    target: PushTarget,
     image: ImageRecord,
     index: IndexRecord | None,
-    progress: Progress,
-    accompany: Accompany | None,
-) -> Pushed:
+    progress: ProgressOutput,
+    accompany: ManifestHook | None,
+) -> PushResult:
     with env.store.holding([*image.blobs, *image.chain_ids, *(index.blobs if index else ())]):
         if index is not None:
             document, media_type = await push_index(env, target, index, progress)
         elif accompany is None and (there := await attested_tag(env, target, image)):
             document, media_type = there
             for diff_id in image.diff_ids:
-                progress.step("Layer already exists", short_id(diff_id))
+                progress.report_step("Layer already exists", short_id(diff_id))
         else:
             document, media_type = await _push_blobs(env, target, image, progress)
             if accompany is not None:
@@ -147,8 +154,8 @@ async def _push_one(
         await env.registry.put_manifest(target.reference, media_type, document, target.auth)
     digest = digest_of(document)
     tag = target.reference.tag
-    progress.say(f"{tag}: digest: {digest} size: {len(document)}")
-    progress.tell({"Tag": tag, "Digest": digest, "Size": len(document)})
+    progress.report_message(f"{tag}: digest: {digest} size: {len(document)}")
+    progress.report_aux({"Tag": tag, "Digest": digest, "Size": len(document)})
     if env.store.find(image.id) is not None:
         name = str(target.reference.bare().with_digest(digest))
         is_whole = index is not None and all(map(env.store.find, index.images))
@@ -159,22 +166,22 @@ async def _push_one(
         target.reference.familiar,
         {**(image.config.Labels or {}), "name": target.reference.familiar_name},
     )
-    return Pushed(tag, digest, len(document))
+    return PushResult(tag, digest, len(document))
 
 
 async def _push_blobs(
-    env: ImagesEnv, target: Target, image: ImageRecord, progress: Progress
+    env: ImagesEnv, target: PushTarget, image: ImageRecord, progress: ProgressOutput
 ) -> tuple[bytes, str]:
     """Push all blobs; return the manifest that lists them, and its media type."""
     for diff_id in reversed(image.diff_ids):
-        progress.step("Preparing", short_id(diff_id))
-    kinds = [layer_kind(env, digest) for digest in image.layer_digests]
+        progress.report_step("Preparing", short_id(diff_id))
+    kinds = [layer_compression(env, digest) for digest in image.layer_digests]
     source = _source(env, image)
     is_kept = source.manifest is not None and all(kinds)
     config = source.manifest.config.digest if source.manifest and is_kept else image.id
     has_config = await env.registry.blob_size(target.reference, config, target.auth) is not None
     layers = [
-        PushedLayer(digest, diff_id, kind, origins_of(env, target.reference, digest))
+        PushedLayer(digest, diff_id, kind, mount_candidates(env, target.reference, digest))
         for digest, diff_id, kind in zip(image.layer_digests, image.diff_ids, kinds, strict=True)
     ]
     # A layer that occurs twice in an image is sent once, under the name of the first.
@@ -186,13 +193,13 @@ async def _push_blobs(
                 for digest, layer in unique.items()
             }
             if not has_config:
-                group.create_task(push_small(env, target, config))
+                group.create_task(push_blob(env, target, config))
     except ExceptionGroup as failures:
         raise single(failures) from failures
     if source.manifest is not None and is_kept:
         return source.document, source.manifest.mediaType or OCI_MANIFEST
     is_oci = source.manifest is not None and source.manifest.mediaType != DOCKER_MANIFEST
-    manifest = make_manifest(
+    manifest = build_manifest(
         (image.id, env.blobs.size(image.id)),
         [tasks[layer.digest].result() for layer in layers],
         [layer.kind or "gzip" for layer in layers],

@@ -7,15 +7,15 @@ from collections.abc import Iterator
 
 from api.ids import short_id
 from engine.images.env import ImagesEnv
-from engine.images.progress import Progress
+from engine.images.progress import ProgressOutput
 from engine.images.record import IndexEntry, IndexRecord
 from engine.images.upload import (
     PushedLayer,
-    Target,
-    layer_kind,
-    origins_of,
+    PushTarget,
+    layer_compression,
+    mount_candidates,
+    push_blob,
     push_layer,
-    push_small,
 )
 from process.error_groups import single
 
@@ -23,15 +23,17 @@ _PLAIN = "none"
 
 
 async def push_index(
-    env: ImagesEnv, target: Target, index: IndexRecord, progress: Progress
+    env: ImagesEnv, target: PushTarget, index: IndexRecord, progress: ProgressOutput
 ) -> tuple[bytes, str]:
     """Push all that an index lists, as it is stored; return its own document and media type.
 
     Errors:  what the registry refuses with.
     """
-    layers = {each.digest: each for entry in index.entries for each in _layers(env, target, entry)}
+    layers = {
+        layer.digest: layer for entry in index.entries for layer in _layers(env, target, entry)
+    }
     for layer in layers.values():
-        progress.step("Preparing", short_id(layer.diff_id))
+        progress.report_step("Preparing", short_id(layer.diff_id))
     manifests = {entry.descriptor.digest: entry.descriptor for entry in index.entries}
     others = {digest for entry in index.entries for digest in entry.blobs}
     missing = [
@@ -44,7 +46,7 @@ async def push_index(
             for layer in layers.values():
                 group.create_task(push_layer(env, target, layer, progress))
             for digest in missing:
-                group.create_task(push_small(env, target, digest))
+                group.create_task(push_blob(env, target, digest))
     except ExceptionGroup as failures:
         raise single(failures) from failures
     for digest, found in manifests.items():
@@ -54,9 +56,9 @@ async def push_index(
     return env.blobs.read(index.descriptor.digest), index.descriptor.mediaType
 
 
-def _layers(env: ImagesEnv, target: Target, entry: IndexEntry) -> Iterator[PushedLayer]:
+def _layers(env: ImagesEnv, target: PushTarget, entry: IndexEntry) -> Iterator[PushedLayer]:
     """Yield the layers of an image; an attestation has none that deserve to be told of."""
     image = env.store.find(entry.image)
     for digest, diff_id in zip(entry.layers, image.diff_ids if image else (), strict=False):
-        kind = layer_kind(env, digest) or _PLAIN
-        yield PushedLayer(digest, diff_id, kind, origins_of(env, target.reference, digest))
+        kind = layer_compression(env, digest) or _PLAIN
+        yield PushedLayer(digest, diff_id, kind, mount_candidates(env, target.reference, digest))

@@ -79,12 +79,12 @@ class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def images(self) -> list[str]:
         """The ids of the images that it lists."""
-        return [each.image for each in self.entries if each.image]
+        return [entry.image for entry in self.entries if entry.image]
 
     @property
     def blobs(self) -> list[str]:
         """The blobs that it needs, its own document included."""
-        listed = (digest for each in self.entries for digest in each.blobs)
+        listed = (digest for entry in self.entries for digest in entry.blobs)
         return [self.descriptor.digest, *listed]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.references import DEFAULT_DOMAIN, Reference, parse_normalized
 from api.types.registry import AuthConfig
-from engine.images.distribution import distribution
+from engine.images.distribution import inspect_distribution
 from engine.images.env import ImagesEnv
 from engine.images.pull import pull
 
@@ -16,7 +16,7 @@ async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> Non
     """Pull a local image again if its registry has another one under the tag.
 
     Ids and digests cannot move, and need no request.
-    Errors:  those of `distribution` and `pull`; the local image is then unchanged.
+    Errors:  those of `inspect_distribution` and `pull`; the local image is then unchanged.
     """
     if name.startswith("sha256:") or name == env.store.resolve_id(name).removeprefix("sha256:"):
         return
@@ -24,7 +24,7 @@ async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> Non
     image_id = env.store.target(str(reference))
     if reference.digest or image_id is None or _is_local_only(env, reference):
         return
-    digest = (await distribution(env, name, auth, _ANSWER_WITHIN_S)).descriptor.digest
+    digest = (await inspect_distribution(env, name, auth, _ANSWER_WITHIN_S)).descriptor.digest
     if env.store.target(str(reference.bare().with_digest(digest))) != image_id:
         await pull(env, str(reference), "", "", auth)
 

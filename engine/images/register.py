@@ -48,7 +48,7 @@ async def unpack_layer(
             layer = await env.snapshotter.unpack(
                 parent, env.blobs.path(blob.digest), diff_id=blob.diff_id, progress=progress
             )
-            env.store.note(LayerRecord(layer.diff_id, layer.chain_id, layer.size))
+            env.store.record_layer(LayerRecord(layer.diff_id, layer.chain_id, layer.size))
             return layer
 
 
@@ -101,7 +101,7 @@ async def register_image(
         raise InvalidArgument("the image's configuration lists other layers than its manifest")
     image_id = digest_of(document)
     if image_id != config_digest:
-        await env.blobs.ingest(once(document), image_id, len(document))
+        await env.blobs.ingest(single_chunk(document), image_id, len(document))
     known = env.store.find(image_id)
     record = ImageRecord(
         id=image_id,
@@ -122,11 +122,11 @@ async def register_image(
         size=sum(layer.size for layer in layers),
         tagged_ns=env.clock.now_ns() if references else (known.tagged_ns if known else 0),
     )
-    rows = [LayerRecord(each.diff_id, each.chain_id, each.size) for each in layers]
+    rows = [LayerRecord(layer.diff_id, layer.chain_id, layer.size) for layer in layers]
     await env.store.put(record, rows, references)
     return record
 
 
-async def once(document: bytes) -> AsyncIterator[bytes]:
+async def single_chunk(document: bytes) -> AsyncIterator[bytes]:
     """Yield a small blob whole, for a store that takes streams."""
     yield document

@@ -8,7 +8,7 @@ from api.errors import Conflict
 from api.ids import short_id
 from api.references import Reference, parse_normalized
 from api.types.images import ImageDeleteItem
-from engine.core.images.image_removal import Use, plan_removal
+from engine.core.images.image_removal import ContainerUse, plan_removal
 from engine.core.images.manifest import Platform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
@@ -32,13 +32,17 @@ async def remove(
     by_id = is_id(image, ref)
     if by_id:
         _check_listed(env, image)
-    names = [parse_normalized(each) for each in env.store.references(image.id)]
+    names = [parse_normalized(reference) for reference in env.store.references(image.id)]
     removed = {image.id, *_companions(env, map(str, names))}
     plan = plan_removal(
         ref,
         image.id,
         names,
-        [Use(use.container_id, use.running) for use in env.uses() if use.image_id in removed],
+        [
+            ContainerUse(use.container_id, use.running)
+            for use in env.uses()
+            if use.image_id in removed
+        ],
         force=force,
         by_id=by_id,
         named=None if by_id else _named(env, ref),
@@ -67,7 +71,7 @@ async def delete_image(env: ImagesEnv, image: ImageRecord, names: int) -> list[I
         publish_event(env, "untag", image)
     publish_event(env, "delete", image)
     gone = await release(env, image.blobs, unused)
-    deleted = [ImageDeleteItem(Deleted=each) for each in (image.id, *gone)]
+    deleted = [ImageDeleteItem(Deleted=digest) for digest in (image.id, *gone)]
     return deleted + await _delete_companions(env, companions)
 
 
@@ -79,7 +83,7 @@ def _check_platforms(
     Errors:  NotFound, Conflict.
     """
     index = env.store.index_of(ref)
-    chosen = {each.image for each in entries_for(index, platforms)} if index else set()
+    chosen = {entry.image for entry in entries_for(index, platforms)} if index else set()
     if not index or not chosen:
         check_platform(image, ref, *platforms)
     elif chosen != {*index.images}:
@@ -102,7 +106,7 @@ def _check_listed(env: ImagesEnv, image: ImageRecord) -> None:
 def _companions(env: ImagesEnv, names: Iterable[str]) -> list[str]:
     """Return the images that nothing names any more once these names are gone."""
     listed = env.store.indexes.listed_only_by(names)
-    return [each for each in listed if not env.store.references(each)]
+    return [image_id for image_id in listed if not env.store.references(image_id)]
 
 
 async def _delete_companions(env: ImagesEnv, image_ids: Sequence[str]) -> list[ImageDeleteItem]:
@@ -119,7 +123,7 @@ async def _delete_companions(env: ImagesEnv, image_ids: Sequence[str]) -> list[I
 def _elsewhere(env: ImagesEnv, image: ImageRecord, chain: str) -> bool:
     if env.store.is_held(chain):
         return True
-    return any(chain in each.chain_ids for each in env.store.all() if each.id != image.id)
+    return any(chain in other.chain_ids for other in env.store.all() if other.id != image.id)
 
 
 def _named(env: ImagesEnv, ref: str) -> Reference:

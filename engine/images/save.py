@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from api.errors import NoSuchImage
 from api.references import Reference, parse_normalized
 from engine.core.images.digest import blob_member, hex_of, is_canonical
-from engine.core.images.index_document import attested, describe, without_others
+from engine.core.images.index_document import attested_digest, describe, filter_index
 from engine.core.images.manifest import OCI_INDEX, OCI_LAYER, Descriptor, Platform
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
@@ -39,7 +39,7 @@ class SavedIndex:
 
 
 @dataclass(slots=True)
-class Choice:
+class SavedImage:
     """An image to save, with the requested names, and the index that they name beside it."""
 
     image: ImageRecord
@@ -61,7 +61,7 @@ class _Listing:
     copied unchanged.
     """
 
-    choice: Choice
+    choice: SavedImage
     descriptor: Descriptor
     document: bytes
     layers: Sequence[str]
@@ -79,8 +79,10 @@ def save(
     return _write(env, _choose(env, refs, platforms))
 
 
-def _choose(env: ImagesEnv, refs: Sequence[str], platforms: Sequence[Platform]) -> Sequence[Choice]:
-    chosen: dict[tuple[str, bytes], Choice] = {}
+def _choose(
+    env: ImagesEnv, refs: Sequence[str], platforms: Sequence[Platform]
+) -> Sequence[SavedImage]:
+    chosen: dict[tuple[str, bytes], SavedImage] = {}
 
     def add(image: ImageRecord, name: Reference | None) -> None:
         if platforms:
@@ -90,7 +92,7 @@ def _choose(env: ImagesEnv, refs: Sequence[str], platforms: Sequence[Platform]) 
         if index and listing:
             image = _as_listed(image, listing)
         key = image.id, index.document if index else b""
-        choice = chosen.setdefault(key, Choice(image, index=index))
+        choice = chosen.setdefault(key, SavedImage(image, index=index))
         if name is not None and name.tag and name not in choice.names:
             choice.names.append(name)
 
@@ -120,20 +122,20 @@ def saved_index(
     chosen = entries_for(index, platforms)
     if len(chosen) < 2:
         return None
-    images = {each.descriptor.digest for each in chosen}
+    images = {entry.descriptor.digest for entry in chosen}
     entries = [
-        each
-        for each in index.entries
-        if each.descriptor.digest in images or attested(each.descriptor) in images
+        entry
+        for entry in index.entries
+        if entry.descriptor.digest in images or attested_digest(entry.descriptor) in images
     ]
-    document = without_others(document, {each.descriptor.digest for each in entries})
-    blobs = [digest for each in entries for digest in each.blobs]
+    document = filter_index(document, {entry.descriptor.digest for entry in entries})
+    blobs = [digest for entry in entries for digest in entry.blobs]
     return SavedIndex(describe(document, index.descriptor.mediaType), document, blobs)
 
 
 def _as_listed(image: ImageRecord, index: IndexRecord) -> ImageRecord:
     """Return an image with the blobs by which an index lists it."""
-    entry = next(each for each in index.entries if each.image == image.id)
+    entry = next(entry for entry in index.entries if entry.image == image.id)
     return replace(image, manifest_digest=entry.descriptor.digest, layer_digests=entry.layers)
 
 
@@ -149,14 +151,14 @@ def _repository(env: ImagesEnv, ref: str) -> list[tuple[Reference, str]]:
     return [(name, of) for name, of in names if name.name == wanted.name and name.tag]
 
 
-async def _write(env: ImagesEnv, choices: Sequence[Choice]) -> AsyncIterator[bytes]:
+async def _write(env: ImagesEnv, choices: Sequence[SavedImage]) -> AsyncIterator[bytes]:
     async for chunk in write_archive(env, choices):
         yield chunk
     for choice in choices:
         publish_event(env, "save", choice.image)
 
 
-async def write_archive(env: ImagesEnv, choices: Sequence[Choice]) -> AsyncIterator[bytes]:
+async def write_archive(env: ImagesEnv, choices: Sequence[SavedImage]) -> AsyncIterator[bytes]:
     """Yield an archive of images, whose blobs are here; the images need not be in the store."""
     with env.store.holding([digest for choice in choices for digest in choice.blobs]):
         plain_forms: dict[str, Descriptor] = {}
@@ -184,7 +186,7 @@ async def write_archive(env: ImagesEnv, choices: Sequence[Choice]) -> AsyncItera
 
 
 async def _list_image(
-    env: ImagesEnv, choice: Choice, plain_forms: dict[str, Descriptor]
+    env: ImagesEnv, choice: SavedImage, plain_forms: dict[str, Descriptor]
 ) -> _Listing:
     """Plan an image's members; add the layers to decompress to `plain_forms`, by stored digest."""
     image = choice.image

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from api.errors import NotFound
 from engine.core.images.digest import is_canonical
 from engine.core.images.manifest import Platform
-from engine.core.images.platform import choose, fits, write_platform
+from engine.core.images.platform import best_match, format_platform, matches_platform
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 
@@ -33,10 +33,13 @@ def _listed(env: ImagesEnv, ref: str, platforms: Sequence[Platform]) -> ImageRec
 
 def entries_for(index: IndexRecord, platforms: Sequence[Platform]) -> list[IndexEntry]:
     """Return the images of an index that fit platforms best, in the order of these."""
-    images = {each.descriptor.digest: each for each in index.entries if each.image}
-    descriptors = [each.descriptor for each in images.values()]
-    chosen = [choose(descriptors, platform) for platform in platforms]
-    return [images[digest] for digest in dict.fromkeys(each.digest for each in chosen if each)]
+    images = {entry.descriptor.digest: entry for entry in index.entries if entry.image}
+    descriptors = [image.descriptor for image in images.values()]
+    chosen = [best_match(descriptors, platform) for platform in platforms]
+    return [
+        images[digest]
+        for digest in dict.fromkeys(descriptor.digest for descriptor in chosen if descriptor)
+    ]
 
 
 def is_id(image: ImageRecord, ref: str) -> bool:
@@ -47,9 +50,9 @@ def is_id(image: ImageRecord, ref: str) -> bool:
 
 def check_platform(image: ImageRecord, ref: str, *platforms: Platform) -> None:
     """Refuse an image for none of the requested platforms. Errors: NotFound."""
-    if platforms and not any(fits(image.platform, each) for each in platforms):
-        wanted = ", ".join(map(write_platform, platforms))
-        has = write_platform(image.platform)
+    if platforms and not any(matches_platform(image.platform, platform) for platform in platforms):
+        wanted = ", ".join(map(format_platform, platforms))
+        has = format_platform(image.platform)
         raise NotFound(
             f"image with reference {ref} was found but its platform ({has}) does "
             f"not match the specified platform ({wanted})"

@@ -164,7 +164,7 @@ class ImageStore:
         """Return the record of an unpacked layer."""
         return self._layers.get(chain_id)
 
-    def note(self, layer: LayerRecord) -> None:
+    def record_layer(self, layer: LayerRecord) -> None:
         """Record a newly unpacked layer; it becomes durable with the first image that uses it."""
         self._layers[layer.chain_id] = layer
         self._unsynced_layers.add(layer.chain_id)
@@ -178,7 +178,7 @@ class ImageStore:
         """Return the compressed form of an uncompressed blob, known since it was pushed."""
         return self._compressed.get(digest)
 
-    async def note_compressed(self, digest: str, form: CompressedForm) -> None:
+    async def record_compressed(self, digest: str, form: CompressedForm) -> None:
         """Record the compressed form of an uncompressed blob, while an image uses it."""
         await self._records.apply([RecordChange("blob", digest, msgspec.json.encode(form))])
         self._compressed[digest] = form
@@ -204,7 +204,7 @@ class ImageStore:
             await self._records.sync_files()
             self._unsynced_layers.difference_update(image.chain_ids)
         changes = [
-            RecordChange("layer", each.chain_id, msgspec.json.encode(each)) for each in layers
+            RecordChange("layer", layer.chain_id, msgspec.json.encode(layer)) for layer in layers
         ]
         changes.append(RecordChange("image", image.id, msgspec.json.encode(image)))
         changes += [RecordChange("reference", name, image.id.encode()) for name in references]
@@ -217,7 +217,7 @@ class ImageStore:
             for name in references
             if (before := self._references.get(name)) not in {None, image.id}
         }
-        self._layers.update({each.chain_id: each for each in layers})
+        self._layers.update({layer.chain_id: layer for layer in layers})
         self._images[image.id] = image
         for name in references:
             self._point(name, image.id)
@@ -281,13 +281,13 @@ class ImageStore:
         try:
             yield
         finally:
-            self.let_go(held)
+            self.unhold(held)
 
     def hold(self, keys: Sequence[str]) -> None:
-        """Keep them from being removed until `let_go`."""
+        """Keep them from being removed until `unhold`."""
         self._held.update(keys)
 
-    def let_go(self, keys: Sequence[str]) -> None:
+    def unhold(self, keys: Sequence[str]) -> None:
         """Undo `hold`; the last holder calls `release` if need be."""
         self._held.subtract(keys)
         for key in keys:

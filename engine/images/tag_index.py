@@ -15,7 +15,7 @@ from engine.images.remove import delete_image
 
 
 @asynccontextmanager
-async def all_or_none(env: ImagesEnv, digests: Sequence[str] = ()) -> AsyncIterator[None]:
+async def rollback_on_failure(env: ImagesEnv, digests: Sequence[str] = ()) -> AsyncIterator[None]:
     """Hold blobs while the images of an index are made; a failure takes back all that is new.
 
     Images are safe from `prune` meanwhile if their configurations are held.
@@ -34,7 +34,7 @@ async def all_or_none(env: ImagesEnv, digests: Sequence[str] = ()) -> AsyncItera
         raise
 
 
-async def name_index(env: ImagesEnv, index: IndexRecord, references: Sequence[str]) -> ImageRecord:
+async def tag_index(env: ImagesEnv, index: IndexRecord, references: Sequence[str]) -> ImageRecord:
     """Let references name an index and the image that the machine runs of it; return that image.
 
     Errors:  Conflict (an image was removed meanwhile).

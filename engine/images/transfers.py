@@ -9,10 +9,10 @@ from typing import Protocol
 
 from engine.settings import LiveSettings, Settings
 
-Report = Callable[[int], None]
+ReportBytes = Callable[[int], None]
 
 
-class Listener(Protocol):
+class TransferListener(Protocol):
     """Receives news of a transfer."""
 
     def queued(self) -> None:
@@ -25,7 +25,7 @@ class Listener(Protocol):
 @dataclass(slots=True)
 class _Transfer:
     task: asyncio.Task[None]
-    listeners: list[Listener] = field(default_factory=list)
+    listeners: list[TransferListener] = field(default_factory=list)
     is_queued: bool = False
     is_abandoned: bool = False
 
@@ -53,7 +53,7 @@ class Transfers:
         self._slots = asyncio.Semaphore(0)
 
     async def share(
-        self, key: str, work: Callable[[Report], Awaitable[None]], listener: Listener
+        self, key: str, work: Callable[[ReportBytes], Awaitable[None]], listener: TransferListener
     ) -> None:
         """Return when the transfer of this key is done, by this caller's work or another's.
 
@@ -85,19 +85,19 @@ class Transfers:
         if tasks:
             await asyncio.wait(tasks)
 
-    async def _run(self, key: str, work: Callable[[Report], Awaitable[None]]) -> None:
+    async def _run(self, key: str, work: Callable[[ReportBytes], Awaitable[None]]) -> None:
         transfer = self._running[key]
 
         def report(current: int) -> None:
-            for each in transfer.listeners:
-                each.moved(current)
+            for listener in transfer.listeners:
+                listener.moved(current)
 
         try:
             slots = self._current_slots()
             if slots.locked():
                 transfer.is_queued = True
-                for each in transfer.listeners:
-                    each.queued()
+                for listener in transfer.listeners:
+                    listener.queued()
             async with slots:
                 transfer.is_queued = False
                 await work(report)

@@ -9,12 +9,12 @@ from api.ids import short_id
 from api.references import Reference
 from api.types.registry import AuthConfig
 from engine.core.images.digest import is_canonical
-from engine.core.images.push_plan import Blob, compression, origins
+from engine.core.images.push_plan import Blob, compression, mount_sources
 from engine.images.env import ImagesEnv
-from engine.images.progress import Bar, Progress
+from engine.images.progress import ProgressBar, ProgressOutput
 from engine.images.record import CompressedForm
-from engine.images.transfers import Report
-from engine.ports.storage import Compressed
+from engine.images.transfers import ReportBytes
+from engine.ports.storage import CompressedStream
 
 _HEAD_BYTES = 4
 
@@ -33,22 +33,22 @@ class PushedLayer:
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class PushTarget:
     """The target repository and the credentials."""
 
     reference: Reference
     auth: AuthConfig | None
 
 
-class StoredBlob:
+class StoredBlobSource:
     """Fulfils `Upload`: a blob as it is."""
 
-    def __init__(self, env: ImagesEnv, digest: str, report: Report) -> None:
+    def __init__(self, env: ImagesEnv, digest: str, report: ReportBytes) -> None:
         self._env = env
         self._digest = digest
         self._report = report
 
-    async def pieces(self) -> AsyncIterator[bytes]:
+    async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the content."""
         sent = 0
         async for piece in self._env.blobs.chunks(self._digest):
@@ -61,19 +61,19 @@ class StoredBlob:
         return self._digest, self._env.blobs.size(self._digest)
 
 
-class PlainBlob:
+class GzipBlobSource:
     """Fulfils `Upload`: a blob that is stored plain, compressed on its way."""
 
-    def __init__(self, env: ImagesEnv, digest: str, report: Report) -> None:
+    def __init__(self, env: ImagesEnv, digest: str, report: ReportBytes) -> None:
         self._env = env
         self._digest = digest
         self._report = report
-        self._latest: Compressed | None = None
+        self._latest: CompressedStream | None = None
 
-    def pieces(self) -> AsyncIterator[bytes]:
+    def chunks(self) -> AsyncIterator[bytes]:
         """Yield the compressed content."""
         self._latest = self._env.blobs.compressed(self._digest, self._report)
-        return self._latest.pieces()
+        return self._latest.chunks()
 
     def descriptor(self) -> tuple[str, int]:
         """Return the descriptor of the compressed blob."""
@@ -81,12 +81,12 @@ class PlainBlob:
         return self._latest.digest, self._latest.size
 
 
-def layer_kind(env: ImagesEnv, digest: str) -> str:
+def layer_compression(env: ImagesEnv, digest: str) -> str:
     """Return what a stored blob is compressed with, "" for nothing."""
     return compression(env.blobs.head(digest, _HEAD_BYTES))
 
 
-def origins_of(env: ImagesEnv, target: Reference, digest: str) -> list[str]:
+def mount_candidates(env: ImagesEnv, target: Reference, digest: str) -> list[str]:
     """Return the repositories of the same registry that should have a layer already.
 
     Only for sha256: for other algorithms registries claim to mount a blob, but then lack it.
@@ -99,11 +99,11 @@ def origins_of(env: ImagesEnv, target: Reference, digest: str) -> list[str]:
         if digest in image.layer_digests
         for name in env.store.references(image.id)
     ]
-    return origins(target, names)
+    return mount_sources(target, names)
 
 
 async def push_layer(
-    env: ImagesEnv, target: Target, layer: PushedLayer, progress: Progress
+    env: ImagesEnv, target: PushTarget, layer: PushedLayer, progress: ProgressOutput
 ) -> Blob:
     """Return (digest, size) of a layer as the registry has it now.
 
@@ -113,34 +113,34 @@ async def push_layer(
     here = _as_sent(env, layer)
     if here is not None:
         if await env.registry.blob_size(target.reference, here[0], target.auth) is not None:
-            progress.step("Layer already exists", item)
+            progress.report_step("Layer already exists", item)
             return here
         origin = await env.registry.mount(target.reference, here[0], layer.origins, target.auth)
         if origin:
-            progress.step(f"Mounted from {_shown(target.reference, origin)}", item)
+            progress.report_step(f"Mounted from {_shown(target.reference, origin)}", item)
             return here
 
-    async def work(report: Report) -> None:
+    async def work(report: ReportBytes) -> None:
         if layer.kind:
-            stored = StoredBlob(env, layer.digest, report)
+            stored = StoredBlobSource(env, layer.digest, report)
             await env.registry.upload(target.reference, stored, target.auth)
             return
-        plain = PlainBlob(env, layer.digest, report)
+        plain = GzipBlobSource(env, layer.digest, report)
         await env.registry.upload(target.reference, plain, target.auth)
-        await env.store.note_compressed(layer.digest, CompressedForm(*plain.descriptor()))
+        await env.store.record_compressed(layer.digest, CompressedForm(*plain.descriptor()))
 
-    bar = Bar(progress, item, env.blobs.size(layer.digest), "Pushing")
+    bar = ProgressBar(progress, item, env.blobs.size(layer.digest), "Pushing")
     bar.moved(0)
     await env.uploads.share(f"{target.reference.name}@{layer.digest}", work, bar)
-    progress.step("Pushed", item)
+    progress.report_step("Pushed", item)
     sent = _as_sent(env, layer)
     assert sent is not None
     return sent
 
 
-async def push_small(env: ImagesEnv, target: Target, digest: str) -> None:
+async def push_blob(env: ImagesEnv, target: PushTarget, digest: str) -> None:
     """Push a blob that is no layer, such as a configuration. Errors: as `push_layer`."""
-    content = StoredBlob(env, digest, lambda _: None)
+    content = StoredBlobSource(env, digest, lambda _: None)
     await env.registry.upload(target.reference, content, target.auth)
 
 

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from engine.core.images.digest import digest_of
-from engine.images.upload import Target
+from engine.images.upload import PushTarget
 from engine.ports.registry import Registry
 
 
-class Document:
+class BytesBlobSource:
     """Fulfils `Upload`."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
 
-    async def pieces(self) -> AsyncIterator[bytes]:
+    async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the content."""
         yield self._content
 
@@ -24,6 +24,6 @@ class Document:
         return digest_of(self._content), len(self._content)
 
 
-async def upload_document(registry: Registry, target: Target, content: bytes) -> None:
+async def upload_document(registry: Registry, target: PushTarget, content: bytes) -> None:
     """Push a document as a blob. Errors: what the registry refuses with."""
-    await registry.upload(target.reference, Document(content), target.auth)
+    await registry.upload(target.reference, BytesBlobSource(content), target.auth)

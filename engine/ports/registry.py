@@ -9,7 +9,7 @@ from typing import Protocol
 
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.core.images.auth import Token
+from engine.core.images.auth import BearerToken
 from engine.core.images.manifest import Descriptor
 from engine.core.images.registry_search import SearchResult
 
@@ -23,31 +23,31 @@ class FetchedManifest:
     document: bytes
 
 
-class LoginKeeper(Protocol):
+class AuthProvider(Protocol):
     """A client program that asks token servers itself, so that nobody else sees its password."""
 
-    async def token(self, realm: str, service: str, scopes: Sequence[str]) -> Token:
+    async def token(self, realm: str, service: str, scopes: Sequence[str]) -> BearerToken:
         """Return a token for a registry. Errors: the token server's, as reported."""
 
     async def login(self) -> AuthConfig | None:
         """Return the login itself, for registries without a token server."""
 
 
-class KeptLogin(AuthConfig, frozen=True, kw_only=True):
+class DelegatedAuth(AuthConfig, frozen=True, kw_only=True):
     """Credentials that stay with their owner; `identity` is the same for equal ones."""
 
-    keeper: LoginKeeper
+    provider: AuthProvider
     identity: str
 
 
-class Upload(Protocol):
+class BlobSource(Protocol):
     """A blob to upload; after a failure it is read again from its beginning."""
 
-    def pieces(self) -> AsyncIterator[bytes]:
+    def chunks(self) -> AsyncIterator[bytes]:
         """Yield the content from its beginning."""
 
     def descriptor(self) -> tuple[str, int]:
-        """Return (digest, size) of the content, once a call of `pieces` has yielded all of it."""
+        """Return (digest, size) of the content, once a call of `chunks` has yielded all of it."""
 
 
 class Registry(Protocol):
@@ -103,7 +103,9 @@ class Registry(Protocol):
         Errors:  as `blob_size`.
         """
 
-    async def upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
+    async def upload(
+        self, reference: Reference, content: BlobSource, auth: AuthConfig | None
+    ) -> None:
         """Upload a blob, with retries after a broken connection. Errors: as `blob_size`."""
 
     async def put_manifest(

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 
-class Compressed(Protocol):
+class CompressedStream(Protocol):
     """One pass over a blob that compresses it with gzip, always to the same bytes."""
 
     @property
@@ -19,11 +19,11 @@ class Compressed(Protocol):
     def size(self) -> int:
         """The number of compressed bytes read."""
 
-    def pieces(self) -> AsyncIterator[bytes]:
+    def chunks(self) -> AsyncIterator[bytes]:
         """Yield the compressed bytes. Errors: NotFound, Internal (disk)."""
 
 
-class Staging(Protocol):
+class StagedArchive(Protocol):
     """An unpacked image archive: its members by cleaned name, none of them a blob yet."""
 
     def names(self) -> set[str]:
@@ -72,7 +72,7 @@ class BlobStore(Protocol):
     def plain_chunks(self, digest: str) -> AsyncIterator[bytes]:
         """Yield a blob's uncompressed content in large pieces. Errors: NotFound, Internal."""
 
-    def compressed(self, digest: str, progress: Callable[[int], None]) -> Compressed:
+    def compressed(self, digest: str, progress: Callable[[int], None]) -> CompressedStream:
         """Compress a blob with gzip; `progress` gets the number of uncompressed bytes read."""
 
     async def ingest(
@@ -105,7 +105,7 @@ class BlobStore(Protocol):
         Errors:  InvalidArgument on a wrong digest or size; the partial file is deleted then.
         """
 
-    async def stage(self, chunks: AsyncIterator[bytes]) -> Staging:
+    async def stage(self, chunks: AsyncIterator[bytes]) -> StagedArchive:
         """Unpack an image archive (tar; plain, gzip, zstd, ...) while it arrives.
 
         Errors:  InvalidArgument for a malformed tar; nothing is left then.
@@ -188,11 +188,11 @@ class Snapshotter(Protocol):
     def driver_data(self, container_id: str, chain_ids: Sequence[str]) -> dict[str, str]:
         """Return LowerDir, MergedDir, UpperDir, WorkDir as inspect shows them."""
 
-    def tree_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
+    def rootfs_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
         """Return the writable tree's own directory, and those of the layers below it, top first."""
 
     async def usage(self, container_id: str) -> int:
         """Return the size of the writable tree."""
 
-    def known(self) -> set[str]:
+    def container_ids(self) -> set[str]:
         """Return the containers that have a writable tree on disk."""

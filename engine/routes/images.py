@@ -20,14 +20,14 @@ from api.versions import understood, version_of
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import normalized, parse_platform
-from engine.images.credentials import credentials
+from engine.images.credentials import parse_credentials
 from engine.images.env import ImagesEnv
 from engine.images.history import history
-from engine.images.import_ import ImportOrder, check_source, import_image
+from engine.images.import_ import ImportSpec, check_source, import_image
 from engine.images.inspect import inspect
-from engine.images.list import COUNTS_CONTAINERS_SINCE, list_images, listing
+from engine.images.list import COUNTS_CONTAINERS_SINCE, cached_image_list, list_images
 from engine.images.load import load
-from engine.images.progress import SILENCE
+from engine.images.progress import NO_PROGRESS
 from engine.images.prune import prune
 from engine.images.pull import pull
 from engine.images.push import push
@@ -58,7 +58,7 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
         )
     manifests = query.boolean("manifests")
     if not (filters or shared or manifests):
-        return Encoded(listing(env, version))
+        return Encoded(cached_image_list(env, version))
     images = list_images(
         env,
         filters,
@@ -75,7 +75,7 @@ async def create_image(request: Request, env: Images, query: Query) -> Response:
     """Pull an image, or import one from a tar."""
     query = query.in_version(version_of(request), {"platform": (1, 32)})
     if query.text("fromImage"):
-        auth = credentials(request.headers.get("x-registry-auth", ""))
+        auth = parse_credentials(request.headers.get("x-registry-auth", ""))
         name, tag_, platform = map(query.text, ("fromImage", "tag", "platform"))
         lines = pull_lines(env, name, tag_, platform, auth)
         return StreamAnswer(await while_connected(request, lines))
@@ -97,19 +97,19 @@ async def pull_lines(
 
 
 async def import_lines(
-    env: ImagesEnv, chunks: AsyncIterator[bytes], request: ImportOrder
+    env: ImagesEnv, chunks: AsyncIterator[bytes], request: ImportSpec
 ) -> AsyncIterator[bytes]:
     """Import a tar; return one line with the image's id."""
 
     async def run(feed: ProgressFeed) -> None:
-        feed.say((await import_image(env, chunks, request)).id)
+        feed.report_message((await import_image(env, chunks, request)).id)
 
     return await stream_progress(env.clock, run)
 
 
-def _parse_import_request(env: Images, query: Query) -> ImportOrder:
+def _parse_import_request(env: Images, query: Query) -> ImportSpec:
     text = query.text("platform")
-    return ImportOrder(
+    return ImportSpec(
         repository=query.text("repo"),
         tag=query.text("tag"),
         message=query.text("message"),
@@ -136,7 +136,7 @@ async def load_lines(
     """Load an archive; return its progress lines, unless quiet, and the images' names."""
 
     async def run(feed: ProgressFeed) -> None:
-        async for loaded in load(env, chunks, platform, SILENCE if quiet else feed):
+        async for loaded in load(env, chunks, platform, NO_PROGRESS if quiet else feed):
             names = [f": {parse_normalized(name).familiar}" for name in loaded.references]
             for name in names or [f" ID: {loaded.image.id}"]:
                 feed.show(f"Loaded image{name}\n")
@@ -153,7 +153,7 @@ async def save_images(request: Request, env: Images, query: Query) -> StreamAnsw
 @router.get("/images/search")
 async def search_images(request: Request, env: Images, query: Query) -> Answer:
     """Search a registry."""
-    auth = credentials(request.headers.get("x-registry-auth", ""))
+    auth = parse_credentials(request.headers.get("x-registry-auth", ""))
     limit = query.integer("limit", 0)
     return Answer(await search(env, query.text("term"), limit, query.filters(), auth))
 
@@ -199,7 +199,7 @@ async def tag_image(name: str, env: Images, query: Form) -> Empty:
 @router.post("/images/{name:path}/push")
 async def push_image(name: str, request: Request, env: Images, query: Query) -> StreamAnswer:
     """Push an image, or every tag of a repository."""
-    auth = credentials(request.headers.get("x-registry-auth", ""))
+    auth = parse_credentials(request.headers.get("x-registry-auth", ""))
     query = query.in_version(version_of(request), {"platform": (1, 46)})
     lines = push_lines(env, name, query.text("tag"), _platform(query), auth)
     return StreamAnswer(await lines)

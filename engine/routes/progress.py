@@ -36,17 +36,17 @@ class ProgressFeed:
         self._wakeup = asyncio.Event()
         self._is_finished = False
 
-    def say(self, status: str, item: str = "") -> None:
+    def report_message(self, status: str, item: str = "") -> None:
         """Send a plain message."""
         self._append(status_line(status, item))
 
-    def step(self, status: str, item: str) -> None:
+    def report_step(self, status: str, item: str) -> None:
         """Send the present step of a layer."""
         self._bars.pop(item, None)
         self._updated_ns.pop(item, None)
         self._append(step_line(status, item))
 
-    def move(self, status: str, item: str, current: int, total: int) -> None:
+    def report_bytes(self, status: str, item: str, current: int, total: int) -> None:
         """Send the progress of a layer, at most ten times a second and at the end."""
         now_ns = self._clock.now_ns()
         last_ns = self._updated_ns.get(item)
@@ -60,7 +60,7 @@ class ProgressFeed:
         self._bars[item] = len(self._lines)
         self._append(line)
 
-    def tell(self, value: object) -> None:
+    def report_aux(self, value: object) -> None:
         """Send a value for programs."""
         self._append(aux_line(value))
 

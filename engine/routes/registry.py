@@ -8,8 +8,8 @@ from fastapi import APIRouter, Request
 
 from api.http.bodies import Answer, body
 from api.types.registry import AuthConfig
-from engine.images.credentials import credentials
-from engine.images.distribution import distribution
+from engine.images.credentials import parse_credentials
+from engine.images.distribution import inspect_distribution
 from engine.images.login import login
 from engine.routes.envs import Images
 
@@ -25,5 +25,5 @@ async def post_auth(env: Images, auth: Annotated[AuthConfig, body(AuthConfig)]) 
 @router.get("/distribution/{name:path}/json")
 async def get_distribution(request: Request, env: Images, name: str) -> Answer:
     """Describe an image in its registry: digest, size, platforms."""
-    auth = credentials(request.headers.get("x-registry-auth", ""))
-    return Answer(await distribution(env, name, auth))
+    auth = parse_credentials(request.headers.get("x-registry-auth", ""))
+    return Answer(await inspect_distribution(env, name, auth))

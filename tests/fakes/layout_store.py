@@ -20,7 +20,7 @@ from engine.core.images.manifest import (
     Manifest,
 )
 from engine.core.images.push_plan import encode_manifest
-from engine.ports.registry import FetchedManifest, Upload
+from engine.ports.registry import BlobSource, FetchedManifest
 from tests.integration.node.images import ImageSpec, image_config
 
 
@@ -78,9 +78,11 @@ class LayoutStore:
         """Find nothing."""
         return ""
 
-    async def upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
+    async def upload(
+        self, reference: Reference, content: BlobSource, auth: AuthConfig | None
+    ) -> None:
         """Take a blob."""
-        data = b"".join([piece async for piece in content.pieces()])
+        data = b"".join([piece async for piece in content.chunks()])
         self._write(data)
 
     def _write(self, content: bytes) -> str:

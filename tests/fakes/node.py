@@ -140,7 +140,7 @@ class _Snapshotter:
     async def usage(self, container_id: str) -> int:
         return 10
 
-    def known(self) -> set[str]:
+    def container_ids(self) -> set[str]:
         return self._machine.keys("tree")
 
 

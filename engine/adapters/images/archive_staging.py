@@ -19,8 +19,8 @@ from pathlib import Path
 from api.errors import Internal, InvalidArgument, NotFound
 from engine.adapters.images.byte_queue import read_in_thread
 from engine.adapters.unpacking import tar
-from engine.adapters.unpacking.source import Stream, decompressed
-from engine.adapters.unpacking.tar import Entry
+from engine.adapters.unpacking.source import StreamSource, decompressed
+from engine.adapters.unpacking.tar import TarEntry
 from engine.core.errors import NoSpaceLeft
 from engine.core.images.digest import algorithm_of, hex_of, member_algorithm
 from process.tasks import finish_in_thread, run_to_completion
@@ -94,7 +94,7 @@ class FileStaging:
         except KeyError:
             raise NotFound(f"{name} is not in the archive") from None
 
-    def take(self, stream: Stream) -> None:
+    def take(self, stream: StreamSource) -> None:
         """Read the whole archive; for a thread. Errors: TarError, OSError."""
         self._directory.mkdir(mode=0o700)
         for count, entry in enumerate(tar.entries(stream)):
@@ -113,7 +113,9 @@ class FileStaging:
                 self._links[name] = _clean(entry.link)
         stream.drain()
 
-    def _take_file(self, stream: Stream, entry: Entry, number: int, algorithm: str) -> _File:
+    def _take_file(
+        self, stream: StreamSource, entry: TarEntry, number: int, algorithm: str
+    ) -> _File:
         """Write a member's content to a file of its own; a sparse one keeps its holes."""
         path = self._directory / str(number)
         hashed = hashlib.new(algorithm)
@@ -148,7 +150,7 @@ async def stage_archive(chunks: AsyncIterator[bytes], directory: Path, blobs: Pa
     """
     staging = FileStaging(directory, blobs)
     try:
-        await read_in_thread(chunks, lambda read: staging.take(Stream(decompressed(read))))
+        await read_in_thread(chunks, lambda read: staging.take(StreamSource(decompressed(read))))
     except BaseException as error:
         await run_to_completion(staging.discard())
         if isinstance(error, tar.TarError):

@@ -41,7 +41,7 @@ class GzipStream:
         """`sha256:<hex>` of what was read so far."""
         return f"sha256:{self._hashed.hexdigest()}"
 
-    async def pieces(self) -> AsyncIterator[bytes]:
+    async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the compressed bytes; `progress` gets how many plain bytes went into them."""
         with await asyncio.to_thread(self._path.open, "rb", 0) as file:
             waiting: deque[asyncio.Task[tuple[bytes, int]]] = deque()

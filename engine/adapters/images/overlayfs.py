@@ -76,20 +76,23 @@ class OverlaySnapshotter:
         self._options = "".join(
             f",{name}={value}" for name, value in _OPTIONS.items() if (_PARAMETERS / name).exists()
         )
-        self._naming = Lock()  # while links are followed: a layer may get another name
+        self._rename_lock = Lock()  # while links are followed: a layer may get another name
         self._settling = Lock()
         self._unsettled: set[str] = set()
-        self._known = self._read_layers()
-        self._trees = self._read_trees()
-        self._views = {each: _links_in(self._roots / each / "views") for each in self._trees}
+        self._link_by_chain = self._read_layers()
+        self._rootfs_links = self._read_trees()
+        self._views = {
+            container_id: _links_in(self._roots / container_id / "views")
+            for container_id in self._rootfs_links
+        }
 
     def has_layer(self, chain_id: str) -> bool:
         """Return whether a layer is unpacked."""
-        return chain_id in self._known
+        return chain_id in self._link_by_chain
 
     def layers(self) -> set[str]:
         """Return the chain ids of all unpacked layers."""
-        return set(self._known)
+        return set(self._link_by_chain)
 
     async def unpack(
         self,
@@ -108,7 +111,7 @@ class OverlaySnapshotter:
             )
             _check_diff_id(diff_id, found.diff_id)
             chain = chain_id(parent, found.diff_id)
-            self._known[chain] = await self._run(self._commit, staging, chain)
+            self._link_by_chain[chain] = await self._run(self._commit, staging, chain)
         except BaseException:
             await run_to_completion(self._run(self._trash.take, staging))
             raise
@@ -116,12 +119,12 @@ class OverlaySnapshotter:
 
     async def remove_layer(self, chain_id: str) -> bool:
         """Delete a layer unless a container's tree uses it; return whether it was deleted."""
-        link = self._known.get(chain_id)
+        link = self._link_by_chain.get(chain_id)
         if link is None or any(
-            link in links for held in (self._trees, self._views) for links in held.values()
+            link in links for held in (self._rootfs_links, self._views) for links in held.values()
         ):
             return False
-        del self._known[chain_id]
+        del self._link_by_chain[chain_id]
         await self._run(self._drop_layer, chain_id, link)
         return True
 
@@ -133,7 +136,7 @@ class OverlaySnapshotter:
     async def mount(self, container_id: str) -> Path:
         """Mount a container's tree; return its root. Idempotent."""
         try:
-            await self._settle(self._trees.get(container_id, ()))
+            await self._settle(self._rootfs_links.get(container_id, ()))
         except SkepError as error:  # it ran without before
             log.warning("layers.not_settled", container_id=container_id, reason=error.message)
         await self._run(self._mount, container_id)
@@ -147,7 +150,7 @@ class OverlaySnapshotter:
 
     async def mount_view(self, chain_ids: Sequence[str], target: Path) -> None:
         """Mount layers, base first, read-only on an empty directory. Errors: NotFound."""
-        links = [self._link(each) for each in reversed(chain_ids)]
+        links = [self._link(chain_id) for chain_id in reversed(chain_ids)]
         await self._settle(links)
         await self._run(self._mount_view, links, target)
 
@@ -158,7 +161,7 @@ class OverlaySnapshotter:
     async def remove(self, container_id: str) -> None:
         """Unmount and delete a container's writable tree, if it exists."""
         await self._run(self._drop_tree, container_id)
-        self._trees.pop(container_id, None)
+        self._rootfs_links.pop(container_id, None)
         self._views.pop(container_id, None)
 
     def root(self, container_id: str) -> Path:
@@ -176,7 +179,7 @@ class OverlaySnapshotter:
             "WorkDir": str(tree / "work"),
         }
 
-    def tree_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
+    def rootfs_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
         """Return the writable tree's own directory, and the layers' below it, top first."""
         upper = docker_layout.writable_layer(self._roots / container_id)
         return upper, [self.layer_path(chain) for chain in reversed(chain_ids)]
@@ -189,14 +192,14 @@ class OverlaySnapshotter:
         """Return the bytes of the files in the writable tree."""
         return await self._run(usage_of, self._roots / container_id / "upper")
 
-    def known(self) -> set[str]:
+    def container_ids(self) -> set[str]:
         """Return the containers that have a writable tree on disk."""
-        return set(self._trees)
+        return set(self._rootfs_links)
 
     async def sweep(self, keep: set[str]) -> None:
         """Delete half-made trees and layers but `keep` and those under containers."""
         await self._run(self._sweep_staging)
-        await self._run(self._add_docker_paths, self.known())
+        await self._run(self._add_docker_paths, self.container_ids())
         for chain in self.layers() - keep:
             await self.remove_layer(chain)
 
@@ -208,7 +211,7 @@ class OverlaySnapshotter:
     async def _prepare(
         self, tree_id: str, links: list[str], marks: Sequence[str], *, durable: bool = False
     ) -> None:
-        self._trees[tree_id] = links
+        self._rootfs_links[tree_id] = links
         try:
             await self._settle(links)
             await self._run(self._make_tree, tree_id, links, marks, durable)
@@ -345,19 +348,19 @@ class OverlaySnapshotter:
         merged = tree / "merged"
         if merged.stat().st_dev != tree.stat().st_dev:
             return
-        links = self._trees.get(container_id)
+        links = self._rootfs_links.get(container_id)
         if links is None:
             raise NotFound(f"container {container_id} has no writable tree")
         lower = ":".join(f"l/{link}" for link in links) or self._empty()
         base = f"../roots/{container_id}"
         data = f"lowerdir={lower},upperdir={base}/upper,workdir={base}/work{self._options}"
-        with self._naming:
+        with self._rename_lock:
             mount("overlay", merged, "overlay", 0, data)
 
     def _link(self, chain_id: str) -> str:
-        if chain_id not in self._known:
+        if chain_id not in self._link_by_chain:
             raise NotFound(f"layer {chain_id} does not exist")
-        return self._known[chain_id]
+        return self._link_by_chain[chain_id]
 
     def _write_views(self, container_id: str, links: Sequence[str]) -> None:
         replace_file(self._roots / container_id / "views", "\n".join(links).encode())
@@ -366,7 +369,7 @@ class OverlaySnapshotter:
         # Without a writable directory the kernel wants two trees at least.
         lower = ":".join([*(f"l/{link}" for link in links), self._empty()])
         if links:
-            with self._naming:
+            with self._rename_lock:
                 mount("overlay", target, "overlay", MS_RDONLY, f"lowerdir={lower}{self._options}")
 
     def _empty(self) -> str:
@@ -400,7 +403,7 @@ class OverlaySnapshotter:
 
     def _mend_links(self) -> None:
         """Repair the links of layers after an interrupted rename."""
-        for chain, link in self._known.items():
+        for chain, link in self._link_by_chain.items():
             if not (self._links / link).exists():
                 (self._links / link).unlink(missing_ok=True)
                 (self._links / link).symlink_to(f"../{chain.removeprefix('sha256:')}/diff")

@@ -46,7 +46,7 @@ def settle(layer: Path, below: Path | None, owner: tuple[int, int]) -> None:
             found = layer / "unlisted.new"
             found.write_bytes(b"".join(name + b"\0" for name in _found(layer / "diff", owner)))
             found.rename(names)
-        tree, lower = (os.open(each, _DIRECTORY | os.O_CLOEXEC) for each in (layer / "diff", below))
+        tree, lower = (os.open(path, _DIRECTORY | os.O_CLOEXEC) for path in (layer / "diff", below))
         try:
             for name in _read(names):
                 _inherit(tree, lower, os.fsdecode(name))
@@ -71,7 +71,7 @@ def _inherit(tree: int, lower: int, name: str) -> None:
         return
     try:
         # The name may lead through links of the layer itself.
-        top, place = (os.readlink(f"/proc/self/fd/{each}") for each in (tree, opened))
+        top, place = (os.readlink(f"/proc/self/fd/{fd}") for fd in (tree, opened))
         under = _opened(lower, place.removeprefix(top))
         if under is not None:
             try:

@@ -15,7 +15,7 @@ from api.references import Reference
 from api.types.registry import AuthConfig
 from engine.core.images.manifest import Descriptor
 from engine.core.images.registry_search import SearchResult
-from engine.ports.registry import FetchedManifest, Registry, Upload
+from engine.ports.registry import BlobSource, FetchedManifest, Registry
 from engine.settings import LiveSettings
 
 
@@ -72,7 +72,9 @@ class DeferredRegistry:
         """Fulfil `Registry.mount`."""
         return await (await self._client()).mount(reference, digest, origins, auth)
 
-    async def upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
+    async def upload(
+        self, reference: Reference, content: BlobSource, auth: AuthConfig | None
+    ) -> None:
         """Fulfil `Registry.upload`."""
         await (await self._client()).upload(reference, content, auth)
 

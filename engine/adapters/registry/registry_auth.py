@@ -13,9 +13,9 @@ from engine.adapters.registry.registry_retry import with_retry_after
 from engine.adapters.registry.registry_session import RegistrySession, read_limited, translated
 from engine.adapters.ttl_cache import TtlCache
 from engine.core.images.auth import (
+    BearerToken,
     Challenge,
-    Token,
-    basic,
+    basic_auth_header,
     check_realm,
     parse_challenges,
     read_token,
@@ -23,7 +23,7 @@ from engine.core.images.auth import (
     scopes_of,
     token_query,
 )
-from engine.core.images.registry_endpoints import Endpoint
+from engine.core.images.registry_endpoints import RegistryEndpoint
 from engine.core.images.registry_errors import (
     NoCredentials,
     NotLoggedIn,
@@ -31,7 +31,7 @@ from engine.core.images.registry_errors import (
     RegistryRefused,
     TokenRefused,
 )
-from engine.ports.registry import KeptLogin
+from engine.ports.registry import DelegatedAuth
 
 _ANSWER_LIMIT = 1 << 20
 _EARLY_S = 5
@@ -44,57 +44,66 @@ class Authorizer:
         self._session = session
         self._headers: TtlCache[str, str] = TtlCache(float("inf"))
 
-    def known(self, endpoint: Endpoint, scope: str, auth: AuthConfig | None) -> str | None:
+    def known(self, endpoint: RegistryEndpoint, scope: str, auth: AuthConfig | None) -> str | None:
         """Return the Authorization header that a registry accepted before, if it is still valid."""
         if auth is not None and auth.registrytoken:
             return f"Bearer {auth.registrytoken}"
         return self._headers.get(_key(endpoint, scope, auth))
 
     async def answer(
-        self, endpoint: Endpoint, scope: str, auth: AuthConfig | None, headers: list[str], url: str
+        self,
+        endpoint: RegistryEndpoint,
+        scope: str,
+        auth: AuthConfig | None,
+        headers: list[str],
+        url: str,
     ) -> str:
         """Return the Authorization header that satisfies a 401's WWW-Authenticate headers.
 
         Errors:  NoCredentials, Forbidden (the realm's address is not allowed), RegistryRefused
                  (TokenRefused by the token server), RegistryUnreachable.
         """
-        challenges = {each.scheme: each for each in reversed(parse_challenges(headers))}
+        challenges = {
+            challenge.scheme: challenge for challenge in reversed(parse_challenges(headers))
+        }
         life_s = float("inf")
         if (bearer := challenges.get("bearer")) and bearer.parameters.get("realm"):
             token = await self._token(endpoint, bearer, scope, auth)
             header, life_s = f"Bearer {token.value}", token.life_s - _EARLY_S
         elif "basic" in challenges:
-            given = await auth.keeper.login() if isinstance(auth, KeptLogin) else auth
+            given = await auth.provider.login() if isinstance(auth, DelegatedAuth) else auth
             if given is None or not given.username:
                 raise NoCredentials(url)
-            header = basic(given)
+            header = basic_auth_header(given)
         else:
             raise NotLoggedIn("unauthorized: authentication required")
         self._headers.put(_key(endpoint, scope, auth), header, life_s)
         return header
 
-    async def identity(self, endpoint: Endpoint, headers: list[str], auth: AuthConfig) -> str:
+    async def identity(
+        self, endpoint: RegistryEndpoint, headers: list[str], auth: AuthConfig
+    ) -> str:
         """Return the refresh token that a token server issues for a password, "" for none."""
-        for each in parse_challenges(headers):
-            if each.scheme == "bearer" and each.parameters.get("realm"):
-                token = await self._token(endpoint, each, "", auth, offline=True)
+        for challenge in parse_challenges(headers):
+            if challenge.scheme == "bearer" and challenge.parameters.get("realm"):
+                token = await self._token(endpoint, challenge, "", auth, offline=True)
                 return token.refresh
         return ""
 
     async def _token(
         self,
-        endpoint: Endpoint,
+        endpoint: RegistryEndpoint,
         challenge: Challenge,
         scope: str,
         auth: AuthConfig | None,
         *,
         offline: bool = False,
-    ) -> Token:
+    ) -> BearerToken:
         realm = challenge.parameters["realm"]
         check_realm(realm, endpoint.url, may_be_plain=not endpoint.verify)
-        if isinstance(auth, KeptLogin):
+        if isinstance(auth, DelegatedAuth):
             service = challenge.parameters.get("service", "")
-            return await auth.keeper.token(realm, service, scopes_of(challenge, scope))
+            return await auth.provider.token(realm, service, scopes_of(challenge, scope))
         parts = urlsplit(realm)
         headers: Mapping[str, str] = {}
         form: Mapping[str, str] | None = None
@@ -107,7 +116,7 @@ class Authorizer:
                 query += "&client_id=skep&offline_token=true"
             query = "&".join(part for part in (parts.query, query.lstrip("&")) if part)
             target = urlunsplit(parts._replace(query=query, fragment=""))
-            headers = {"Authorization": basic(auth)} if auth and auth.username else {}
+            headers = {"Authorization": basic_auth_header(auth)} if auth and auth.username else {}
         method = "POST" if form else "GET"
         async with await self._session.request(endpoint, method, target, headers, form) as response:
             if response.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
@@ -125,9 +134,9 @@ class Authorizer:
             raise RegistryRefused(error.message) from error
 
 
-def _key(endpoint: Endpoint, scope: str, auth: AuthConfig | None) -> str:
+def _key(endpoint: RegistryEndpoint, scope: str, auth: AuthConfig | None) -> str:
     who = ""
-    if isinstance(auth, KeptLogin):
+    if isinstance(auth, DelegatedAuth):
         who = auth.identity
     elif auth is not None:
         who = "\0".join((auth.username, auth.password, auth.identitytoken))

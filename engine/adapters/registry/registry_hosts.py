@@ -8,7 +8,7 @@ import structlog
 
 from api.references import DEFAULT_DOMAIN
 from engine.adapters.ttl_cache import TtlCache
-from engine.core.images.registry_endpoints import Endpoint, endpoints, hosts, is_insecure
+from engine.core.images.registry_endpoints import RegistryEndpoint, endpoints, hosts, is_insecure
 from engine.settings import LiveSettings
 
 log = structlog.get_logger(__name__)
@@ -25,10 +25,10 @@ class RegistryHosts:
     ) -> None:
         self._settings = settings
         self._lookup = lookup
-        self._answered: dict[str, Endpoint] = {}
+        self._answered: dict[str, RegistryEndpoint] = {}
         self._failed: TtlCache[str, bool] = TtlCache(_FAILURE_LIFE_S)
 
-    async def of(self, domain: str, *, mirrors: bool = True) -> list[Endpoint]:
+    async def of(self, domain: str, *, mirrors: bool = True) -> list[RegistryEndpoint]:
         """Return the endpoints to try; of the registry's own, only one that answered, if any."""
         current = self._settings.current
         chosen = [
@@ -44,23 +44,25 @@ class RegistryHosts:
         found = endpoints(domain, insecure, chosen)
         answered = self._answered.get(domain)
         if answered in found:
-            return [each for each in found if each.is_mirror] + [answered]
+            return [endpoint for endpoint in found if endpoint.is_mirror] + [answered]
         return found
 
-    async def for_search(self, domain: str) -> list[Endpoint]:
+    async def for_search(self, domain: str) -> list[RegistryEndpoint]:
         """Return the endpoints for a search: Docker Hub has a separate host for it."""
-        return [Endpoint(_HUB_SEARCH)] if domain == DEFAULT_DOMAIN else await self.of(domain)
+        return (
+            [RegistryEndpoint(_HUB_SEARCH)] if domain == DEFAULT_DOMAIN else await self.of(domain)
+        )
 
-    def has_answered(self, domain: str, endpoint: Endpoint) -> bool:
+    def has_answered(self, domain: str, endpoint: RegistryEndpoint) -> bool:
         """Return whether an endpoint is the registry's own that answered last."""
         return self._answered.get(domain) == endpoint
 
-    def note_answer(self, domain: str, endpoint: Endpoint) -> None:
+    def note_answer(self, domain: str, endpoint: RegistryEndpoint) -> None:
         """Record an endpoint that answered; later requests use it first."""
         if not endpoint.is_mirror:
             self._answered[domain] = endpoint
 
-    def note_failure(self, domain: str, endpoint: Endpoint, reason: str) -> None:
+    def note_failure(self, domain: str, endpoint: RegistryEndpoint, reason: str) -> None:
         """Skip a mirror for some minutes; after an own endpoint of the registry, try all again."""
         if not endpoint.is_mirror:
             self._answered.pop(domain, None)

@@ -19,12 +19,12 @@ from engine.adapters.registry.registry_requests import RegistryRequests
 from engine.adapters.registry.registry_retry import with_retries
 from engine.adapters.registry.registry_session import read_limited, translated
 from engine.adapters.registry.registry_upload import Uploader
-from engine.core.images.auth import basic, registry_domain
+from engine.core.images.auth import basic_auth_header, registry_domain
 from engine.core.images.digest import algorithm_of, digest_of
 from engine.core.images.link_header import next_query
 from engine.core.images.manifest import MAX_MANIFEST_BYTES, Descriptor
 from engine.core.images.media_types import ACCEPTED_MANIFESTS, bare_type
-from engine.core.images.registry_endpoints import Endpoint
+from engine.core.images.registry_endpoints import RegistryEndpoint
 from engine.core.images.registry_errors import (
     LoginFailed,
     RegistryRefused,
@@ -141,7 +141,7 @@ class HttpRegistry:
         failure: RegistryUnreachable | None = None
         for endpoint in await self._requests.hosts.for_search(domain):
             url = f"{endpoint.url}/v1/search?{query}"
-            headers = {"Authorization": basic(auth)} if auth and auth.username else {}
+            headers = {"Authorization": basic_auth_header(auth)} if auth and auth.username else {}
             try:
                 async with await self._requests.session.request(
                     endpoint, "GET", url, headers
@@ -173,7 +173,7 @@ class HttpRegistry:
         assert failure is not None
         raise failure
 
-    async def _login(self, endpoint: Endpoint, url: str, auth: AuthConfig) -> str:
+    async def _login(self, endpoint: RegistryEndpoint, url: str, auth: AuthConfig) -> str:
         async with await self._requests.session.request(endpoint, "GET", url, {}) as response:
             if response.status == HTTPStatus.OK:
                 return ""

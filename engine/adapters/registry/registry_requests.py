@@ -23,8 +23,8 @@ from engine.adapters.registry.registry_session import (
     translated,
 )
 from engine.adapters.ttl_cache import TtlCache
-from engine.core.images.auth import is_inward
-from engine.core.images.registry_endpoints import Endpoint
+from engine.core.images.auth import is_local_host
+from engine.core.images.registry_endpoints import RegistryEndpoint
 from engine.core.images.registry_errors import (
     NoCredentials,
     NotLoggedIn,
@@ -34,7 +34,7 @@ from engine.core.images.registry_errors import (
     push_error,
     registry_error,
 )
-from engine.ports.registry import KeptLogin
+from engine.ports.registry import DelegatedAuth
 from engine.settings import LiveSettings
 
 _ERROR_BODY_LIMIT = 64 << 10
@@ -45,7 +45,7 @@ _READS_ONLY = {HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.FOUND, HTTPStatus.SEE_OT
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class RegistryRequest:
     """One request to a registry.
 
     `target` is a path below the repository, or the whole URL from an earlier answer. `content` is
@@ -68,7 +68,7 @@ class RegistryRequests:
         self.session = RegistrySession()
         self.hosts = RegistryHosts(settings, self.session.addresses)
         self.authorizer = Authorizer(self.session)
-        self._challenges: TtlCache[Endpoint, list[str]] = TtlCache(_CHALLENGES_LIFE_S)
+        self._challenges: TtlCache[RegistryEndpoint, list[str]] = TtlCache(_CHALLENGES_LIFE_S)
 
     async def close(self) -> None:
         """Close all connections."""
@@ -81,7 +81,9 @@ class RegistryRequests:
         """Try the endpoints in turn; return the first good answer, or raise the last error."""
         failure: SkepError | None = None
         scope = f"repository:{reference.path}:pull"
-        order = Order("GET", path, scope, {HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT}, headers)
+        order = RegistryRequest(
+            "GET", path, scope, {HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT}, headers
+        )
         for endpoint in await self.hosts.of(reference.domain):
             try:
                 response = await self._read(endpoint, reference, order, auth)
@@ -111,7 +113,7 @@ class RegistryRequests:
 
     @asynccontextmanager
     async def write(
-        self, reference: Reference, order: Order, auth: AuthConfig | None
+        self, reference: Reference, order: RegistryRequest, auth: AuthConfig | None
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request to the registry, never a mirror; return an answer of expected status.
 
@@ -135,7 +137,7 @@ class RegistryRequests:
         finally:
             response.release() if response.content.at_eof() else response.close()
 
-    async def _home(self, domain: str) -> Endpoint:
+    async def _home(self, domain: str) -> RegistryEndpoint:
         """Return the registry's first endpoint that answers at all."""
         failure: SkepError | None = None
         for endpoint in await self.hosts.of(domain, mirrors=False):
@@ -151,7 +153,11 @@ class RegistryRequests:
         raise failure
 
     async def _read(
-        self, endpoint: Endpoint, reference: Reference, order: Order, auth: AuthConfig | None
+        self,
+        endpoint: RegistryEndpoint,
+        reference: Reference,
+        order: RegistryRequest,
+        auth: AuthConfig | None,
     ) -> aiohttp.ClientResponse:
         """Send a GET to an endpoint; return an answer with an expected status."""
         url = f"{endpoint.url}/v2/{reference.path}/{order.target}"
@@ -166,14 +172,14 @@ class RegistryRequests:
         raise with_retry_after(registry_error(reference, response.status, url, body), response)
 
     async def _send(
-        self, endpoint: Endpoint, url: str, order: Order, auth: AuthConfig | None
+        self, endpoint: RegistryEndpoint, url: str, order: RegistryRequest, auth: AuthConfig | None
     ) -> aiohttp.ClientResponse:
         """Send a request; only the registry's own host gets the necessary credentials."""
-        is_home = endpoint.is_home_of(url)
+        is_home = endpoint.is_same_origin(url)
         known = await self._introduction(endpoint, order.scope, auth) if is_home else None
         response = await self._follow(endpoint, url, order, known)
         is_asked = response.status == HTTPStatus.UNAUTHORIZED
-        if not is_asked or not endpoint.is_home_of(str(response.url)):
+        if not is_asked or not endpoint.is_same_origin(str(response.url)):
             return response
         response.close()
         challenges = response.headers.getall("WWW-Authenticate", [])
@@ -183,7 +189,7 @@ class RegistryRequests:
         return await self._follow(endpoint, url, order, answer)
 
     async def _introduction(
-        self, endpoint: Endpoint, scope: str, auth: AuthConfig | None
+        self, endpoint: RegistryEndpoint, scope: str, auth: AuthConfig | None
     ) -> str | None:
         """Return the Authorization header for a first request, None to send it without.
 
@@ -191,7 +197,7 @@ class RegistryRequests:
         this requests the registry's challenge first, and the first request has credentials.
         """
         known = self.authorizer.known(endpoint, scope, auth)
-        is_kept = isinstance(auth, KeptLogin)
+        is_kept = isinstance(auth, DelegatedAuth)
         if known or auth is None or not (is_kept or auth.username or auth.identitytoken):
             return known
         challenges = self._challenges.get(endpoint)
@@ -204,7 +210,7 @@ class RegistryRequests:
         except NoCredentials:
             return None
 
-    async def _ask_challenges(self, endpoint: Endpoint) -> list[str]:
+    async def _ask_challenges(self, endpoint: RegistryEndpoint) -> list[str]:
         """Request a registry's challenges; [] if it serves everybody.
 
         Errors:  RegistryUnreachable.
@@ -217,13 +223,17 @@ class RegistryRequests:
         return challenges
 
     async def _follow(
-        self, endpoint: Endpoint, url: str, order: Order, authorization: str | None
+        self,
+        endpoint: RegistryEndpoint,
+        url: str,
+        order: RegistryRequest,
+        authorization: str | None,
     ) -> aiohttp.ClientResponse:
         """Follow redirects ourselves: credentials are only sent to the host that they are for."""
         target = url
         for _ in range(_REDIRECTS):
             headers = dict(order.headers)
-            if authorization and endpoint.is_home_of(target):
+            if authorization and endpoint.is_same_origin(target):
                 headers["Authorization"] = authorization
             content = order.content() if order.content else None
             response = await self.session.request(
@@ -251,7 +261,7 @@ def _after_unreachable(
     return error
 
 
-def _check_redirect(target: str, endpoint: Endpoint) -> None:
+def _check_redirect(target: str, endpoint: RegistryEndpoint) -> None:
     """Refuse redirects to this machine, and from TLS to plain HTTP. Errors: Forbidden."""
     parts = urlsplit(target)
     host = parts.hostname or ""
@@ -259,5 +269,5 @@ def _check_redirect(target: str, endpoint: Endpoint) -> None:
         raise Forbidden(f"refusing the registry's redirect to {target[:200]!r}")
     if parts.scheme == "http" and endpoint.verify and endpoint.url.startswith("https:"):
         raise Forbidden(f"refusing the registry's redirect to {host} without TLS")
-    if is_inward(host) and not is_inward(urlsplit(endpoint.url).hostname or ""):
+    if is_local_host(host) and not is_local_host(urlsplit(endpoint.url).hostname or ""):
         raise Forbidden(f"refusing the registry's redirect to {host}: an address of this machine")

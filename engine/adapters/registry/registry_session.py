@@ -18,7 +18,7 @@ from api.url_credentials import redact_credentials
 from engine.adapters.registry.registry_certificates import ROOTS, RegistryCertificates
 from engine.adapters.ttl_cache import TtlCache
 from engine.core.images.proxies import proxy_for, read_proxies
-from engine.core.images.registry_endpoints import Endpoint
+from engine.core.images.registry_endpoints import RegistryEndpoint
 from engine.core.images.registry_errors import RegistryRefused, RegistryUnreachable
 
 SILENCE_S = 60
@@ -55,7 +55,7 @@ class RegistrySession:
 
     async def request(
         self,
-        endpoint: Endpoint,
+        endpoint: RegistryEndpoint,
         method: str,
         url: str,
         headers: Mapping[str, str],
@@ -68,7 +68,7 @@ class RegistrySession:
         permits that. A mapping is sent as a form.
         Errors:  RegistryUnreachable.
         """
-        is_spared = not endpoint.verify and endpoint.has_host_of(url)
+        is_spared = not endpoint.verify and endpoint.is_same_host(url)
         tls = await self._certificates.of(urlsplit(url).netloc, verify=not is_spared)
         with translated(url):
             return await self._session.request(

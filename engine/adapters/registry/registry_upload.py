@@ -16,7 +16,7 @@ import structlog
 from api.errors import Forbidden, SkepError
 from api.references import Reference
 from api.types.registry import AuthConfig
-from engine.adapters.registry.registry_requests import Order, RegistryRequests
+from engine.adapters.registry.registry_requests import RegistryRequest, RegistryRequests
 from engine.adapters.registry.registry_retry import with_retries
 from engine.core.images.registry_errors import (
     NoCredentials,
@@ -25,7 +25,7 @@ from engine.core.images.registry_errors import (
     TokenRefused,
 )
 from engine.core.images.registry_retry import is_temporary
-from engine.ports.registry import Upload
+from engine.ports.registry import BlobSource
 
 log = structlog.get_logger(__name__)
 
@@ -47,7 +47,7 @@ class Uploader:
 
         A refusal also counts as None: a user may be allowed to push, but not to read.
         """
-        order = Order("HEAD", f"blobs/{digest}", _scope(reference), {HTTPStatus.OK})
+        order = RegistryRequest("HEAD", f"blobs/{digest}", _scope(reference), {HTTPStatus.OK})
         with _told_plainly():
             try:
                 async with self._requests.write(reference, order, auth) as response:
@@ -68,7 +68,7 @@ class Uploader:
         for origin in origins:
             scope = f"{_scope(reference)} repository:{origin}:pull"
             path = f"blobs/uploads/?mount={quote(digest)}&from={quote(origin, safe='')}"
-            order = Order("POST", path, scope, {HTTPStatus.CREATED, HTTPStatus.ACCEPTED})
+            order = RegistryRequest("POST", path, scope, {HTTPStatus.CREATED, HTTPStatus.ACCEPTED})
             try:
                 async with self._requests.write(reference, order, auth) as response:
                     if response.status == HTTPStatus.CREATED:
@@ -80,7 +80,9 @@ class Uploader:
             await self._abandon(reference, session, auth)
         return ""
 
-    async def upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
+    async def upload(
+        self, reference: Reference, content: BlobSource, auth: AuthConfig | None
+    ) -> None:
         """Upload a blob; after a broken connection start again from its beginning."""
         with _told_plainly():
             await with_retries(
@@ -91,7 +93,7 @@ class Uploader:
         self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None
     ) -> None:
         """Upload a manifest under its digest, or under a tag."""
-        order = Order(
+        order = RegistryRequest(
             "PUT",
             f"manifests/{reference.digest or reference.tag}",
             _scope(reference),
@@ -107,17 +109,19 @@ class Uploader:
         with _told_plainly():
             await with_retries(put, _ATTEMPTS, is_temporary)
 
-    async def _upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
+    async def _upload(
+        self, reference: Reference, content: BlobSource, auth: AuthConfig | None
+    ) -> None:
         scope = _scope(reference)
-        begin = Order("POST", "blobs/uploads/", scope, {202})
+        begin = RegistryRequest("POST", "blobs/uploads/", scope, {202})
         async with self._requests.write(reference, begin, auth) as response:
             session = _location(response.headers.get("Location"), str(response.url))
         try:
             session = await self._send(reference, session, content, auth)
             digest, _ = content.descriptor()
             mark = "&" if "?" in session else "?"
-            end = Order("PUT", f"{session}{mark}digest={quote(digest)}", scope, {201, 204},
-                        silence_s=_FINISH_S)  # fmt: skip
+            url = f"{session}{mark}digest={quote(digest)}"
+            end = RegistryRequest("PUT", url, scope, {201, 204}, silence_s=_FINISH_S)
             async with self._requests.write(reference, end, auth):
                 pass
         except (SkepError, asyncio.CancelledError):
@@ -125,18 +129,18 @@ class Uploader:
             raise
 
     async def _send(
-        self, reference: Reference, session: str, content: Upload, auth: AuthConfig | None
+        self, reference: Reference, session: str, content: BlobSource, auth: AuthConfig | None
     ) -> str:
         """Send the content; return the URL for the next step. Give up if the registry stalls."""
         try:
             async with asyncio.timeout(_STALL_S) as watch:
-                order = Order(
+                order = RegistryRequest(
                     "PATCH",
                     session,
                     _scope(reference),
                     {202, 204},
                     headers={"Content-Type": "application/octet-stream"},
-                    content=lambda: _watched(content.pieces(), watch),
+                    content=lambda: _watched(content.chunks(), watch),
                     silence_s=None,
                 )
                 async with self._requests.write(reference, order, auth) as response:
@@ -146,7 +150,7 @@ class Uploader:
 
     async def _abandon(self, reference: Reference, session: str, auth: AuthConfig | None) -> None:
         """Cancel an upload; the registry would otherwise keep it for some days."""
-        order = Order("DELETE", session, _scope(reference), {200, 202, 204}, silence_s=5)
+        order = RegistryRequest("DELETE", session, _scope(reference), {200, 202, 204}, silence_s=5)
         try:
             async with self._requests.write(reference, order, auth):
                 pass

@@ -25,7 +25,7 @@ from engine.adapters.trees.extract import extract
 from engine.adapters.trees.pack import Packer
 from engine.adapters.trees.tarwriter import MemoryOutput, SizeLimitExceeded
 from engine.adapters.trees.worker import NAMESPACE, chroot_into, format_error
-from engine.adapters.unpacking.source import Stream, compression
+from engine.adapters.unpacking.source import StreamSource, compression
 from engine.adapters.worker_launcher import (
     find_package_path,
     parse_worker_error,
@@ -343,7 +343,7 @@ def _write_small_layer(layers: LayerPaths, file: int) -> bool:
 def _place_small(order: ExtractRequest, content: bytes, ids: IdMaps | None) -> str | None:
     """Unpack a small tar; return an error in the worker's form."""
     os.umask(0)  # of this thread only, like its root
-    source = Stream(iter((content,)))
+    source = StreamSource(iter((content,)))
     try:
         extract(
             source,

@@ -10,8 +10,8 @@ import os
 import stat
 
 from engine.adapters.unpacking import applier, tar
-from engine.adapters.unpacking.source import Stream
-from engine.adapters.unpacking.tar import Entry
+from engine.adapters.unpacking.source import StreamSource
+from engine.adapters.unpacking.tar import TarEntry
 from engine.core.runtime.id_maps import IdMaps
 
 
@@ -20,7 +20,7 @@ class OverwriteRefused(tar.TarError):
 
 
 def extract(
-    source: Stream,
+    source: StreamSource,
     directory: str,
     *,
     no_overwrite_dir_non_dir: bool,
@@ -38,7 +38,7 @@ def extract(
         os.chdir(directory)
     except NotADirectoryError:
         raise tar.TarError("extraction point is not a directory") from None
-    target = applier.Tree(source, over_lower=False, ids=ids)
+    target = applier.LayerApplier(source, over_lower=False, ids=ids)
     for entry in tar.entries(source):
         path = applier.clean(entry.name)
         if path == b".":
@@ -52,7 +52,7 @@ def extract(
     source.drain()
 
 
-def _check_kind(path: bytes, entry: Entry) -> None:
+def _check_kind(path: bytes, entry: TarEntry) -> None:
     try:
         is_directory = stat.S_ISDIR(os.lstat(path).st_mode)
     except OSError as error:

@@ -94,7 +94,7 @@ def _place(ids: str, root: str, path: str, keep: str, owner: str, zstd: str) -> 
     chunks = source.decompressed(lambda count: next(rest, b"") or os.read(0, count), zstd)
     uid, colon, gid = owner.partition(":")
     extract(
-        source.Stream(chunks),
+        source.StreamSource(chunks),
         path,
         no_overwrite_dir_non_dir=keep == "1",
         owner=(int(uid), int(gid)) if colon else None,

@@ -13,7 +13,7 @@ import os
 import stat
 
 from engine.adapters.unpacking import tar
-from engine.adapters.unpacking.tar import Entry, Source, TarError
+from engine.adapters.unpacking.tar import TarEntry, TarError, TarSource
 from engine.core.runtime.file_capabilities import capability_to_host
 from engine.core.runtime.id_maps import IdMaps, NotMapped
 
@@ -33,21 +33,23 @@ _MADE = 0o755
 _NEW_FILE = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
-class Data(Source, Protocol):
+class CopyingSource(TarSource, Protocol):
     """A source that can write its next bytes to a file."""
 
     def copy_to(self, fd: int, count: int) -> None:
         """Write exactly `count` bytes to a file, at its position."""
 
 
-class Tree:
+class LayerApplier:
     """Applies entries one by one; `finish` sets the times of directories.
 
     `over_lower`: there are layers below; without them whiteouts have nothing to hide. With `ids`,
     the entries' owners are ids of a user namespace.
     """
 
-    def __init__(self, source: Data, *, over_lower: bool, ids: IdMaps | None = None) -> None:
+    def __init__(
+        self, source: CopyingSource, *, over_lower: bool, ids: IdMaps | None = None
+    ) -> None:
         self._source = source
         self._over_lower = over_lower
         self._ids = ids
@@ -58,7 +60,7 @@ class Tree:
         self._whiteouts: set[bytes] = set()
         self.size = 0
 
-    def apply(self, entry: Entry) -> None:
+    def apply(self, entry: TarEntry) -> None:
         """Create one entry. Errors: TarError, OSError."""
         path = clean(entry.name)
         base = path.rpartition(b"/")[2]
@@ -91,7 +93,7 @@ class Tree:
             if not any(above in self._opaque for above in _above(path)):
                 yield path
 
-    def place(self, path: bytes, entry: Entry) -> None:
+    def place(self, path: bytes, entry: TarEntry) -> None:
         """Create one entry at a clean path, even if its name has a special meaning in layers."""
         self._map(entry)
         try:
@@ -100,7 +102,7 @@ class Tree:
             self._make_parents(path)
             self._make_once(path, entry)
 
-    def _map(self, entry: Entry) -> None:
+    def _map(self, entry: TarEntry) -> None:
         """Convert an entry's owner to host ids."""
         if self._ids is None:
             return
@@ -112,7 +114,7 @@ class Tree:
             held = capability_to_host(entry.xattrs[_CAPABILITY], self._ids.root[0])
             entry.xattrs = {**entry.xattrs, _CAPABILITY: held}
 
-    def _make_once(self, path: bytes, entry: Entry) -> None:
+    def _make_once(self, path: bytes, entry: TarEntry) -> None:
         kind = entry.kind
         if kind == tar.REGULAR:
             self._file(path, entry)
@@ -130,7 +132,7 @@ class Tree:
         else:
             raise TarError(f"unknown kind of tar entry {kind!r}: {_shown(path)}")
 
-    def _file(self, path: bytes, entry: Entry) -> None:
+    def _file(self, path: bytes, entry: TarEntry) -> None:
         try:
             fd = os.open(path, _NEW_FILE, 0o600)
         except FileExistsError:
@@ -154,7 +156,7 @@ class Tree:
             os.close(fd)
         self.size += entry.size
 
-    def _directory(self, path: bytes, entry: Entry) -> None:
+    def _directory(self, path: bytes, entry: TarEntry) -> None:
         try:
             os.mkdir(path, 0o700)
         except FileExistsError:
@@ -170,7 +172,7 @@ class Tree:
             _set_xattrs(path, entry)
         self._directory_times[path] = entry.mtime_ns
 
-    def _attributes(self, path: bytes, entry: Entry) -> None:
+    def _attributes(self, path: bytes, entry: TarEntry) -> None:
         os.chown(path, entry.uid, entry.gid, follow_symlinks=False)
         if entry.kind != tar.SYMLINK:
             os.chmod(path, entry.mode)
@@ -334,7 +336,7 @@ def _replace(path: bytes, make: object) -> None:
         make()
 
 
-def _node(path: bytes, entry: Entry) -> None:
+def _node(path: bytes, entry: TarEntry) -> None:
     kinds = {tar.CHAR: stat.S_IFCHR, tar.BLOCK_DEVICE: stat.S_IFBLK, tar.FIFO: stat.S_IFIFO}
     major, minor = entry.device
     if not (0 <= major < 1 << 12 and 0 <= minor < 1 << 20):
@@ -342,7 +344,7 @@ def _node(path: bytes, entry: Entry) -> None:
     os.mknod(path, kinds[entry.kind] | 0o600, os.makedev(major, minor))
 
 
-def _set_xattrs(where: int | bytes, entry: Entry) -> None:
+def _set_xattrs(where: int | bytes, entry: TarEntry) -> None:
     for name, value in entry.xattrs.items():
         if name.startswith(_OVERLAY_XATTRS):
             continue  # these would control overlayfs itself

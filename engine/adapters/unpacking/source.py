@@ -21,7 +21,7 @@ _WINDOW_BYTES = 128 << 20
 _ENDED = "unexpected end of the tar"
 
 
-class PlainFile:
+class MappedFileSource:
     """An uncompressed tar in a file, mapped into memory, so that its bytes are copied once.
 
     copy_file_range is slower: on a blob that was just written it waits for the disk (ext4, Linux
@@ -70,7 +70,7 @@ class PlainFile:
         self._at = self._size
 
 
-class Stream:
+class StreamSource:
     """A tar that arrives in chunks; `hash` gets every byte once."""
 
     def __init__(self, chunks: Iterator[bytes], digest: _Hash | None = None) -> None:

@@ -36,7 +36,7 @@ class TarError(ValueError):
     """The tar is malformed or has a forbidden entry; the text names it."""
 
 
-class Source(Protocol):
+class TarSource(Protocol):
     """The uncompressed bytes of a tar, read once from front to back."""
 
     def read(self, count: int) -> bytes:
@@ -52,7 +52,7 @@ class Source(Protocol):
         """Return the position in the tar."""
 
 
-class Entry:
+class TarEntry:
     """One member. `size` is the length of its data in the tar, `real_size` that of the file.
 
     `regions` (offset, length) are the positions of a sparse file's data; None if not sparse.
@@ -90,7 +90,7 @@ class Entry:
         self.real_size = 0
 
 
-def entries(source: Source) -> Iterator[Entry]:
+def entries(source: TarSource) -> Iterator[TarEntry]:
     """Yield the members in order; the consumer may read an entry's data before the next step.
 
     Errors:  TarError.
@@ -119,7 +119,7 @@ def entries(source: Source) -> Iterator[Entry]:
         source.read_some(padding)  # which the docker command omits after the last file
 
 
-def _parse(header: bytes) -> Entry:
+def _parse(header: bytes) -> TarEntry:
     (name, mode, uid, gid, size, mtime, checksum, kind, link, magic, _version, _user, _group,
      major, minor, prefix) = _HEADER.unpack(header)  # fmt: skip
     total = sum(header) - sum(checksum) + 8 * 0x20
@@ -131,7 +131,7 @@ def _parse(header: bytes) -> Entry:
     if kind in {b"\0", b"7"}:
         kind = REGULAR
     is_device = kind in {CHAR, BLOCK_DEVICE}
-    return Entry(
+    return TarEntry(
         name=name,
         kind=kind,
         mode=_number(mode) & 0o7777,
@@ -168,7 +168,7 @@ def _padded(size: int) -> int:
     return (size + BLOCK - 1) // BLOCK * BLOCK
 
 
-def _payload(source: Source, size: int) -> bytes:
+def _payload(source: TarSource, size: int) -> bytes:
     if not 0 <= size <= MAX_EXTENSION_BYTES:
         raise TarError(f"tar extension header of {size} bytes: at most {MAX_EXTENSION_BYTES}")
     return source.read(_padded(size))[:size]
@@ -206,7 +206,9 @@ def _records(payload: bytes) -> dict[bytes, bytes]:
     return found
 
 
-def _finish(entry: Entry, extensions: dict[bytes, bytes], header: bytes, source: Source) -> None:
+def _finish(
+    entry: TarEntry, extensions: dict[bytes, bytes], header: bytes, source: TarSource
+) -> None:
     """Apply extensions, read a sparse map, and check every range."""
     if extensions:
         _override(entry, extensions)
@@ -230,7 +232,7 @@ def _finish(entry: Entry, extensions: dict[bytes, bytes], header: bytes, source:
         _check_regions(entry)
 
 
-def _override(entry: Entry, extensions: dict[bytes, bytes]) -> None:
+def _override(entry: TarEntry, extensions: dict[bytes, bytes]) -> None:
     """Override the header by PAX records and GNU long names, unless these are empty."""
     for key, value in extensions.items():
         if key.startswith(_XATTR):
@@ -269,7 +271,7 @@ def _is_sparse(extensions: dict[bytes, bytes]) -> bool:
     return b"GNU.sparse.map" in extensions or b"GNU.sparse.major" in extensions
 
 
-def _old_sparse(entry: Entry, header: bytes, source: Source) -> None:
+def _old_sparse(entry: TarEntry, header: bytes, source: TarSource) -> None:
     """Read the regions of type S: four in the header, 21 in each block that follows."""
     regions: list[tuple[int, int]] = []
     entry.real_size = _number(header[483:495])
@@ -290,7 +292,7 @@ def _take_regions(regions: list[tuple[int, int]], table: bytes) -> bool:
     return True
 
 
-def _pax_sparse(entry: Entry, extensions: dict[bytes, bytes], source: Source) -> None:
+def _pax_sparse(entry: TarEntry, extensions: dict[bytes, bytes], source: TarSource) -> None:
     """Read the regions of the formats 0.0 and 0.1 (in records) and 1.0 (before the data)."""
     real = extensions.get(b"GNU.sparse.realsize") or extensions.get(b"GNU.sparse.size")
     if real is None:
@@ -302,13 +304,13 @@ def _pax_sparse(entry: Entry, extensions: dict[bytes, bytes], source: Source) ->
         entry.size -= source.tell() - begin
     else:
         text = extensions.get(b"GNU.sparse.map", b"")
-        numbers = [_decimal(each) for each in text.split(b",")] if text else []
+        numbers = [_decimal(number) for number in text.split(b",")] if text else []
     if len(numbers) % 2 or len(numbers) > 2 * MAX_SPARSE_REGIONS:
         raise TarError("invalid map of a sparse file")
     entry.regions = list(zip(numbers[::2], numbers[1::2], strict=True))
 
 
-def _sparse_numbers(source: Source) -> list[int]:
+def _sparse_numbers(source: TarSource) -> list[int]:
     """Read decimal lines: a count, then offset and length of each region, in whole blocks."""
     text = b""
     wanted = 1
@@ -324,7 +326,7 @@ def _sparse_numbers(source: Source) -> list[int]:
     return [_decimal(line) for line in text.split(b"\n")[1:wanted]]
 
 
-def _check_regions(entry: Entry) -> None:
+def _check_regions(entry: TarEntry) -> None:
     at = total = 0
     for offset, length in entry.regions or ():
         if offset < at or length < 0:

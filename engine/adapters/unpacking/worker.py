@@ -21,8 +21,8 @@ import sys
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from engine.adapters.unpacking.applier import Tree
-    from engine.adapters.unpacking.source import PlainFile, Stream
+    from engine.adapters.unpacking.applier import LayerApplier
+    from engine.adapters.unpacking.source import MappedFileSource, StreamSource
 
 _PROGRESS_BYTES = 8 << 20
 _MEMORY_BYTES = 1 << 30
@@ -63,12 +63,14 @@ def main(arguments: list[str]) -> str | None:
     os.chdir("/")
     os.umask(0)
     try:
-        source: sources.PlainFile | sources.Stream
+        source: sources.MappedFileSource | sources.StreamSource
         if digest is None and head:
-            source = sources.PlainFile(0)
+            source = sources.MappedFileSource(0)
         else:
-            source = sources.Stream(sources.decompressed(_Blob().read), digest)
-        target = applier.Tree(source, over_lower=over_lower == "1", ids=IdMaps.from_text(ids))
+            source = sources.StreamSource(sources.decompressed(_Blob().read), digest)
+        target = applier.LayerApplier(
+            source, over_lower=over_lower == "1", ids=IdMaps.from_text(ids)
+        )
         _unpack(source, target, tells=digest is None)
         if over_lower == "1":
             with open(unlisted, "wb") as file:
@@ -102,7 +104,7 @@ class _Blob:
         return chunk
 
 
-def _unpack(source: PlainFile | Stream, target: Tree, *, tells: bool) -> None:
+def _unpack(source: MappedFileSource | StreamSource, target: LayerApplier, *, tells: bool) -> None:
     """Apply all entries. `tells` reports progress here."""
     from engine.adapters.unpacking import tar  # noqa: PLC0415 loaded by main before chroot
 

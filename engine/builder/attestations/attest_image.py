@@ -24,10 +24,10 @@ from engine.core.images.manifest import (
     read_manifest,
 )
 from engine.core.images.push_plan import encode_manifest
-from engine.images.create_index import attestation, store_document
+from engine.images.create_index import store_attestation, store_document
 from engine.images.manifests import manifest_of
 from engine.images.record import ImageRecord, IndexEntry
-from engine.images.upload import Target
+from engine.images.upload import PushTarget
 from engine.images.upload_document import upload_document
 
 _UNNAMED = "_"
@@ -61,7 +61,7 @@ class Attester:
             self._made[image.digest] = attestation_manifest(found, subjects)
         return self._made[image.digest]
 
-    async def push(self, target: Target, document: bytes, media_type: str) -> tuple[bytes, str]:
+    async def push(self, target: PushTarget, document: bytes, media_type: str) -> tuple[bytes, str]:
         """Fulfil `Accompany`: push manifests of image and attestations, return their index.
 
         A registry may refuse them. That is an error only if a user asked for attestations.
@@ -73,7 +73,9 @@ class Attester:
                 raise
             return document, media_type
 
-    async def _push(self, target: Target, document: bytes, media_type: str) -> tuple[bytes, str]:
+    async def _push(
+        self, target: PushTarget, document: bytes, media_type: str
+    ) -> tuple[bytes, str]:
         registry, place = self._env.images.registry, target.reference.bare()
         plain = read_manifest(document)
         assert isinstance(plain, Manifest)
@@ -105,4 +107,4 @@ class Attester:
         spoken, blobs = await self.manifest(described, manifest)
         for blob in blobs:
             await store_document(images, blob, held)
-        return await attestation(images, described, spoken, held)
+        return await store_attestation(images, described, spoken, held)

@@ -13,7 +13,7 @@ from engine.builder.attestations.core.provenance import build_provenance, predic
 from engine.builder.buildkit.builds import ClientBuild
 from engine.builder.buildkit.history import HistoryProvenance, HistoryRecord
 from engine.core.images.digest import digest_of
-from engine.core.images.platform import write_platform
+from engine.core.images.platform import format_platform
 from protos.buildkit.control_pb2 import BuildResultInfo, Descriptor
 
 _FULL = ProvenanceOptions(is_full=True)
@@ -29,7 +29,7 @@ def provenance_of(build: ClientBuild) -> tuple[list[HistoryProvenance], list[str
         told = build_provenance(image.capture, image.target, _FULL, time.time_ns())
         content = msgspec.json.encode(told)
         if len(content) <= _MOST_BYTES:
-            platform = write_platform(image.target.platform)
+            platform = format_platform(image.target.platform)
             found.append(HistoryProvenance(platform, digest_of(content), len(content)))
             documents.append(content.decode())
     return found, documents

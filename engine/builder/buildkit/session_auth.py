@@ -17,7 +17,7 @@ from api.errors import Forbidden, Unavailable, Unsupported
 from api.types.registry import AuthConfig
 from engine.builder.buildkit.sessions import Session
 from engine.builder.client import RegistryCredentials
-from engine.core.images.auth import Token, new_token
+from engine.core.images.auth import BearerToken, new_token
 from protos.buildkit import session_pb2 as wire
 
 _SERVICE = "/moby.filesync.v1.Auth"
@@ -50,7 +50,7 @@ class ClientTokens:
     session: Session
     host: str
 
-    async def token(self, realm: str, service: str, scopes: Sequence[str]) -> Token:
+    async def token(self, realm: str, service: str, scopes: Sequence[str]) -> BearerToken:
         """Fulfil `LoginKeeper.token`."""
         request = wire.FetchTokenRequest(
             ClientID=_CLIENT, Host=self.host, Realm=realm, Service=service, Scopes=scopes

@@ -19,7 +19,7 @@ from engine.builder.buildkit.sessions import Session
 from engine.core.images.digest import algorithm_of, digest_of
 from engine.core.images.manifest import MAX_MANIFEST_BYTES, Descriptor
 from engine.core.images.registry_search import SearchResult
-from engine.ports.registry import FetchedManifest, Upload
+from engine.ports.registry import BlobSource, FetchedManifest
 from protos.buildkit import content_pb2 as wire
 
 _SERVICE = "/containerd.services.content.v1.Content"
@@ -89,9 +89,11 @@ class ClientStore:
         """Fulfil `Registry.mount`: there is but one repository."""
         return ""
 
-    async def upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
+    async def upload(
+        self, reference: Reference, content: BlobSource, auth: AuthConfig | None
+    ) -> None:
         """Fulfil `Registry.upload`."""
-        await self._put(content.pieces(), content.descriptor)
+        await self._put(content.chunks(), content.descriptor)
 
     async def put_manifest(
         self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None

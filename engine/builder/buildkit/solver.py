@@ -25,7 +25,7 @@ from engine.builder.plan.steps import RemoteFile
 from engine.builder.requests import BuildResult, CacheEntry, Export
 from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.subrequests import run_subrequest
-from engine.core.images.platform import write_platform
+from engine.core.images.platform import format_platform
 from protos.buildkit.control_pb2 import CacheOptions, SolveRequest
 from protos.buildkit.gateway_pb2 import RefMap, Result
 from protos.buildkit.operations_pb2 import Definition
@@ -145,7 +145,7 @@ def _named(build: ClientBuild, built: BuildResult, *, is_multi_platform: bool) -
     if len(refs) == 1 and not is_multi_platform:
         return Result(ref=refs[0], metadata={_CONFIG: configs[0]})
     platforms = [image.target.platform for image in built.images]
-    keys = [write_platform(each) for each in platforms]
+    keys = [format_platform(each) for each in platforms]
     listed = [{"ID": key, "Platform": each} for key, each in zip(keys, platforms, strict=True)]
     return Result(
         refs=RefMap(refs=dict(zip(keys, refs, strict=True))),

@@ -42,4 +42,4 @@ async def _settle(env: BuildEnv, record: StepRecord) -> None:
         else:
             await env.snapshotter.rename_layer(record.id, record.chain_id)
     if images.store.layer(record.chain_id) is None:
-        images.store.note(LayerRecord(record.diff_id, record.chain_id, max(record.size, 0)))
+        images.store.record_layer(LayerRecord(record.diff_id, record.chain_id, max(record.size, 0)))

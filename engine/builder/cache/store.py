@@ -132,7 +132,7 @@ class LayerCache:
         gone = [self._steps.pop(each) for each in present if not self.is_used(each)]
         for record in gone:
             self._noted_ns.pop(record.id, None)
-            self._images.let_go(_held(record))
+            self._images.unhold(_held(record))
             freed += [record.disk_name, *record.below]
             for key in record.keys:
                 if self._by_key.get(key) == record.id:
@@ -167,7 +167,7 @@ class LayerCache:
         used = list(layer_ids)
         self._users.subtract(used)
         self._users += Counter()
-        self._images.let_go(used)
+        self._images.unhold(used)
 
     def acquire_base(self, image: ImageRecord) -> None:
         """Keep all of an image that a build stands on until `release_base`."""
@@ -177,7 +177,7 @@ class LayerCache:
     def release_base(self, image: ImageRecord) -> None:
         """Undo `acquire_base`."""
         self.bases.remove(image)
-        self._images.let_go([*image.blobs, *image.chain_ids, image.id])
+        self._images.unhold([*image.blobs, *image.chain_ids, image.id])
 
     def is_used(self, layer_id: str) -> bool:
         """Tell whether a build works with a layer."""
@@ -187,7 +187,7 @@ class LayerCache:
         before = self._steps.get(record.id)
         self._images.hold(_held(record))
         if before is not None:
-            self._images.let_go(_held(before))
+            self._images.unhold(_held(before))
             for key in before.keys:
                 if self._by_key.get(key) == record.id:
                     del self._by_key[key]

@@ -20,10 +20,10 @@ _SHORT_ID = slice(len("sha256:"), len("sha256:") + 12)
 class ProgressWriter(Protocol):
     """Lines to a client."""
 
-    def step(self, status: str, item: str) -> None:
+    def report_step(self, status: str, item: str) -> None:
         """Send what step a layer is at."""
 
-    def move(self, status: str, item: str, current: int, total: int) -> None:
+    def report_bytes(self, status: str, item: str, current: int, total: int) -> None:
         """Send how far a layer is, in bytes."""
 
     def show(self, text: str) -> None:
@@ -83,9 +83,9 @@ class _Talking:
 
     def _move(self, status: VertexStatus) -> None:
         if status.total:
-            self._answers.move(status.name, status.id, status.current, status.total)
+            self._answers.report_bytes(status.name, status.id, status.current, status.total)
         else:
-            self._answers.step(status.name, status.id)
+            self._answers.report_step(status.name, status.id)
 
     def fail(self) -> None:
         for text in self._output.fail():

@@ -11,9 +11,9 @@ from api.errors import Unsupported
 from engine.builder.env import BuildEnv
 from engine.builder.executor.runc import Output
 from engine.containers.env import ContainersEnv
-from engine.core.images.binfmt import HEADER_BYTES, emulated, platform_of, read_handlers
+from engine.core.images.binfmt import HEADER_BYTES, emulated_platforms, platform_of, read_handlers
 from engine.core.images.manifest import Platform
-from engine.core.images.platform import fits, write_platform
+from engine.core.images.platform import format_platform, matches_platform
 
 _STDERR = 2
 _KEPT_BYTES = 300
@@ -28,7 +28,7 @@ class ForeignCommand(Unsupported):
     """The command's program is for a platform that this machine does not run."""
 
     def __init__(self, program: str, platform: Platform, reason: str) -> None:
-        super().__init__(f"{program} is a program for {write_platform(platform)}, {reason}")
+        super().__init__(f"{program} is a program for {format_platform(platform)}, {reason}")
 
 
 class Heard:
@@ -53,7 +53,10 @@ async def platforms_here(env: BuildEnv) -> list[Platform]:
     """Return the platforms whose commands run here, this machine's own first."""
     handlers = read_handlers(await env.containers.kernel.binfmt_handlers())
     own = env.images.platform
-    return [own, *(each for each in emulated(handlers) if not fits(each, own))]
+    return [
+        own,
+        *(each for each in emulated_platforms(handlers) if not matches_platform(each, own)),
+    ]
 
 
 async def explain(
@@ -65,10 +68,12 @@ async def explain(
     """
     name, beginning = await _program(env, root, arguments[0], variables)
     platform = platform_of(beginning)
-    if platform is None or fits(platform, env.images.platform):
+    if platform is None or matches_platform(platform, env.images.platform):
         return
     taking = [
-        each for each in read_handlers(await env.kernel.binfmt_handlers()) if each.takes(beginning)
+        each
+        for each in read_handlers(await env.kernel.binfmt_handlers())
+        if each.matches(beginning)
     ]
     if not taking:
         raise ForeignCommand(name, platform, f"which this machine does not run: {_INSTALL}")

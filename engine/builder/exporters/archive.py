@@ -30,8 +30,8 @@ from engine.images.layer_compression import layers_to_decompress
 from engine.images.manifests import manifest_of
 from engine.images.record import ImageRecord
 from engine.images.release import release
-from engine.images.save import Choice, saved_index, write_archive
-from engine.images.upload import StoredBlob
+from engine.images.save import SavedImage, saved_index, write_archive
+from engine.images.upload import StoredBlobSource
 
 _FOLDER = "export"  # as clients call it
 
@@ -67,7 +67,7 @@ async def export_archive(
                 descriptor, _ = manifest_of(images, image)
                 say(f"exporting manifest {descriptor.digest}")
                 say(f"exporting config {image.id}")
-            choice = Choice(listed[0], list(names))
+            choice = SavedImage(listed[0], list(names))
             attested = needs_attestations(built, asked.attributes, by_itself=False)
             if attested or len(listed) > 1 or index_annotations(asked.attributes):
                 index = await index_of(
@@ -112,13 +112,13 @@ def described(image_id: str, descriptor: Descriptor, names: Sequence[Reference])
     }
 
 
-async def _to_folder(images: ImagesEnv, choice: Choice, client: BuildClient) -> None:
+async def _to_folder(images: ImagesEnv, choice: SavedImage, client: BuildClient) -> None:
     """Put an image into a folder of the client that is an OCI layout; the client gives it names."""
     place = open_client_store(images, client, _FOLDER)
     registry, reference = place.images.registry, place.reference
     for digest in sorted(choice.blobs):
         if await registry.blob_size(reference, digest, None) is None:
-            await registry.upload(reference, StoredBlob(images, digest, lambda _: None), None)
+            await registry.upload(reference, StoredBlobSource(images, digest, lambda _: None), None)
     if choice.index:
         kind, document = choice.index.descriptor.mediaType, choice.index.document
     else:

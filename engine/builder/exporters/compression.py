@@ -35,7 +35,7 @@ async def packed(env: BuildEnv, digest: str, packing: str, held: ExitStack) -> l
         held.enter_context(images.store.holding(found[-1:]))
         known = ""
     if packing == GZIP and not known:
-        chunks = images.blobs.compressed(found[-1], lambda _: None).pieces()
+        chunks = images.blobs.compressed(found[-1], lambda _: None).chunks()
         found.append((await images.blobs.ingest(chunks))[0])
         held.enter_context(images.store.holding(found[-1:]))
     return found

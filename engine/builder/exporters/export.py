@@ -32,8 +32,8 @@ from engine.builder.requests import STAGE_IDS, BuildResult, Export
 from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.image_names import new_name
 from engine.core.images.manifest import OCI_MANIFEST, Platform
-from engine.images.push import Accompany, push
-from engine.images.upload import Target
+from engine.images.push import ManifestHook, push
+from engine.images.upload import PushTarget
 
 _TITLES = {
     "moby": "image",
@@ -145,14 +145,14 @@ def _warn_unnamed(lines: StatusLines, *, is_pushed: bool, attested: bool, annota
 
 
 def _rewrite_manifest(
-    attributes: Mapping[str, str], platform: Platform, attest: Accompany | None
-) -> Accompany | None:
+    attributes: Mapping[str, str], platform: Platform, attest: ManifestHook | None
+) -> ManifestHook | None:
     """Return the push hook that applies annotations and `oci-mediatypes`, then calls `attest`."""
     annotations = manifest_annotations(attributes, platform)
     if not (annotations or parse_bool_attribute(attributes, "oci-mediatypes")):
         return attest
 
-    async def rewrite(target: Target, document: bytes, _: str) -> tuple[bytes, str]:
+    async def rewrite(target: PushTarget, document: bytes, _: str) -> tuple[bytes, str]:
         document = annotate_manifest(document, annotations)
         return await attest(target, document, OCI_MANIFEST) if attest else (document, OCI_MANIFEST)
 

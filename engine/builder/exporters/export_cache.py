@@ -32,11 +32,11 @@ from engine.builder.sources.blob_stores import (
 from engine.core.images.digest import digest_of
 from engine.core.images.manifest import OCI_LAYER, OCI_MANIFEST, Descriptor, Manifest
 from engine.core.images.push_plan import encode_manifest
-from engine.images.progress import SILENCE
+from engine.images.progress import NO_PROGRESS
 from engine.images.register import LayerBlob
 from engine.images.release import release
-from engine.images.upload import PushedLayer, Target, layer_kind, push_layer
-from engine.images.upload_document import Document
+from engine.images.upload import PushedLayer, PushTarget, layer_compression, push_layer
+from engine.images.upload_document import BytesBlobSource
 
 INLINE, _LOCAL = "inline", "local"
 _MANIFEST = "cache.manifest"
@@ -144,7 +144,7 @@ async def _send_manifest(
 ) -> Descriptor:
     registry, reference = place.images.registry, place.reference
     lines.start(f"writing config {digest_of(cache)}")
-    await registry.upload(reference, Document(cache), place.auth)
+    await registry.upload(reference, BytesBlobSource(cache), place.auth)
     config = _descriptor(CACHE_CONFIG, cache)
     manifest = encode_manifest(
         Manifest(schemaVersion=2, mediaType=OCI_MANIFEST, config=config, layers=layers)
@@ -162,10 +162,10 @@ async def _send_layer(
     try:
         with ExitStack() as held:
             made = await packed(env, blob.digest, packing, held)
-            kind = layer_kind(place.images, made[-1])
-            target = Target(place.reference, place.auth)
+            kind = layer_compression(place.images, made[-1])
+            target = PushTarget(place.reference, place.auth)
             layer = PushedLayer(made[-1], blob.diff_id, kind or packing, [])
-            digest, size = await push_layer(place.images, target, layer, SILENCE)
+            digest, size = await push_layer(place.images, target, layer, NO_PROGRESS)
     finally:
         await release(place.images, made[1:], [])
     ending = "" if packing == PLAIN else f"+{kind or GZIP}"

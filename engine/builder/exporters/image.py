@@ -20,7 +20,7 @@ from engine.core.images.image_config import encode_config
 from engine.core.timestamps import format_utc
 from engine.images.events import publish_event
 from engine.images.record import ImageRecord
-from engine.images.register import LayerBlob, once, register_image
+from engine.images.register import LayerBlob, register_image, single_chunk
 from engine.images.release import release
 
 _SECOND_NS = 10**9
@@ -82,7 +82,7 @@ async def write_config(
     """Store the configuration of an image with these layers; return its digest."""
     images = env.images
     document = await _document(env, built, [blob.diff_id for blob in layers])
-    digest, _ = await images.blobs.ingest(once(document))
+    digest, _ = await images.blobs.ingest(single_chunk(document))
     held.enter_context(images.store.holding([digest]))
     return digest
 

@@ -15,15 +15,15 @@ from engine.builder.exporters.compression import GZIP, packed
 from engine.builder.exporters.image import Say, export_image
 from engine.builder.plan.export_options import index_annotations, manifest_annotations
 from engine.builder.requests import BuildResult
-from engine.core.images.platform import fits
-from engine.images.create_index import IndexOrder, Part, make_index, store_document
+from engine.core.images.platform import matches_platform
+from engine.images.create_index import IndexSpec, PlatformImage, create_index, store_document
 from engine.images.env import ImagesEnv
 from engine.images.events import publish_event
 from engine.images.manifests import manifest_of
 from engine.images.record import ImageRecord, IndexRecord
 from engine.images.release import release
-from engine.images.tag_index import all_or_none, name_index
-from engine.images.upload import layer_kind
+from engine.images.tag_index import rollback_on_failure, tag_index
+from engine.images.upload import layer_compression
 
 
 async def export_index(
@@ -41,7 +41,7 @@ async def export_index(
     Errors:  as `export_image`, and InvalidArgument (attestations); nothing new is left then.
     """
     images = env.images
-    async with all_or_none(images):
+    async with rollback_on_failure(images):
         with ExitStack() as held:
             known, listed = _known_forms(images), []
             for each in built.images:
@@ -52,7 +52,7 @@ async def export_index(
                 listed.append(await with_annotations(images, image, annotations, held))
             index = await index_of(env, built, listed, names, held, attributes, attested=attested)
             say(f"exporting manifest list {index.descriptor.digest}")
-            image = await name_index(images, index, list(map(str, names)))
+            image = await tag_index(images, index, list(map(str, names)))
             for name in names:
                 say(f"naming to {name}")
                 publish_event(images, "tag", image, name.familiar)
@@ -79,11 +79,13 @@ async def index_of(
         spoken = []
         if attested:
             spoken.append(await Attester(env, built, each, names).store(image, held))
-        parts.append(Part(image=image, platform=each.target.platform, attestations=spoken))
+        parts.append(PlatformImage(image=image, platform=each.target.platform, attestations=spoken))
     images = env.images
-    own = next((each for each in parts if fits(each.platform, images.platform)), parts[0])
-    order = IndexOrder(image=own.image.id, parts=parts, annotations=index_annotations(attributes))
-    return await make_index(images, order, held)
+    own = next(
+        (each for each in parts if matches_platform(each.platform, images.platform)), parts[0]
+    )
+    order = IndexSpec(image=own.image.id, parts=parts, annotations=index_annotations(attributes))
+    return await create_index(images, order, held)
 
 
 async def with_annotations(
@@ -117,4 +119,4 @@ def _known_forms(images: ImagesEnv) -> dict[str, str]:
         for entry in index.entries:
             image = images.store.find(entry.image)
             found |= dict(zip(image.diff_ids if image else (), entry.layers, strict=False))
-    return {diff_id: each for diff_id, each in found.items() if layer_kind(images, each)}
+    return {diff_id: each for diff_id, each in found.items() if layer_compression(images, each)}

@@ -107,6 +107,6 @@ async def _name(
                 await env.snapshotter.rename_layer(record.id, record.chain_id)
             if images.store.layer(record.chain_id) is None:
                 size = max(record.size, 0)
-                images.store.note(LayerRecord(record.diff_id, record.chain_id, size))
+                images.store.record_layer(LayerRecord(record.diff_id, record.chain_id, size))
             env.cache.adopt(record)
     await remove_doubles(env)

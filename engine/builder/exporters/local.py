@@ -12,7 +12,7 @@ from engine.builder.exporters.core.tars import joined
 from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.requests import BuildResult, BuiltImage, Export
 from engine.builder.snapshots.views import view_layers
-from engine.core.images.platform import write_platform
+from engine.core.images.platform import format_platform
 from engine.ports.archiver import StoppedRootfs
 
 
@@ -59,7 +59,7 @@ async def _placed(
     split = parse_bool_attribute(attributes, "platform-split")
     if built.is_multi_platform if split is None else split:
         return [
-            (each, write_platform(each.target.platform).replace("/", "_")) for each in built.images
+            (each, format_platform(each.target.platform).replace("/", "_")) for each in built.images
         ]
     if len(built.images) > 1:
         await _check_apart(env, built)
@@ -70,7 +70,7 @@ async def _check_apart(env: BuildEnv, built: BuildResult) -> None:
     """Refuse files of several platforms that would replace one another. Errors: Conflict."""
     owners: dict[str, str] = {}
     for image in built.images:
-        platform = write_platform(image.target.platform)
+        platform = format_platform(image.target.platform)
         async with view_layers(env, image.layers) as files:
             found = await env.files.checksums(files)
         for path in found:

@@ -16,7 +16,7 @@ from engine.adapters.mounts import own_mounts
 from engine.adapters.trees.extract import extract
 from engine.adapters.unpacking import tar
 from engine.adapters.unpacking.source import (
-    Stream,
+    StreamSource,
     compression,
     decompressed,
     load_decompressor,
@@ -45,7 +45,7 @@ def _is_archive(opened: int) -> bool:
     """Tell whether an open file is a tar with something in it, compressed or not."""
     os.lseek(opened, 0, os.SEEK_SET)
     try:
-        source = Stream(decompressed(lambda count: os.read(opened, count)))
+        source = StreamSource(decompressed(lambda count: os.read(opened, count)))
         return next(tar.entries(source), None) is not None
     except tar.TarError:
         return False
@@ -56,7 +56,7 @@ def _is_archive(opened: int) -> bool:
 def _is_old_tar(head: bytes) -> bool:
     """Tell whether a block is a header of before ustar: only its checksum says so."""
     try:
-        return next(tar.entries(Stream(iter((head,)))), None) is not None
+        return next(tar.entries(StreamSource(iter((head,)))), None) is not None
     except tar.TarError:
         return False
 
@@ -106,7 +106,13 @@ class Unpacker:
             resource.setrlimit(resource.RLIMIT_DATA, (_MEMORY_BYTES, _MEMORY_BYTES))
             self._enter()
             chunks = decompressed(lambda count: os.read(archive, count))
-            extract(Stream(chunks), directory, no_overwrite_dir_non_dir=False, owner=owner, ids=ids)
+            extract(
+                StreamSource(chunks),
+                directory,
+                no_overwrite_dir_non_dir=False,
+                owner=owner,
+                ids=ids,
+            )
         except OSError as error:
             text = f"{error.errno or 0} {_shown(error)}"
         except (ValueError, MemoryError) as error:

@@ -28,7 +28,7 @@ from engine.builder.plan.steps import (
     UseImage,
 )
 from engine.builder.plan.unset import reset
-from engine.core.images.image_config import ImageConfigFile, RootFS
+from engine.core.images.image_config import ConfigRootFS, ImageConfigFile
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import normalized
 
@@ -156,7 +156,7 @@ def _inherited(image: ImageConfigFile) -> ImageConfigFile:
         created="",
         comment="",
         docker_version="",
-        rootfs=RootFS(),
+        rootfs=ConfigRootFS(),
         config=ContainerConfig(
             User=config.User,
             ExposedPorts=config.ExposedPorts,

@@ -15,7 +15,7 @@ from engine.builder.plan.steps import (
     Source,
 )
 from engine.core.images.manifest import Platform
-from engine.core.images.platform import write_platform
+from engine.core.images.platform import format_platform
 
 SCRATCH = "scratch"
 
@@ -45,7 +45,7 @@ def context_address(options: BuildOptions, name: str, platform: Platform) -> str
     except InvalidArgument:
         return ""
     contexts = options.named_contexts
-    return contexts.get(f"{name}::{write_platform(platform)}") or contexts.get(name, "")
+    return contexts.get(f"{name}::{format_platform(platform)}") or contexts.get(name, "")
 
 
 def _image(name: str, platform: Platform) -> ImageRequest:
@@ -53,7 +53,7 @@ def _image(name: str, platform: Platform) -> ImageRequest:
         reference = parse_normalized(name).with_default_tag()
     except InvalidArgument as error:
         raise InvalidArgument(f'failed to parse stage name "{name[:200]}": {error}') from None
-    return ImageRequest(str(reference), write_platform(platform))
+    return ImageRequest(str(reference), format_platform(platform))
 
 
 def _at_address(name: str, address: str, platform: Platform) -> Origin:
@@ -73,5 +73,5 @@ def _at_address(name: str, address: str, platform: Platform) -> Origin:
         case "http" | "https":
             return RemoteFile(address)
         case "input" | "oci-layout":
-            return ImageRequest(address, write_platform(platform))
+            return ImageRequest(address, format_platform(platform))
     raise InvalidArgument(f"unsupported context source {kind[:64]} for {name}")

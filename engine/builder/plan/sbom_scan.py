@@ -32,7 +32,7 @@ from engine.builder.plan.steps import (
 )
 from engine.builder.plan.walk_stages import Finished
 from engine.core.images.manifest import Platform
-from engine.core.images.platform import write_platform
+from engine.core.images.platform import format_platform
 
 LISTS = "/run/out"  # the directory that a generator writes to
 MAIN_LIST = "sbom"
@@ -49,7 +49,7 @@ def generator_wanted(options: BuildOptions, machine: Platform) -> ImageRequest:
         raise DockerfileError(
             f"invalid SBOM generator {options.sbom_generator[:200]!r}: {error.message}"
         ) from None
-    return ImageRequest(str(reference), write_platform(machine))
+    return ImageRequest(str(reference), format_platform(machine))
 
 
 def scan(scope: Scope, finished: Finished, generator: BaseImage) -> tuple[BuildStep, ...]:
@@ -83,7 +83,7 @@ def scan(scope: Scope, finished: Finished, generator: BaseImage) -> tuple[BuildS
             ),
         ),
     )
-    platform = write_platform(scope.platform)
+    platform = format_platform(scope.platform)
     title = f"[{platform}] generating sbom using {generator.reference}"
     use = UseImage(reference=generator.reference, chain_ids=generator.chain_ids)
     steps = [_step(use, f"docker-image://{generator.reference}", None)]

@@ -15,7 +15,7 @@ from engine.builder.plan.export_options import parse_epoch_s
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.steps import BaseImage, ImageRequest
 from engine.core.images.manifest import Platform
-from engine.core.images.platform import normalized, write_platform
+from engine.core.images.platform import format_platform, normalized
 
 _EPOCH = "SOURCE_DATE_EPOCH"
 
@@ -101,7 +101,7 @@ def _global_arguments(
 
 def _platform_arguments(prefix: str, platform: Platform) -> dict[str, str]:
     return {
-        f"{prefix}PLATFORM": write_platform(platform),
+        f"{prefix}PLATFORM": format_platform(platform),
         f"{prefix}OS": platform.os,
         f"{prefix}OSVERSION": platform.os_version,
         f"{prefix}ARCH": platform.architecture,

@@ -12,7 +12,7 @@ from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.heredocs import script
 from engine.builder.dockerfile.instructions import Instruction, Run
 from engine.core.images.manifest import Platform
-from engine.core.images.platform import write_platform
+from engine.core.images.platform import format_platform
 
 # Single quotes and the escape letter keep variables from being filled in.
 _VARIABLE = re.compile(r"'[^']*'|\\.|\$(?:(\w+)|\{(\w+)\})", re.DOTALL)
@@ -35,7 +35,7 @@ def step_name(
 
 def shown_platforms(platform: Platform, variables: Mapping[str, str]) -> str:
     """Return a stage's platform, and behind an arrow the one that it compiles for."""
-    text = write_platform(platform)
+    text = format_platform(platform)
     wanted = variables.get("TARGETPLATFORM", text)
     if wanted == text:
         return text

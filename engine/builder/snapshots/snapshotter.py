@@ -90,7 +90,7 @@ class StepSnapshotter(OverlaySnapshotter):
     async def rename_layer(self, layer_id: str, chain_id: str) -> None:
         """Give a layer the name that images know it by; trees that stand on it do not notice."""
         await self._run(self._rename, layer_id, chain_id, self._link(layer_id))
-        self._known[chain_id] = self._known.pop(layer_id)
+        self._link_by_chain[chain_id] = self._link_by_chain.pop(layer_id)
 
     async def disk_space(self) -> DiskSpace:
         """Return the size of the disk that layers are on."""
@@ -117,7 +117,7 @@ class StepSnapshotter(OverlaySnapshotter):
 
     def _open_all(self, links: Sequence[str], held: ExitStack) -> list[Path]:
         paths = []
-        with self._naming:
+        with self._rename_lock:
             for link in links:
                 opened = os.open(self._links / link, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
                 held.callback(os.close, opened)
@@ -150,7 +150,7 @@ class StepSnapshotter(OverlaySnapshotter):
     def _mount_volatile(self, tree_id: str, lower: Sequence[str]) -> None:
         tree, base = self._roots / tree_id, f"../roots/{tree_id}"
         data = f"lowerdir={':'.join(lower)},upperdir={base}/upper,workdir={base}/work"
-        with self._naming:
+        with self._rename_lock:
             try:
                 _forget_volatile(tree)
                 mount("overlay", tree / "merged", "overlay", 0, data + self._options + _VOLATILE)
@@ -167,12 +167,12 @@ class StepSnapshotter(OverlaySnapshotter):
         (staging / "unlisted").touch()  # the kernel gave its directories their attributes
         (tree / "upper").rename(staging / "diff")
         try:
-            self._known[layer_id] = self._commit(staging, layer_id)
+            self._link_by_chain[layer_id] = self._commit(staging, layer_id)
         except OSError:
             self._trash.take(staging)
             raise
         self._trash.take(tree)
-        self._trees.pop(tree_id, None)
+        self._rootfs_links.pop(tree_id, None)
 
     def _rename(self, layer_id: str, chain_id: str, link: str) -> None:
         before, after = (
@@ -181,7 +181,7 @@ class StepSnapshotter(OverlaySnapshotter):
         fresh = self._links / f"new-{secrets.token_hex(4)}"
         fresh.symlink_to(f"../{after.name}/diff")
         self._trash.take(after)
-        with self._naming:
+        with self._rename_lock:
             before.rename(after)
             fresh.rename(self._links / link)
 

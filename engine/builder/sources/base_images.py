@@ -127,18 +127,18 @@ class PullProgress:
         self._step = step
         self._started: dict[str, int] = {}
 
-    def say(self, status: str, item: str = "") -> None:
+    def report_message(self, status: str, item: str = "") -> None:
         """Do nothing: the step's own name says it."""
 
-    def step(self, status: str, item: str) -> None:
+    def report_step(self, status: str, item: str) -> None:
         """Show what a layer is at."""
         self._show(status, item, 0, 0, is_done=status in _PULL_STEPS)
 
-    def move(self, status: str, item: str, current: int, total: int) -> None:
+    def report_bytes(self, status: str, item: str, current: int, total: int) -> None:
         """Show how far a layer is."""
         self._show(status, item, current, total, is_done=False)
 
-    def tell(self, value: object) -> None:
+    def report_aux(self, value: object) -> None:
         """Do nothing."""
 
     def _show(self, status: str, item: str, current: int, total: int, *, is_done: bool) -> None:

@@ -11,11 +11,11 @@ from api.types.registry import AuthConfig
 from engine.builder.client import BuildClient
 from engine.builder.sources.credentials import get_registry_auth
 from engine.core.images.digest import algorithm_of, digest_of
-from engine.core.images.manifest import Descriptor, Index, Manifest, Platform, read_manifest
+from engine.core.images.manifest import Descriptor, ImageIndex, Manifest, Platform, read_manifest
 from engine.core.images.pull_plan import LayerPlan, choose_manifest
 from engine.images.env import ImagesEnv
 from engine.images.fetch import fetch_layer
-from engine.images.progress import Progress
+from engine.images.progress import ProgressOutput
 from engine.ports.storage import Layer
 
 
@@ -34,11 +34,11 @@ class RemoteBlobStore:
         """Return the manifest, of an index that for a platform. Errors: those of `Registry`."""
         registry, reference = self.images.registry, self.reference
         found = read_manifest((await registry.manifest(reference, self.auth)).document)
-        if isinstance(found, Index):
+        if isinstance(found, ImageIndex):
             entry = choose_manifest(found, platform)
             inner = reference.bare().with_digest(entry.digest)
             found = read_manifest((await registry.manifest(inner, self.auth)).document)
-        if isinstance(found, Index):
+        if isinstance(found, ImageIndex):
             raise InvalidArgument(f"{reference.familiar} is an index of indexes")
         return found
 
@@ -51,7 +51,7 @@ class RemoteBlobStore:
             raise InvalidArgument(f"verification failed for digest {blob.digest}")
         return document
 
-    async def fetch_layer(self, plan: LayerPlan, progress: Progress) -> Layer:
+    async def fetch_layer(self, plan: LayerPlan, progress: ProgressOutput) -> Layer:
         """Fetch a layer and unpack it. Errors: as `fetch_layer`."""
         return await fetch_layer(self.images, self.reference, plan, self.auth, progress)
 

@@ -14,7 +14,7 @@ from engine.builder.sources.blob_stores import RemoteBlobStore, open_client_stor
 from engine.core.images.image_config import MAX_CONFIG_BYTES, read_config
 from engine.core.images.platform import parse_platform
 from engine.core.images.pull_plan import LayerPlan, check_image, plan_layers
-from engine.images.progress import Progress
+from engine.images.progress import ProgressOutput
 from engine.images.release import release
 from process.error_groups import single
 
@@ -22,7 +22,7 @@ LAYOUT = "oci-layout://"
 
 
 async def find_in_layout(
-    env: BuildEnv, client: BuildClient, wanted: ImageRequest, progress: Progress
+    env: BuildEnv, client: BuildClient, wanted: ImageRequest, progress: ProgressOutput
 ) -> BaseImage:
     """Fetch an image that a client's folder has; its layers are used until `end_use`.
 
@@ -52,7 +52,11 @@ async def find_in_layout(
 
 
 async def _fetch(
-    env: BuildEnv, place: RemoteBlobStore, plans: Sequence[LayerPlan], name: str, progress: Progress
+    env: BuildEnv,
+    place: RemoteBlobStore,
+    plans: Sequence[LayerPlan],
+    name: str,
+    progress: ProgressOutput,
 ) -> None:
     """Fetch the layers that the cache does not have."""
     images, cache = env.images, env.cache

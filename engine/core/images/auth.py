@@ -44,7 +44,7 @@ class Challenge:
 
 
 @dataclass(frozen=True, slots=True)
-class Token:
+class BearerToken:
     """A bearer token, valid for `life_s` seconds from now; `refresh` is for the next one."""
 
     value: str
@@ -105,10 +105,10 @@ def _auth(values: Mapping[str, Any]) -> AuthConfig | None:
         auth = msgspec.convert(given, AuthConfig)
     except msgspec.MsgspecError as error:
         raise MalformedAuth(str(error)) from error
-    return complete(auth) if auth != AuthConfig() else None
+    return expand_auth_field(auth) if auth != AuthConfig() else None
 
 
-def complete(auth: AuthConfig) -> AuthConfig:
+def expand_auth_field(auth: AuthConfig) -> AuthConfig:
     """Fill in name and password from the `auth` field, where only that is given."""
     if not auth.auth or auth.username:
         return auth
@@ -145,7 +145,7 @@ def parse_challenges(headers: Sequence[str]) -> list[Challenge]:
     return found
 
 
-def basic(auth: AuthConfig) -> str:
+def basic_auth_header(auth: AuthConfig) -> str:
     """Return the Authorization header of a name and a password."""
     pair = f"{auth.username}:{auth.password}".encode()
     return f"Basic {base64.b64encode(pair).decode()}"
@@ -167,11 +167,11 @@ def check_realm(realm: str, registry_url: str, *, may_be_plain: bool) -> None:
         raise Forbidden(f"the registry names a malformed token server: {realm[:200]!r}")
     if target.scheme == "http" and origin.scheme == "https" and not may_be_plain:
         raise Forbidden(f"refusing to send credentials to {host} without TLS")
-    if is_inward(host) and not is_inward(origin.hostname or ""):
+    if is_local_host(host) and not is_local_host(origin.hostname or ""):
         raise Forbidden(f"refusing the token server {host}: it is an address of this machine")
 
 
-def is_inward(host: str) -> bool:
+def is_local_host(host: str) -> bool:
     """Return whether a host is this machine or link-local, judged by its name alone."""
     if host == "localhost" or host.endswith(".localhost"):
         return True
@@ -186,7 +186,7 @@ def is_inward(host: str) -> bool:
 def token_query(challenge: Challenge, scope: str, auth: AuthConfig | None) -> str:
     """Return the query string of a GET for a token, with a parameter for each scope."""
     fields = [("account", auth.username)] if auth is not None and auth.username else []
-    fields += [("scope", each) for each in scopes_of(challenge, scope)]
+    fields += [("scope", name) for name in scopes_of(challenge, scope)]
     if service := challenge.parameters.get("service"):
         fields.append(("service", service))
     return urlencode(fields)
@@ -208,7 +208,7 @@ def scopes_of(challenge: Challenge, scope: str) -> list[str]:
     return (scope or challenge.parameters.get("scope", "")).split()
 
 
-def read_token(document: bytes) -> Token:
+def read_token(document: bytes) -> BearerToken:
     """Return the token of a token server's answer. Errors: InvalidArgument."""
     try:
         answer = msgspec.json.decode(document, type=_TokenAnswer)
@@ -218,8 +218,8 @@ def read_token(document: bytes) -> Token:
     return new_token(value, answer.expires_in or 0, answer.refresh_token or "")
 
 
-def new_token(value: str, life_s: float, refresh: str = "") -> Token:
+def new_token(value: str, life_s: float, refresh: str = "") -> BearerToken:
     """Return a token with a sensible life, 0 if it is not told. Errors: InvalidArgument."""
     if not value or not value.isascii() or not value.isprintable():
         raise InvalidArgument("the token server's answer has no usable token")
-    return Token(value, min(max(life_s or _DEFAULT_LIFE_S, 0), _MAX_LIFE_S), refresh)
+    return BearerToken(value, min(max(life_s or _DEFAULT_LIFE_S, 0), _MAX_LIFE_S), refresh)

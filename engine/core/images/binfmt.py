@@ -34,7 +34,7 @@ _FIELD = re.compile(r"^(interpreter|flags:|offset|magic|mask) ?(.*)$", re.MULTIL
 
 
 @dataclass(frozen=True, slots=True)
-class Handler:
+class BinfmtHandler:
     """An interpreter for programs that begin so; `mask` says which bits of `magic` count.
 
     `is_fixed`: it was opened when it was registered, and works in any root directory.
@@ -46,7 +46,7 @@ class Handler:
     offset: int = 0
     is_fixed: bool = False
 
-    def takes(self, program: bytes) -> bool:
+    def matches(self, program: bytes) -> bool:
         """Return whether the kernel gives a program with this beginning to the interpreter."""
         part = program[self.offset : self.offset + len(self.magic)]
         return len(part) == len(self.magic) and all(
@@ -54,7 +54,7 @@ class Handler:
         )
 
 
-def read_handlers(files: Iterable[str]) -> list[Handler]:
+def read_handlers(files: Iterable[str]) -> list[BinfmtHandler]:
     """Return the enabled handlers of files in binfmt_misc, but those for names of files."""
     found = []
     for text in files:
@@ -63,7 +63,7 @@ def read_handlers(files: Iterable[str]) -> list[Handler]:
             continue
         magic = bytes.fromhex(fields["magic"])
         found.append(
-            Handler(
+            BinfmtHandler(
                 interpreter=fields.get("interpreter", ""),
                 magic=magic,
                 mask=bytes.fromhex(fields.get("mask", "ff" * len(magic))),
@@ -86,12 +86,12 @@ def platform_of(program: bytes) -> Platform | None:
     return Platform(os="linux", architecture=architecture, variant=variants[0])
 
 
-def emulated(handlers: Sequence[Handler]) -> list[Platform]:
+def emulated_platforms(handlers: Sequence[BinfmtHandler]) -> list[Platform]:
     """Return the platforms whose programs handlers run in a container."""
     return [
         Platform(os="linux", architecture=architecture, variant=variant)
         for key, (architecture, variants) in _MACHINES.items()
-        if any(each.is_fixed and each.takes(_header(*key)) for each in handlers)
+        if any(handler.is_fixed and handler.matches(_header(*key)) for handler in handlers)
         for variant in variants
     ]
 

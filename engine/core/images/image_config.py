@@ -18,7 +18,7 @@ from engine.core.images.digest import is_canonical
 MAX_CONFIG_BYTES = 8 << 20
 
 
-class RootFS(Struct, frozen=True):
+class ConfigRootFS(Struct, frozen=True):
     """The uncompressed layers, base first."""
 
     diff_ids: list[str] = field(default_factory=list)
@@ -47,7 +47,7 @@ class ImageConfigFile(Struct, frozen=True, omit_defaults=True, kw_only=True):
     os_version: str = field(default="", name="os.version")
     docker_version: str = ""
     config: ContainerConfig = field(default_factory=ContainerConfig)
-    rootfs: RootFS = field(default_factory=RootFS)
+    rootfs: ConfigRootFS = field(default_factory=ConfigRootFS)
     history: list[History] = field(default_factory=list)
 
 

@@ -14,7 +14,7 @@ from api.references import Reference
 
 
 @dataclass(frozen=True, slots=True)
-class Use:
+class ContainerUse:
     """A container of the image."""
 
     container_id: str
@@ -22,7 +22,7 @@ class Use:
 
 
 @dataclass(frozen=True, slots=True)
-class Removal:
+class RemovalPlan:
     """A planned removal: the names to remove, and whether the image is deleted too."""
 
     untag: Sequence[Reference]
@@ -33,52 +33,52 @@ def plan_removal(
     ref: str,
     image_id: str,
     references: Sequence[Reference],
-    uses: Sequence[Use],
+    uses: Sequence[ContainerUse],
     *,
     force: bool,
     by_id: bool,
     named: Reference | None = None,
-) -> Removal:
+) -> RemovalPlan:
     """Return what a removal does; `named` is the reference that `ref` means, if by name.
 
     Errors:  Conflict.
     """
     if by_id or named is None:
-        if is_single(references):
+        if is_single_reference(references):
             _check(image_id, references, uses, force=force, count_names=False)
         else:
             _check(image_id, references, uses, force=force, count_names=True)
-        return Removal(references, delete=True)
-    if not force and uses and is_single(references):
+        return RemovalPlan(references, delete=True)
+    if not force and uses and is_single_reference(references):
         raise Conflict(
             f'conflict: unable to remove repository reference "{ref}" (must force) - container '
             f"{short_id(uses[0].container_id)} is using its referenced image {short_id(image_id)}"
         )
     gone = [named]
-    left = [each for each in references if each != named]
-    if not named.digest and not any(each.tag and each.name == named.name for each in left):
-        gone += [each for each in left if each.name == named.name]
-        left = [each for each in left if each.name != named.name]
+    left = [reference for reference in references if reference != named]
+    if not named.digest and not any(other.tag and other.name == named.name for other in left):
+        gone += [other for other in left if other.name == named.name]
+        left = [other for other in left if other.name != named.name]
     if left or any(use.running for use in uses) or (uses and not force):
-        return Removal(gone, delete=False)
-    return Removal(gone, delete=True)
+        return RemovalPlan(gone, delete=False)
+    return RemovalPlan(gone, delete=True)
 
 
-def is_single(references: Sequence[Reference]) -> bool:
+def is_single_reference(references: Sequence[Reference]) -> bool:
     """Return whether an image has one name: one tag at most, digests of the same repository."""
     if len(references) < 2:
         return len(references) == 1
-    tags = [each for each in references if each.tag]
+    tags = [reference for reference in references if reference.tag]
     if len(tags) > 1:
         return False
     repository = tags[0].name if tags else references[0].name
-    return {each.name for each in references if each.digest} == {repository}
+    return {reference.name for reference in references if reference.digest} == {repository}
 
 
 def _check(
     image_id: str,
     references: Sequence[Reference],
-    uses: Sequence[Use],
+    uses: Sequence[ContainerUse],
     *,
     force: bool,
     count_names: bool,

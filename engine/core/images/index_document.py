@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from engine.core.images.digest import digest_of
-from engine.core.images.manifest import OCI_INDEX, Descriptor, Index, Platform
+from engine.core.images.manifest import OCI_INDEX, Descriptor, ImageIndex, Platform
 
 REFERENCE_TYPE = "vnd.docker.reference.type"
 REFERENCE_DIGEST = "vnd.docker.reference.digest"
@@ -20,7 +20,7 @@ ATTESTATION = "attestation-manifest"
 
 def encode_index(entries: Sequence[Descriptor], annotations: Mapping[str, str]) -> bytes:
     """Return the document of an index, always the same for the same entries."""
-    index = Index(
+    index = ImageIndex(
         schemaVersion=2,
         mediaType=OCI_INDEX,
         manifests=list(entries),
@@ -29,10 +29,10 @@ def encode_index(entries: Sequence[Descriptor], annotations: Mapping[str, str]) 
     return msgspec.json.encode(index)
 
 
-def without_others(document: bytes, digests: Collection[str]) -> bytes:
+def filter_index(document: bytes, digests: Collection[str]) -> bytes:
     """Return an index with only the entries of these digests."""
     index = msgspec.json.decode(document)
-    kept = [each for each in index["manifests"] if each["digest"] in digests]
+    kept = [entry for entry in index["manifests"] if entry["digest"] in digests]
     return msgspec.json.encode({**index, "manifests": kept})
 
 
@@ -50,7 +50,7 @@ def as_attestation(manifest: Descriptor, image: Descriptor) -> Descriptor:
     )
 
 
-def attested(entry: Descriptor) -> str:
+def attested_digest(entry: Descriptor) -> str:
     """Return the digest of the image that an entry attests, "" if it is no attestation."""
     if entry.annotations.get(REFERENCE_TYPE) != ATTESTATION:
         return ""

@@ -63,7 +63,7 @@ class Manifest(Struct, frozen=True, omit_defaults=True, kw_only=True):
     annotations: dict[str, str] = field(default_factory=dict)
 
 
-class Index(Struct, frozen=True, omit_defaults=True, kw_only=True):
+class ImageIndex(Struct, frozen=True, omit_defaults=True, kw_only=True):
     """Several manifests, by platform or by name."""
 
     schemaVersion: int = 0  # noqa: N815 the spec's spelling
@@ -73,7 +73,7 @@ class Index(Struct, frozen=True, omit_defaults=True, kw_only=True):
     annotations: dict[str, str] = field(default_factory=dict)
 
 
-def read_manifest(document: bytes) -> Manifest | Index:
+def read_manifest(document: bytes) -> Manifest | ImageIndex:
     """Parse an image manifest or an index.
 
     A document with both `layers` and `manifests`, or with the media type of the other kind, could
@@ -92,15 +92,15 @@ def read_manifest(document: bytes) -> Manifest | Index:
         )
     if not is_index and "layers" not in keys:
         raw["layers"] = []
-    kind: type[Index | Manifest] = Index if is_index else Manifest
+    kind: type[ImageIndex | Manifest] = ImageIndex if is_index else Manifest
     try:
-        found: Manifest | Index = msgspec.convert(_cleaner(kind)(raw), kind)
+        found: Manifest | ImageIndex = msgspec.convert(_cleaner(kind)(raw), kind)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed image manifest: {error}") from error
     expected = (OCI_INDEX, DOCKER_LIST, "") if is_index else (OCI_MANIFEST, DOCKER_MANIFEST, "")
     if found.mediaType not in expected or found.schemaVersion not in _VERSIONS:
         raise InvalidArgument(f"unsupported image manifest: {found.mediaType or 'schema 1'}")
-    _check(found.manifests if isinstance(found, Index) else [found.config, *found.layers])
+    _check(found.manifests if isinstance(found, ImageIndex) else [found.config, *found.layers])
     return found
 
 
@@ -119,8 +119,8 @@ def _cleaner(kind: type) -> Clean:
 
 
 def _check(descriptors: list[Descriptor]) -> None:
-    for each in descriptors:
-        if not is_digest(each.digest):
-            raise InvalidArgument(f"unsupported digest: {each.digest[:100]}")
-        if not 0 <= each.size < _SIZE_LIMIT:
-            raise InvalidArgument(f"impossible size of {each.digest}")
+    for descriptor in descriptors:
+        if not is_digest(descriptor.digest):
+            raise InvalidArgument(f"unsupported digest: {descriptor.digest[:100]}")
+        if not 0 <= descriptor.size < _SIZE_LIMIT:
+            raise InvalidArgument(f"impossible size of {descriptor.digest}")

@@ -78,27 +78,27 @@ def parse_platform(text: str, default: Platform) -> Platform:
     return normalized(Platform(os=parts[0], architecture=parts[1], variant=variant))
 
 
-def write_platform(platform: Platform) -> str:
+def format_platform(platform: Platform) -> str:
     """Return `linux/arm/v7`."""
     return "/".join(part for part in (platform.os, platform.architecture, platform.variant) if part)
 
 
-def fallbacks(wanted: Platform) -> list[tuple[str, str, str]]:
+def compatible_platforms(wanted: Platform) -> list[tuple[str, str, str]]:
     """Return (os, architecture, variant) of all that runs on a platform, the best first."""
     wanted = normalized(wanted)
     system, architecture, variant = wanted.os, wanted.architecture, wanted.variant
     found = [(system, architecture, variant)]
     if architecture == "arm" and variant in _ARM_VARIANTS:
         lower = _ARM_VARIANTS[_ARM_VARIANTS.index(variant) + 1 :]
-        found += [(system, "arm", each) for each in lower]
+        found += [(system, "arm", older) for older in lower]
     elif architecture == "arm64" and not variant:
-        found += [(system, "arm", each) for each in _ARM_VARIANTS]
+        found += [(system, "arm", older) for older in _ARM_VARIANTS]
     elif architecture in {"amd64", "arm64"} and variant:
         found.append((system, architecture, ""))
     return found
 
 
-def choose(manifests: Sequence[Descriptor], wanted: Platform) -> Descriptor | None:
+def best_match(manifests: Sequence[Descriptor], wanted: Platform) -> Descriptor | None:
     """Return the entry of an index that fits best, the first of equals; None if none fits.
 
     An entry without a platform fits any, but ranks after those with one.
@@ -108,7 +108,7 @@ def choose(manifests: Sequence[Descriptor], wanted: Platform) -> Descriptor | No
         if entry.platform is not None:
             has = normalized(entry.platform)
             by_platform.setdefault((has.os, has.architecture, has.variant), entry)
-    for candidate in fallbacks(wanted):
+    for candidate in compatible_platforms(wanted):
         if candidate in by_platform:
             return by_platform[candidate]
     return next((entry for entry in manifests if _may_be_any(entry)), None)
@@ -119,9 +119,9 @@ def _may_be_any(entry: Descriptor) -> bool:
     return entry.platform is None and "vnd.docker.reference.type" not in entry.annotations
 
 
-def fits(image: Platform, wanted: Platform) -> bool:
+def matches_platform(image: Platform, wanted: Platform) -> bool:
     """Return whether an image runs on a platform; an image without one fits any."""
     if not image.architecture:
         return True
     has = normalized(image)
-    return (has.os, has.architecture, has.variant) in fallbacks(wanted)
+    return (has.os, has.architecture, has.variant) in compatible_platforms(wanted)

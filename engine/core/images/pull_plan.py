@@ -7,16 +7,16 @@ from dataclasses import dataclass
 
 from api.errors import InvalidArgument, NotFound
 from engine.core.images.chain import chain_ids
-from engine.core.images.manifest import MAX_LAYERS, Descriptor, Index, Manifest, Platform
+from engine.core.images.manifest import MAX_LAYERS, Descriptor, ImageIndex, Manifest, Platform
 from engine.core.images.media_types import INDEXES, SCHEMA_1, is_config, is_layer
-from engine.core.images.platform import choose, write_platform
+from engine.core.images.platform import best_match, format_platform
 
 
 class NoMatchingManifest(NotFound):
     """An index has no image for this platform."""
 
     def __init__(self, platform: Platform) -> None:
-        wanted = write_platform(platform)
+        wanted = format_platform(platform)
         super().__init__(f"no matching manifest for {wanted} in the manifest list entries")
 
 
@@ -45,7 +45,7 @@ class LayerPlan:
     fetched: bool
 
 
-def check_type(name: str, content_type: str, manifest: Manifest | Index) -> None:
+def check_type(name: str, content_type: str, manifest: Manifest | ImageIndex) -> None:
     """Refuse a manifest whose kind is not the one that the registry announced (CVE-2021-41190).
 
     `content_type` is bare; "" or a plain JSON type announces nothing.
@@ -56,7 +56,7 @@ def check_type(name: str, content_type: str, manifest: Manifest | Index) -> None
     if not content_type.startswith("application/vnd."):
         return
     said_index = content_type in INDEXES
-    if said_index != isinstance(manifest, Index) or (
+    if said_index != isinstance(manifest, ImageIndex) or (
         manifest.mediaType and manifest.mediaType != content_type
     ):
         raise InvalidArgument(
@@ -65,9 +65,9 @@ def check_type(name: str, content_type: str, manifest: Manifest | Index) -> None
         )
 
 
-def choose_manifest(index: Index, platform: Platform) -> Descriptor:
+def choose_manifest(index: ImageIndex, platform: Platform) -> Descriptor:
     """Return the entry for a platform. Errors: NoMatchingManifest."""
-    found = choose(index.manifests, platform)
+    found = best_match(index.manifests, platform)
     if found is None:
         raise NoMatchingManifest(platform)
     return found

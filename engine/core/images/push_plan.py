@@ -34,7 +34,7 @@ def compression(head: bytes) -> str:
     return "zstd" if head.startswith(_ZSTD) else ""
 
 
-def make_manifest(
+def build_manifest(
     config: Blob, layers: Sequence[Blob], kinds: Sequence[str], *, is_oci: bool
 ) -> Manifest:
     """Return the manifest of an image; blobs are (digest, size), `kinds` their compressions.
@@ -62,7 +62,7 @@ def encode_manifest(manifest: Manifest) -> bytes:
     return msgspec.json.encode(manifest)
 
 
-def origins(target: Reference, names: Iterable[str]) -> list[str]:
+def mount_sources(target: Reference, names: Iterable[str]) -> list[str]:
     """Return the repositories of the target's registry that digests among full names speak of.
 
     A digest of ours in another repository means that it was pulled from there or pushed to it, so

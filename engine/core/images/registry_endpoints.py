@@ -15,7 +15,7 @@ _LOOPBACK = ("127.0.0.0/8", "::1/128")
 
 
 @dataclass(frozen=True, slots=True)
-class Endpoint:
+class RegistryEndpoint:
     """One base URL to try, without a trailing slash; `verify` asks for a valid certificate.
 
     Credentials are for the registry only: a mirror is another host.
@@ -25,29 +25,36 @@ class Endpoint:
     verify: bool = True
     is_mirror: bool = False
 
-    def is_home_of(self, url: str) -> bool:
+    def is_same_origin(self, url: str) -> bool:
         """Return whether a URL is at the same scheme, host and port, however it is spelled."""
         return _origin(url) == _origin(self.url)
 
-    def has_host_of(self, url: str) -> bool:
+    def is_same_host(self, url: str) -> bool:
         """Return whether a URL is at the same host, at any port."""
         return urlsplit(url).hostname == urlsplit(self.url).hostname
 
 
-def endpoints(domain: str, insecure: Collection[str], mirrors: Sequence[str]) -> list[Endpoint]:
+def endpoints(
+    domain: str, insecure: Collection[str], mirrors: Sequence[str]
+) -> list[RegistryEndpoint]:
     """Return what to try, in order; `insecure` has those of `hosts` that are.
 
     An insecure registry is asked with TLS first, whatever its certificate, and then without.
     """
     if domain == DEFAULT_DOMAIN:
         found = [
-            Endpoint(url.rstrip("/"), verify=urlsplit(url).netloc not in insecure, is_mirror=True)
+            RegistryEndpoint(
+                url.rstrip("/"), verify=urlsplit(url).netloc not in insecure, is_mirror=True
+            )
             for url in mirrors
         ]
-        return [*found, Endpoint(f"https://{_HUB}")]
+        return [*found, RegistryEndpoint(f"https://{_HUB}")]
     if domain in insecure:
-        return [Endpoint(f"https://{domain}", verify=False), Endpoint(f"http://{domain}")]
-    return [Endpoint(f"https://{domain}")]
+        return [
+            RegistryEndpoint(f"https://{domain}", verify=False),
+            RegistryEndpoint(f"http://{domain}"),
+        ]
+    return [RegistryEndpoint(f"https://{domain}")]
 
 
 def hosts(domain: str, mirrors: Sequence[str]) -> list[str]:
@@ -68,9 +75,11 @@ def is_insecure(
         return True
     if is_any_port and host.rpartition(":")[0] in listed:
         return True
-    ranges = [ipaddress.ip_network(each, strict=False) for each in (*_LOOPBACK, *listed)
-              if is_range(each)]  # fmt: skip
-    return any(ipaddress.ip_address(address) in each for address in addresses for each in ranges)
+    ranges = [ipaddress.ip_network(cidr, strict=False) for cidr in (*_LOOPBACK, *listed)
+              if is_range(cidr)]  # fmt: skip
+    return any(
+        ipaddress.ip_address(address) in network for address in addresses for network in ranges
+    )
 
 
 def is_range(text: str) -> bool:

@@ -37,4 +37,4 @@ async def test_tree_of_an_earlier_release_gets_dockers_paths_at_start(tmp_path: 
         await snapshotter.sweep(set())
 
         assert layer_as_cadvisor_finds_it(tmp_path, "abc").resolve() == tree / "upper"
-        assert snapshotter.tree_paths("abc", []) == (tree / "upper", [])
+        assert snapshotter.rootfs_paths("abc", []) == (tree / "upper", [])

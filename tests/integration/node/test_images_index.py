@@ -17,7 +17,13 @@ import pytest_asyncio
 from api.errors import Conflict, NotFound
 from engine.core.images.manifest import OCI_CONFIG, OCI_INDEX, Descriptor, Manifest, Platform
 from engine.core.images.media_types import ACCEPTED_MANIFESTS
-from engine.images.create_index import IndexOrder, Part, attestation, make_index, store_document
+from engine.images.create_index import (
+    IndexSpec,
+    PlatformImage,
+    create_index,
+    store_attestation,
+    store_document,
+)
 from engine.images.env import ImageUse
 from engine.images.inspect import inspect
 from engine.images.list import list_images
@@ -28,7 +34,7 @@ from engine.images.release import restore
 from engine.images.remove import remove
 from engine.images.save import save
 from engine.images.tag import tag
-from engine.images.tag_index import name_index
+from engine.images.tag_index import tag_index
 from tests.integration.node.image_store import NOTHING, Images
 from tests.integration.node.images import ImageFile, ImageSpec, docker_archive, make_layer
 from tests.integration.node.registry import BINARY, run_registry
@@ -70,11 +76,11 @@ async def name(images: Images) -> None:
                 Descriptor(mediaType="application/vnd.in-toto+json", digest=statement, size=16)
             ],
         )
-        spoken = await attestation(env, described, manifest, held)
-        parts = [Part(image=each, platform=each.platform) for each in records]
-        parts[0] = Part(image=records[0], platform=AMD64, attestations=[spoken])
-        index = await make_index(env, IndexOrder(image=records[0].id, parts=parts), held)
-        await name_index(env, index, [NAME])
+        spoken = await store_attestation(env, described, manifest, held)
+        parts = [PlatformImage(image=each, platform=each.platform) for each in records]
+        parts[0] = PlatformImage(image=records[0], platform=AMD64, attestations=[spoken])
+        index = await create_index(env, IndexSpec(image=records[0].id, parts=parts), held)
+        await tag_index(env, index, [NAME])
 
 
 def ids(images: Images) -> list[str]:

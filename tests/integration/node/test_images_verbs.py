@@ -19,10 +19,10 @@ import pytest
 from api.errors import Conflict, Internal, InvalidArgument, NoSuchImage, SkepError
 from engine.adapters.mounts import detach
 from engine.builder.dockerfile.changes import apply_changes
-from engine.images.commit import CommitOrder, commit_image, commit_reference
+from engine.images.commit import CommitSpec, commit_image, commit_reference
 from engine.images.env import ImageUse
 from engine.images.history import history
-from engine.images.import_ import ImportOrder, import_image
+from engine.images.import_ import ImportSpec, import_image
 from engine.images.inspect import inspect
 from engine.images.list import list_images
 from engine.images.load import load
@@ -149,7 +149,7 @@ async def test_a_commit_tells_what_it_was_made_on(images: Images) -> None:
     """As long as that is here; older clients get the field, and an event says what was made."""
     await images.load(archive("a:1"))
     base = images.env.store.resolve("a:1")
-    order = CommitOrder(base.id, base.config, reference=commit_reference("b", "1"))
+    order = CommitSpec(base.id, base.config, reference=commit_reference("b", "1"))
 
     async def write(file: int) -> None:
         os.write(file, make_layer([ImageFile("new", b"x")]))
@@ -385,7 +385,7 @@ async def test_conflicts_have_docker_s_words(images: Images) -> None:
 async def test_import_makes_an_image_of_a_root_file_system(images: Images) -> None:
     """With changes, a message and a name; the answer is the id."""
     changes = ['CMD ["/x"]', "ENV A=1 B='2 3'", "EXPOSE 80"]
-    order = ImportOrder("made", "1", "by hand", partial(apply_changes, changes=changes))
+    order = ImportSpec("made", "1", "by hand", partial(apply_changes, changes=changes))
     made = await import_image(images.env, pieces(gzip.compress(BASE)), order)
 
     image = images.env.store.resolve("made:1")

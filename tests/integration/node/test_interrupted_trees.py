@@ -45,7 +45,10 @@ async def test_a_tree_appears_whole_or_not_at_all(tmp_path):
             break
         with closing(OverlaySnapshotter(tmp_path)) as snapshotter:
             await snapshotter.sweep(snapshotter.layers())
-            assert (set(), []) == (snapshotter.known(), [*(tmp_path / "roots").iterdir()]), call
+            assert (set(), []) == (
+                snapshotter.container_ids(),
+                [*(tmp_path / "roots").iterdir()],
+            ), call
 
     assert call > 0
     with closing(OverlaySnapshotter(tmp_path)) as snapshotter:

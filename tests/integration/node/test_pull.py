@@ -25,7 +25,7 @@ from engine.adapters.registry.registry import DeferredRegistry
 from engine.core.images.manifest import Platform
 from engine.core.images.registry_errors import RegistryUnreachable
 from engine.events.bus import EventBus
-from engine.images.distribution import distribution
+from engine.images.distribution import inspect_distribution
 from engine.images.env import ImagesEnv
 from engine.images.pull import pull
 from engine.images.store import ImageStore
@@ -156,8 +156,8 @@ async def test_a_registry_can_be_asked_without_pulling(
     image = registry.push("a/seen", "one", [])
     index = registry.push_index("a/seen", "many", {"amd64": image})
 
-    one = msgspec.to_builtins(await distribution(env, f"{registry.host}/a/seen:one", None))
-    many = await distribution(env, f"{registry.host}/a/seen:many", None)
+    one = msgspec.to_builtins(await inspect_distribution(env, f"{registry.host}/a/seen:one", None))
+    many = await inspect_distribution(env, f"{registry.host}/a/seen:many", None)
 
     assert image.manifest == one["Descriptor"]["digest"]
     assert [{"architecture": "amd64", "os": "linux"}] == one["Platforms"]
@@ -173,7 +173,7 @@ async def test_registry_that_never_answers_is_not_waited_for(env: ImagesEnv) -> 
         name = f"127.0.0.1:{silent.getsockname()[1]}/a/b"
 
         with pytest.raises(RegistryUnreachable, match=r"/a/b/.*no answer within 0.2 seconds"):
-            await distribution(env, name, None, 0.2)
+            await inspect_distribution(env, name, None, 0.2)
 
 
 async def test_all_tags_are_pulled_when_none_is_named(

@@ -17,7 +17,7 @@ from engine.builder.attestations.core.materials import MadeFrom, digest_set, mad
 from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.plan.steps import BuildTarget
 from engine.core.images.manifest import Descriptor
-from engine.core.images.platform import normalized, write_platform
+from engine.core.images.platform import format_platform, normalized
 from engine.core.timestamps import format_utc
 
 _TYPE_V1 = "https://github.com/moby/buildkit/blob/master/docs/attestations/slsa-definitions.md"
@@ -111,7 +111,7 @@ def _facts(
         config=_config(capture),
         request=_request(capture, shown, found, is_full=options.is_full),
         steps=steps,
-        platform=write_platform(normalized(capture.machine)),
+        platform=format_platform(normalized(capture.machine)),
         made_from=found,
         metadata=metadata,
         ref=capture.ref,

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from api.references import parse_normalized
 from engine.core.images.manifest import Platform
-from engine.core.images.platform import normalized, write_platform
+from engine.core.images.platform import format_platform, normalized
 
 
 def image_purl(reference: str, platform: Platform | None) -> str:
@@ -19,7 +19,7 @@ def image_purl(reference: str, platform: Platform | None) -> str:
         named = named.with_default_tag()
     qualifiers = {"digest": named.digest}
     if platform is not None:
-        qualifiers["platform"] = write_platform(normalized(platform))
+        qualifiers["platform"] = format_platform(normalized(platform))
     given = [f"{key}={quote(value, safe=':')}" for key, value in qualifiers.items() if value]
     name = quote(named.familiar_name, safe="/:")
     version = f"@{quote(named.tag, safe='')}" if named.tag else ""

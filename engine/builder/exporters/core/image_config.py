@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from engine.core.images.image_config import History, ImageConfigFile, RootFS
+from engine.core.images.image_config import ConfigRootFS, History, ImageConfigFile
 from engine.core.timestamps import parse_timestamp
 
 
@@ -34,7 +34,9 @@ def finished(
             for each in history
         ]
     created = epoch or next((each.created for each in reversed(history) if each.created), "")
-    return replace(config, created=created, rootfs=RootFS(diff_ids=list(diff_ids)), history=history)
+    return replace(
+        config, created=created, rootfs=ConfigRootFS(diff_ids=list(diff_ids)), history=history
+    )
 
 
 def _with_layer_times(history: Sequence[History], made: Sequence[str]) -> list[History]:

@@ -7,7 +7,7 @@ import base64
 import pytest
 from structlog.testing import capture_logs
 
-from engine.images.credentials import credentials
+from engine.images.credentials import parse_credentials
 
 
 @pytest.mark.parametrize("document", [b'{"password":"secret"', b'["secret"]', b'{"auth":"secret"}'])
@@ -16,7 +16,7 @@ def test_a_malformed_header_is_ignored_and_logged_without_its_content(document: 
     header = base64.b64encode(document).decode()
 
     with capture_logs() as lines:
-        assert credentials(header) is None
+        assert parse_credentials(header) is None
 
     assert ["registry.malformed_credentials_ignored"] == [line["event"] for line in lines]
     assert "secret" not in str(lines)

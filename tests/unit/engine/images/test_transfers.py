@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from api.errors import Internal
-from engine.images.transfers import Report, Transfers
+from engine.images.transfers import ReportBytes, Transfers
 from engine.settings import LiveSettings, Settings
 
 
@@ -38,7 +38,7 @@ class Work:
     runs: int = 0
     cancelled: int = 0
 
-    async def __call__(self, report: Report) -> None:
+    async def __call__(self, report: ReportBytes) -> None:
         """Run."""
         self.runs += 1
         report(self.runs)
@@ -90,14 +90,14 @@ async def test_an_error_reaches_everybody_and_is_not_kept() -> None:
     """The next try may go well."""
     shared = transfers()
 
-    async def fail(_: Report) -> None:
+    async def fail(_: ReportBytes) -> None:
         raise Internal("no")
 
     found = await asyncio.gather(
         *(shared.share("k", fail, Ear()) for _ in range(2)), return_exceptions=True
     )
 
-    assert all(isinstance(each, Internal) for each in found)
+    assert all(isinstance(result, Internal) for result in found)
     with pytest.raises(Internal):
         await shared.share("k", fail, Ear())
 

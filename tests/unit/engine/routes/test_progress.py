@@ -24,10 +24,10 @@ async def gathered(feed: ProgressFeed) -> list[str]:
 async def test_lines_come_in_order() -> None:
     """Nothing is lost."""
     feed = ProgressFeed(FakeClock())
-    feed.say("Pulling")
-    feed.step("Waiting", "a")
-    feed.move("Downloading", "a", 1, 9)
-    feed.step("Pull complete", "a")
+    feed.report_message("Pulling")
+    feed.report_step("Waiting", "a")
+    feed.report_bytes("Downloading", "a", 1, 9)
+    feed.report_step("Pull complete", "a")
 
     assert ["Pulling", "Waiting", "Downloading 1", "Pull complete"] == await gathered(feed)
 
@@ -37,7 +37,7 @@ async def test_a_client_that_does_not_read_is_sent_the_last_place() -> None:
     clock = FakeClock()
     feed = ProgressFeed(clock)
     for current in range(1, 1000):
-        feed.move("Downloading", "a", current, 9999)
+        feed.report_bytes("Downloading", "a", current, 9999)
         clock.advance(1)
 
     assert ["Downloading 999"] == await gathered(feed)
@@ -50,7 +50,7 @@ async def test_a_bar_moves_ten_times_a_second_at_most() -> None:
     batches = feed.batches()
     seen = []
     for current in range(1, 101):
-        feed.move("Downloading", "a", current, 100)
+        feed.report_bytes("Downloading", "a", current, 100)
         clock.advance(0.01)
         if current in {1, 50, 100}:
             seen.append(json.loads(await anext(batches))["progressDetail"]["current"])
@@ -79,7 +79,7 @@ async def test_an_error_before_the_first_line_is_raised_and_later_it_is_the_last
         raise Refused("no")
 
     async def fail(feed: ProgressFeed) -> None:
-        feed.say("Begun")
+        feed.report_message("Begun")
         await asyncio.sleep(0)
         raise Refused("no")
 
@@ -95,7 +95,7 @@ async def test_a_reader_that_leaves_ends_the_work() -> None:
     ended = asyncio.Event()
 
     async def work(feed: ProgressFeed) -> None:
-        feed.say("Begun")
+        feed.report_message("Begun")
         try:
             await asyncio.Event().wait()
         finally:

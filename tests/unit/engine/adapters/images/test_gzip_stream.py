@@ -17,7 +17,7 @@ async def packed(path: Path) -> tuple[GzipStream, bytes, list[int]]:
     """Return a pass over a file, what came of it, and what was told meanwhile."""
     told: list[int] = []
     stream = GzipStream(path, told.append)
-    return stream, b"".join([piece async for piece in stream.pieces()]), told
+    return stream, b"".join([piece async for piece in stream.chunks()]), told
 
 
 @pytest.mark.parametrize("size", [0, 1, 4095, 4096, 4097, 8192, 100_000])

@@ -23,7 +23,7 @@ async def test_a_range_holds_for_names_in_it() -> None:
     found = hosts(insecure_registries=("10.0.0.0/8",))
 
     assert ["https://r.lan:5000", "http://r.lan:5000"] == [
-        each.url for each in await found.of("r.lan:5000")
+        endpoint.url for endpoint in await found.of("r.lan:5000")
     ]
     assert 1 == len(await hosts().of("r.lan:5000"))
     assert 2 == len(await hosts().of("k3d.localhost:5000"))
@@ -38,7 +38,7 @@ async def test_a_mirror_that_failed_is_left_out_for_a_while() -> None:
 
     assert "https://a.lan" == first.url
     assert ["https://b.lan", "https://registry-1.docker.io"] == [
-        each.url for each in await found.of("docker.io")
+        endpoint.url for endpoint in await found.of("docker.io")
     ]
 
 

@@ -18,7 +18,7 @@ from engine.adapters.trees.tarwriter import (
     encode_header,
 )
 from engine.adapters.unpacking import tar
-from engine.adapters.unpacking.source import Stream
+from engine.adapters.unpacking.source import StreamSource
 
 names = st.binary(min_size=1, max_size=300).filter(
     lambda name: b"\0" not in name and not name.endswith(b"/")
@@ -51,7 +51,7 @@ def test_our_reader_reads_what_was_written(
         xattrs={"user.x": value},
     )  # fmt: skip
 
-    (read,) = tar.entries(Stream(iter((encode_header(written) + bytes(1024),))))
+    (read,) = tar.entries(StreamSource(iter((encode_header(written) + bytes(1024),))))
 
     assert (read.name, read.link, read.uid, read.gid) == (name, link, uid, gid)
     assert read.mtime_ns == mtime_s * 1_000_000_000
@@ -72,7 +72,9 @@ def test_python_s_reader_reads_large_numbers() -> None:
 def test_a_device_keeps_its_number() -> None:
     """Major and minor."""
     (read,) = tar.entries(
-        Stream(iter((encode_header(member(b"d", tarwriter.CHAR, device=(1, 3))) + bytes(1024),)))
+        StreamSource(
+            iter((encode_header(member(b"d", tarwriter.CHAR, device=(1, 3))) + bytes(1024),))
+        )
     )
 
     assert read.device == (1, 3)

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from engine.adapters.unpacking import tar
-from engine.adapters.unpacking.source import Stream
+from engine.adapters.unpacking.source import StreamSource
 
 NAME = st.text(st.characters(codec="utf-8", exclude_characters="\0/"), min_size=1)
 PATHS = st.lists(NAME, min_size=1, max_size=40).map("/".join)
@@ -20,10 +20,10 @@ FORMS = st.sampled_from([tarfile.PAX_FORMAT, tarfile.GNU_FORMAT])
 
 def parsed(content: bytes) -> list[tuple[bytes, int, int, bytes]]:
     """Return name, owner, whole mtime and data of each file."""
-    source = Stream(iter([content]))
+    source = StreamSource(iter([content]))
     return [
-        (each.name, each.uid, each.mtime_ns // 10**9, source.read(each.size))
-        for each in tar.entries(source)
+        (entry.name, entry.uid, entry.mtime_ns // 10**9, source.read(entry.size))
+        for entry in tar.entries(source)
     ]
 
 

@@ -18,15 +18,15 @@ from engine.builder.attestations.core.options import AttestationOptions, Provena
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.requests import BuildResult, BuiltImage
 from engine.core.images.manifest import DOCKER_MANIFEST, OCI_INDEX
-from engine.core.images.push_plan import encode_manifest, make_manifest
-from engine.images.upload import Target
-from engine.ports.registry import Upload
+from engine.core.images.push_plan import build_manifest, encode_manifest
+from engine.images.upload import PushTarget
+from engine.ports.registry import BlobSource
 from tests.fakes.clock import FakeClock
 from tests.unit.engine.builder.plan.plans import MACHINE, planned_on
 
 NAME = parse_normalized("host:5000/a:1")
 BLOB = "sha256:" + "1" * 64, 1
-IMAGE = encode_manifest(make_manifest(BLOB, [BLOB], ["gzip"], is_oci=False))
+IMAGE = encode_manifest(build_manifest(BLOB, [BLOB], ["gzip"], is_oci=False))
 BY_ITSELF, ASKED = (
     AttestationOptions(provenance=ProvenanceOptions(is_inline_only=each)) for each in (True, False)
 )
@@ -39,7 +39,9 @@ class Shelf:
     refused: str = ""
     manifests: dict[str, bytes] = field(default_factory=dict)
 
-    async def upload(self, reference: Reference, content: Upload, auth: AuthConfig | None) -> None:
+    async def upload(
+        self, reference: Reference, content: BlobSource, auth: AuthConfig | None
+    ) -> None:
         """Take a blob."""
 
     async def put_manifest(
@@ -65,7 +67,7 @@ async def pushed(shelf: Shelf, attestations: AttestationOptions) -> tuple[bytes,
         containers=SimpleNamespace(images=SimpleNamespace(registry=shelf), clock=FakeClock())
     )
     attester = Attester(cast("Any", env), built, image, [NAME])
-    return await attester.push(Target(NAME, None), IMAGE, DOCKER_MANIFEST)
+    return await attester.push(PushTarget(NAME, None), IMAGE, DOCKER_MANIFEST)
 
 
 async def test_tag_names_an_index_of_both() -> None:

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from api.errors import Forbidden, Unavailable
 from engine.builder.buildkit.session_auth import find_login
-from engine.ports.registry import KeptLogin
+from engine.ports.registry import DelegatedAuth
 from protos.buildkit import session_pb2 as wire
 
 
@@ -50,8 +50,8 @@ async def test_sessions_with_one_login_share_their_tokens() -> None:
     logins = [await find_login(each, "host") for each in (session, FakeSession(key), FakeSession())]
 
     auths = [login.auth for login in logins if login]
-    assert [True, True, True] == [isinstance(each, KeptLogin) for each in auths]
-    first, second, other = (each.identity for each in auths if isinstance(each, KeptLogin))
+    assert [True, True, True] == [isinstance(each, DelegatedAuth) for each in auths]
+    first, second, other = (each.identity for each in auths if isinstance(each, DelegatedAuth))
     assert first == second != other
     assert "Credentials" not in session.asked
 

@@ -16,9 +16,9 @@ from engine.core.images.auth import (
     MalformedAuth,
     auth_from_header,
     auths_from_header,
-    basic,
+    basic_auth_header,
     check_realm,
-    is_inward,
+    is_local_host,
     parse_challenges,
     read_token,
     refresh_form,
@@ -90,7 +90,7 @@ def test_the_auth_field_is_user_and_password() -> None:
 
         assert auth is not None
         assert ("ann", "a:b??>") == (auth.username, auth.password)
-        assert basic(auth) == f"Basic {pair}"
+        assert basic_auth_header(auth) == f"Basic {pair}"
 
 
 def test_credentials_do_not_show() -> None:
@@ -148,7 +148,7 @@ def test_a_realm_beside_its_registry_is_fine() -> None:
     """The usual ones, and a test registry on the loopback."""
     check_realm("https://auth.docker.io/token", "https://registry-1.docker.io", may_be_plain=False)
     check_realm("http://127.0.0.1:5001/t", "http://127.0.0.1:5000", may_be_plain=True)
-    assert not is_inward("r.io")
+    assert not is_local_host("r.io")
 
 
 def test_a_token_is_asked_for_by_scope_and_service() -> None:

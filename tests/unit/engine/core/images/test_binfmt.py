@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.core.images.binfmt import emulated, platform_of, read_handlers
+from engine.core.images.binfmt import emulated_platforms, platform_of, read_handlers
 from engine.core.images.manifest import Platform
 
 # As Debian's qemu-user-static registers it, without and with the flag F.
@@ -26,11 +26,11 @@ JAVA = "enabled\ninterpreter /usr/bin/jexec\nflags: \nextension .jar\n"
 def test_handlers_give_platforms() -> None:
     """Disabled ones do not, nor those whose interpreter a container would not find."""
     arm64 = Platform(os="linux", architecture="arm64")
-    arm = [Platform(os="linux", architecture="arm", variant=each) for each in ("v7", "v6")]
+    arm = [Platform(os="linux", architecture="arm", variant=variant) for variant in ("v7", "v6")]
 
-    assert [arm64, *arm] == emulated(read_handlers([JAVA, ARM64, ARM]))
-    assert [] == emulated(read_handlers([ARM64.replace("OCF", "OC")]))
-    assert [] == emulated(read_handlers([ARM64.replace("enabled", "disabled")]))
+    assert [arm64, *arm] == emulated_platforms(read_handlers([JAVA, ARM64, ARM]))
+    assert [] == emulated_platforms(read_handlers([ARM64.replace("OCF", "OC")]))
+    assert [] == emulated_platforms(read_handlers([ARM64.replace("enabled", "disabled")]))
 
 
 def test_program_tells_its_platform() -> None:

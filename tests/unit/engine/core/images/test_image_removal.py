@@ -6,12 +6,14 @@ import pytest
 
 from api.errors import Conflict
 from api.references import parse_normalized
-from engine.core.images.image_removal import Use, is_single, plan_removal
+from engine.core.images.image_removal import ContainerUse, is_single_reference, plan_removal
 
 DIGEST = f"sha256:{'a' * 64}"
 
 
-def _removal(ref: str, names: list[str], *uses: Use, force: bool = False) -> tuple[list[str], bool]:
+def _removal(
+    ref: str, names: list[str], *uses: ContainerUse, force: bool = False
+) -> tuple[list[str], bool]:
     by_id = ref.startswith("sha256:")
     plan = plan_removal(
         ref, DIGEST, [parse_normalized(name) for name in names], uses, force=force, by_id=by_id,
@@ -32,7 +34,7 @@ def test_the_last_name_takes_the_image_with_it() -> None:
 
 def test_a_used_image_keeps_its_layers_when_only_a_name_goes() -> None:
     """A forced untag under a running container leaves the image."""
-    running = Use("c" * 64, running=True)
+    running = ContainerUse("c" * 64, running=True)
 
     assert _removal("a:1", ["a:1", "b:1"], running) == (["a:1"], False)
     assert _removal("a:1", ["a:1"], running, force=True) == (["a:1"], False)
@@ -42,6 +44,6 @@ def test_a_used_image_keeps_its_layers_when_only_a_name_goes() -> None:
 
 def test_one_repository_is_one_name() -> None:
     """A tag and digests of the same repository count as one."""
-    assert is_single([parse_normalized(f"a@{DIGEST}"), parse_normalized("a:1")])
-    assert not is_single([parse_normalized(f"b@{DIGEST}"), parse_normalized("a:1")])
-    assert not is_single([])
+    assert is_single_reference([parse_normalized(f"a@{DIGEST}"), parse_normalized("a:1")])
+    assert not is_single_reference([parse_normalized(f"b@{DIGEST}"), parse_normalized("a:1")])
+    assert not is_single_reference([])

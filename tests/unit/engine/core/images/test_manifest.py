@@ -7,7 +7,7 @@ import json
 import pytest
 
 from api.errors import InvalidArgument
-from engine.core.images.manifest import Index, Manifest, read_manifest
+from engine.core.images.manifest import ImageIndex, Manifest, read_manifest
 
 DIGEST = f"sha256:{'a' * 64}"
 BLOB = {"digest": DIGEST, "size": 1, "mediaType": "x"}
@@ -21,7 +21,7 @@ def test_manifest_and_index_are_told_apart() -> None:
     unnumbered = {**IMAGE, "schemaVersion": 0}
     assert isinstance(read_manifest(json.dumps(IMAGE).encode()), Manifest)
     assert isinstance(read_manifest(json.dumps(unnumbered).encode()), Manifest)
-    assert isinstance(read_manifest(json.dumps(index).encode()), Index)
+    assert isinstance(read_manifest(json.dumps(index).encode()), ImageIndex)
 
 
 @pytest.mark.parametrize(
@@ -64,4 +64,4 @@ def test_nulls_of_a_manifest_are_absent() -> None:
 
     assert isinstance(image, Manifest)
     assert image.layers == []
-    assert isinstance(read_manifest(json.dumps(index).encode()), Index)
+    assert isinstance(read_manifest(json.dumps(index).encode()), ImageIndex)

@@ -6,7 +6,12 @@ import pytest
 
 from api.errors import InvalidArgument
 from engine.core.images.manifest import Descriptor, Platform
-from engine.core.images.platform import choose, fits, parse_platform, write_platform
+from engine.core.images.platform import (
+    best_match,
+    format_platform,
+    matches_platform,
+    parse_platform,
+)
 
 AMD64 = Platform(os="linux", architecture="amd64")
 
@@ -35,7 +40,7 @@ def entry(text: str) -> Descriptor:
 )
 def test_platforms_have_one_spelling(text: str, expected: str) -> None:
     """Whatever the user or the index writes."""
-    assert expected == write_platform(parse_platform(text, AMD64))
+    assert expected == format_platform(parse_platform(text, AMD64))
 
 
 @pytest.mark.parametrize("text", ["a/b/c/d", "linux/", "/", "linux/../x", "linux amd64", "a" * 99])
@@ -65,7 +70,7 @@ def test_a_single_word_is_a_system_or_an_architecture() -> None:
 )
 def test_the_best_entry_is_chosen(wanted: str, offered: list[str], chosen: str | None) -> None:
     """The same, else what the machine can run too."""
-    found = choose([entry(each) for each in offered], parse_platform(wanted, AMD64))
+    found = best_match([entry(text) for text in offered], parse_platform(wanted, AMD64))
 
     assert chosen == (found.mediaType if found else None)
 
@@ -77,12 +82,12 @@ def test_an_entry_without_platform_is_the_last_choice() -> None:
         for kind, notes in (("proof", {"vnd.docker.reference.type": "attestation"}), ("bare", {}))
     )
 
-    assert bare is choose([proof, bare, entry("linux/arm64")], AMD64)
-    assert "linux/amd64" == choose([bare, entry("linux/amd64")], AMD64).mediaType
-    assert choose([proof], AMD64) is None
+    assert bare is best_match([proof, bare, entry("linux/arm64")], AMD64)
+    assert "linux/amd64" == best_match([bare, entry("linux/amd64")], AMD64).mediaType
+    assert best_match([proof], AMD64) is None
 
 
 def test_an_image_without_platform_fits() -> None:
     """Old ones say nothing."""
-    assert fits(Platform(), AMD64)
-    assert not fits(Platform(os="linux", architecture="arm64"), AMD64)
+    assert matches_platform(Platform(), AMD64)
+    assert not matches_platform(Platform(os="linux", architecture="arm64"), AMD64)

@@ -12,7 +12,7 @@ from engine.core.images.manifest import (
     OCI_INDEX,
     OCI_MANIFEST,
     Descriptor,
-    Index,
+    ImageIndex,
     Manifest,
     Platform,
 )
@@ -76,7 +76,9 @@ def test_a_configuration_of_other_layers_is_refused() -> None:
 )
 def test_what_was_announced_must_come(announced: str, is_index: bool) -> None:
     """CVE-2021-41190: header and body must agree on the kind."""
-    body = Index(schemaVersion=2, mediaType=OCI_INDEX, manifests=[]) if is_index else manifest()
+    body = (
+        ImageIndex(schemaVersion=2, mediaType=OCI_INDEX, manifests=[]) if is_index else manifest()
+    )
 
     with pytest.raises(InvalidArgument, match="the registry announced"):
         check_type("x", announced, body)
@@ -86,14 +88,14 @@ def test_an_announcement_that_agrees_is_fine() -> None:
     """Or that says nothing."""
     check_type("x", OCI_MANIFEST, manifest())
     check_type("x", "application/json", manifest())
-    check_type("x", "", Index(schemaVersion=2, manifests=[]))
+    check_type("x", "", ImageIndex(schemaVersion=2, manifests=[]))
 
 
 def test_schema_1_is_refused_in_clear_words() -> None:
     """Nobody can verify it."""
-    for each in SCHEMA_1:
+    for media_type in SCHEMA_1:
         with pytest.raises(SchemaOneRefused, match="push the image anew"):
-            check_type("x", each, manifest())
+            check_type("x", media_type, manifest())
 
 
 def test_what_is_no_image_is_refused() -> None:
@@ -118,5 +120,5 @@ def test_an_index_without_our_platform_says_so() -> None:
     """In Docker's words."""
     with pytest.raises(NoMatchingManifest, match="no matching manifest for linux/amd64 in the man"):
         choose_manifest(
-            Index(schemaVersion=2, manifests=[]), Platform(os="linux", architecture="amd64")
+            ImageIndex(schemaVersion=2, manifests=[]), Platform(os="linux", architecture="amd64")
         )

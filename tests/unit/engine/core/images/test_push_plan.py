@@ -6,11 +6,11 @@ from api.references import parse_normalized
 from engine.core.images.manifest import DOCKER_MANIFEST, OCI_MANIFEST, Manifest, read_manifest
 from engine.core.images.media_types import is_config, is_layer
 from engine.core.images.push_plan import (
+    build_manifest,
     compression,
     encode_manifest,
-    make_manifest,
+    mount_sources,
     names_of,
-    origins,
 )
 
 A, B = f"sha256:{'a' * 64}", f"sha256:{'b' * 64}"
@@ -19,7 +19,7 @@ A, B = f"sha256:{'a' * 64}", f"sha256:{'b' * 64}"
 def test_the_manifest_is_of_the_kind_that_the_image_came_in() -> None:
     """Docker's own unless it was OCI's; both are ones that we would pull."""
     for is_oci, expected in ((False, DOCKER_MANIFEST), (True, OCI_MANIFEST)):
-        document = encode_manifest(make_manifest((A, 1), [(B, 2)], ["gzip"], is_oci=is_oci))
+        document = encode_manifest(build_manifest((A, 1), [(B, 2)], ["gzip"], is_oci=is_oci))
 
         found = read_manifest(document)
 
@@ -31,7 +31,7 @@ def test_the_manifest_is_of_the_kind_that_the_image_came_in() -> None:
 
 def test_zstd_asks_for_oci() -> None:
     """Docker's schema 2 has no media type for it."""
-    found = make_manifest((A, 1), [(B, 2)], ["zstd"], is_oci=False)
+    found = build_manifest((A, 1), [(B, 2)], ["zstd"], is_oci=False)
 
     assert OCI_MANIFEST == found.mediaType
     assert found.layers[0].mediaType.endswith("+zstd")
@@ -51,7 +51,7 @@ def test_a_layer_may_come_from_repositories_of_the_same_registry() -> None:
         f"h:5000/b@{A}", f"h:5000/a@{A}", f"other:5000/c@{A}", "h:5000/d:tag", f"h:5000/new@{A}"
     ]  # fmt: skip
 
-    assert ["a", "b"] == origins(target, names)
+    assert ["a", "b"] == mount_sources(target, names)
 
 
 def test_names_are_those_of_the_whole_repository() -> None:
@@ -60,4 +60,4 @@ def test_names_are_those_of_the_whole_repository() -> None:
 
     found = names_of(parse_normalized("h:5000/a"), known)
 
-    assert [f"h:5000/a@{A}", "h:5000/a:1", "h:5000/a:2"] == [str(each) for each in found]
+    assert [f"h:5000/a@{A}", "h:5000/a:1", "h:5000/a:2"] == [str(name) for name in found]

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.images.registry_endpoints import Endpoint, endpoints, hosts, is_insecure
+from engine.core.images.registry_endpoints import RegistryEndpoint, endpoints, hosts, is_insecure
 
 
 def urls(domain: str, insecure: tuple[str, ...] = (), mirrors: tuple[str, ...] = ()) -> list[str]:
     """Return the URLs that are tried."""
-    return [each.url for each in endpoints(domain, insecure, mirrors)]
+    return [endpoint.url for endpoint in endpoints(domain, insecure, mirrors)]
 
 
 def test_a_registry_is_asked_with_tls() -> None:
@@ -35,7 +35,7 @@ def test_only_an_insecure_mirror_is_spared_a_certificate() -> None:
     found = endpoints("docker.io", ["b.lan:5000"], mirrors)
 
     assert ["a.lan", "b.lan:5000"] == hosts("docker.io", mirrors)
-    assert [True, False, True] == [each.verify for each in found]
+    assert [True, False, True] == [endpoint.verify for endpoint in found]
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def test_insecure_are_the_loopback_and_what_is_listed(
 )
 def test_a_home_is_known_however_it_is_spelled(url: str, expected: bool) -> None:
     """There the credentials go."""
-    assert expected is Endpoint("https://r.lan").is_home_of(url)
+    assert expected is RegistryEndpoint("https://r.lan").is_same_origin(url)
 
 
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ def test_filters_choose() -> None:
     def names(**wanted: list[str]) -> list[str]:
         chosen = {key.replace("_", "-"): values for key, values in wanted.items()}
         check_filters(chosen)
-        return [each.name for each in found if passes(each, chosen)]
+        return [result.name for result in found if passes(result, chosen)]
 
     assert ["a", "b"] == names()
     assert ["a"] == names(stars=["3"]) == names(is_official=["true"])

@@ -16,7 +16,7 @@ from engine.builder.attestations.core.statement import (
     subject,
 )
 from engine.core.images.digest import digest_of
-from engine.core.images.push_plan import make_manifest
+from engine.core.images.push_plan import build_manifest
 
 LIST = b'{"spdxVersion":"SPDX-2.3","packages":[]}'
 
@@ -91,6 +91,6 @@ def test_manifest_lists_statements_by_their_type() -> None:
 def test_image_beside_attestations_has_the_media_types_of_oci() -> None:
     blob = "sha256:" + "1" * 64, 1
 
-    docker, oci = (make_manifest(blob, [blob], ["gzip"], is_oci=each) for each in (False, True))
+    docker, oci = (build_manifest(blob, [blob], ["gzip"], is_oci=each) for each in (False, True))
 
     assert oci == in_oci_form(docker) == in_oci_form(oci)
