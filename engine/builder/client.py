@@ -72,7 +72,7 @@ class BuildClient(Protocol):
         """Return a secret, None if the client does not provide it."""
 
     async def has_ssh_agent(self, agent_id: str) -> bool:
-        """Tell whether the client forwards this ssh agent."""
+        """Return whether the client forwards this ssh agent."""
 
     async def forward_ssh_agent(
         self, agent_id: str, reader: AsyncIterator[bytes]

@@ -15,7 +15,7 @@ from engine.builder.client import BuildClient
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
 from engine.builder.linter.lint import create_linter
-from engine.builder.linter.warnings import LintWarning, to_report
+from engine.builder.linter.warnings import LintWarning, encode_lint_report
 from engine.builder.plan.outline import build_outline, list_targets
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest
@@ -87,7 +87,7 @@ async def _lint(
     except DockerfileError as error:
         failure = error
     found = linter.warnings
-    report = to_report(found, dockerfile.filename, dockerfile.source, failure)
+    report = encode_lint_report(found, dockerfile.filename, dockerfile.source, failure)
     return _result(report, _text(found, dockerfile.filename), is_bad=bool(found or failure))
 
 

@@ -15,7 +15,7 @@ from engine.ports.registry import Registry
 
 @dataclass
 class FakeBuildClient:
-    """Fulfils `BuildClient`; `answer` is what its ssh agent says to anything."""
+    """Implements `BuildClient`; `answer` is what its ssh agent says to anything."""
 
     folders: dict[str, Path] = field(default_factory=dict)
     secrets: dict[str, bytes] = field(default_factory=dict)
@@ -47,7 +47,7 @@ class FakeBuildClient:
         return self.secrets.get(secret_id)
 
     async def has_ssh_agent(self, agent_id: str) -> bool:
-        """Tell whether there is such an agent."""
+        """Return whether there is such an agent."""
         return agent_id in self.agents
 
     async def forward_ssh_agent(

@@ -17,7 +17,7 @@ from engine.builder.sources.provider import (
 
 
 class FakeSourceProvider:
-    """Fulfils `BuildSources`; `lent` counts what was not given back, `files` are in every tree."""
+    """Implements `BuildSources`; `lent` counts what was not given back, `files` are in every tree."""
 
     def __init__(self, files: Mapping[str, bytes] | None = None) -> None:
         self.asked: list[object] = []

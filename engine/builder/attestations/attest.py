@@ -29,7 +29,7 @@ _MODE = 0o600
 def needs_attestations(
     built: BuildResult, attributes: Mapping[str, str], *, by_itself: bool
 ) -> bool:
-    """Tell whether an exported image shall have attestations with it.
+    """Return whether an exported image shall have attestations with it.
 
     `by_itself`: also those that buildx asks for without a word of the user; the exporter's
     attribute `attestation-inline` decides otherwise.
@@ -41,7 +41,7 @@ def needs_attestations(
 
 
 def is_asked_for(built: BuildResult) -> bool:
-    """Tell whether a user wants attestations, and not buildx alone."""
+    """Return whether a user wants attestations, and not buildx alone."""
     provenance = built.attestations.provenance
     is_wish = provenance is not None and not provenance.is_inline_only
     return is_wish or bool(built.attestations.sbom_generator)

@@ -62,7 +62,7 @@ class Attester:
         return self._made[image.digest]
 
     async def push(self, target: PushTarget, document: bytes, media_type: str) -> tuple[bytes, str]:
-        """Fulfil `Accompany`: push manifests of image and attestations, return their index.
+        """Implement `Accompany`: push manifests of image and attestations, return their index.
 
         A registry may refuse them. That is an error only if a user asked for attestations.
         """

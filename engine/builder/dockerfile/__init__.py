@@ -1,1 +1,1 @@
-"""Dockerfile instructions, as `docker build`, `commit` and `import` use them."""
+"""The Dockerfile parser, shared by `docker build`, `commit` and `import`."""

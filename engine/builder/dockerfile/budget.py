@@ -1,4 +1,4 @@
-"""Limit the memory and work that a Dockerfile causes: a few lines can double a text each."""
+"""Limit the memory and work that a Dockerfile can cause: each line can double a variable."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ class ExpansionBudget:
     """Counts the bytes that one plan reads from variables and produces."""
 
     def __init__(self) -> None:
-        self._left_bytes = LIMIT_BYTES
+        self._remaining_bytes = LIMIT_BYTES
 
     def spend(self, size_bytes: int) -> None:
-        """Count bytes. Errors: BudgetExceeded."""
-        self._left_bytes -= size_bytes
-        if self._left_bytes < 0:
+        """Charge bytes to the budget. Errors: BudgetExceeded."""
+        self._remaining_bytes -= size_bytes
+        if self._remaining_bytes < 0:
             raise BudgetExceeded
 
     def spend_on(self, texts: Iterable[str]) -> None:
-        """Count a copy of each text. Errors: BudgetExceeded."""
+        """Charge the size of a copy of each string. Errors: BudgetExceeded."""
         for text in texts:
             # One wide character makes Python store four bytes for each character.
             self.spend(ITEM_BYTES + len(text) * (1 if text.isascii() else 4))

@@ -1,4 +1,4 @@
-"""Ignore files: `.dockerignore`, or the one beside a Dockerfile. `PathPatterns` matches by them.
+"""Parse `.dockerignore` and `<Dockerfile>.dockerignore` into patterns for `PathPatterns`.
 
 Source:  the Dockerfile reference, ".dockerignore file".
 """
@@ -10,28 +10,28 @@ from collections.abc import Sequence
 
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.path_patterns import PathPatterns
-from engine.builder.dockerfile.wildcards import escaped
+from engine.builder.dockerfile.wildcards import escape_wildcards
 
 IGNORE_FILE = ".dockerignore"
 
 _MAX_BYTES = 512 << 10
 
 
-def ignore_files(dockerfile: str) -> tuple[str, str]:
-    """Return the names of ignore files, the stronger first: the Dockerfile's own, the context's."""
+def ignore_file_names(dockerfile: str) -> tuple[str, str]:
+    """Return the ignore file names by precedence: the Dockerfile's own, then the context's."""
     return f"{dockerfile}{IGNORE_FILE}", IGNORE_FILE
 
 
 def parse_dockerignore(content: bytes) -> tuple[str, ...]:
-    """Return an ignore file's patterns, in the form in which clients take them.
+    """Return an ignore file's patterns, normalized as clients expect them.
 
     Errors:  InvalidArgument (too large).
     """
     if len(content) > _MAX_BYTES:
         raise InvalidArgument(f"the ignore file is larger than {_MAX_BYTES >> 10} KiB")
     lines = content.removeprefix(b"\xef\xbb\xbf").decode(errors="replace").split("\n")
-    found = (_cleaned(line.strip()) for line in lines if not line.startswith("#"))
-    return tuple(pattern for pattern in found if pattern)
+    patterns = (_clean_pattern(line.strip()) for line in lines if not line.startswith("#"))
+    return tuple(pattern for pattern in patterns if pattern)
 
 
 def ignored_build_files(patterns: Sequence[str], dockerfile: str) -> tuple[str, ...]:
@@ -41,12 +41,12 @@ def ignored_build_files(patterns: Sequence[str], dockerfile: str) -> tuple[str, 
     """
     ignored = PathPatterns(patterns)
     paths = (posixpath.normpath(f"/{dockerfile}").lstrip("/"), IGNORE_FILE)
-    return tuple(f"/{escaped(path)}" for path in paths if ignored.matches(path))
+    return tuple(f"/{escape_wildcards(path)}" for path in paths if ignored.matches(path))
 
 
-def _cleaned(pattern: str) -> str:
-    sign = "!" if pattern.startswith("!") else ""
+def _clean_pattern(pattern: str) -> str:
+    prefix = "!" if pattern.startswith("!") else ""
     path = pattern.removeprefix("!").strip()
     if not path:
-        return sign
-    return sign + (posixpath.normpath(path).lstrip("/") or "/")
+        return prefix
+    return prefix + (posixpath.normpath(path).lstrip("/") or "/")

@@ -1,4 +1,4 @@
-"""Errors that name their place in the Dockerfile."""
+"""Build errors that point to lines of the Dockerfile."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from engine.builder.dockerfile.instructions import LineRange
 
 
 class DockerfileError(InvalidArgument):
-    """Something in the Dockerfile is wrong, or a step that it describes failed.
+    """The Dockerfile is invalid, or one of its steps failed.
 
-    `filename` and `source` are those of the file; clients show `lines` of it under the message.
+    `filename` and `source` identify the file; clients print its `lines` below the message.
     """
 
     def __init__(
@@ -24,7 +24,7 @@ class DockerfileError(InvalidArgument):
 
 
 class StepFailed(DockerfileError):
-    """The command of a RUN ended with another exit code than 0."""
+    """The command of a RUN exited with a non-zero code."""
 
     def __init__(
         self,

@@ -11,11 +11,11 @@ from functools import cache
 
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.budget import ExpansionBudget
-from engine.builder.dockerfile.glob import replace_glob, without_prefix, without_suffix
+from engine.builder.dockerfile.glob import replace_glob, trim_prefix, trim_suffix
 from engine.builder.dockerfile.words import BACKSLASH
 
 _NAME = re.compile(r"[0-9]+|[@*#?$!-]|\w+")
-_GROWTH = 1 << 20  # characters that variables may add to a word: each ENV could double them
+_MAX_GROWTH = 1 << 20  # characters that variables may add to a word: each ENV could double them
 _PATTERN_BYTES = 512  # for each character of a compiled pattern
 
 
@@ -36,7 +36,7 @@ def expand(
     quotes are ordinary characters, as in here-documents. `budget` counts the values that are read.
     Errors:  InvalidArgument.
     """
-    reader = _Reader(
+    expander = _Expander(
         word,
         variables,
         escape,
@@ -45,13 +45,13 @@ def expand(
         budget or ExpansionBudget(),
     )
     try:
-        return reader.read("")
+        return expander.read("")
     except RecursionError:
         raise InvalidArgument("substitutions nest too deep") from None
 
 
-class _Reader:
-    """Reads a word once, from left to right."""
+class _Expander:
+    """Expands a word in a single pass, from left to right."""
 
     def __init__(
         self,
@@ -69,127 +69,127 @@ class _Reader:
         self._undefined = undefined
         self._budget = budget
         self._growth = 0
-        self._at = 0
+        self._position = 0
 
     def read(self, end: str, *, keeps_escapes: bool = False) -> str:
-        """Return the text before the character `end`, "" for all, and skip that character.
+        """Expand the text up to the character `end` ("" for all of it), and consume `end`.
 
-        With `keeps_escapes` escape characters stay, for callers that read the result as a pattern.
+        `keeps_escapes` preserves escape characters, for callers that use the result as a pattern.
         """
-        plain = _plain(self._escape + self._quotes + end)
-        found: list[str] = []
+        plain = _plain_text_pattern(self._escape + self._quotes + end)
+        parts: list[str] = []
         while True:
-            found.append(self._take(plain))
-            letter = self._next()
-            if letter == end:
-                return "".join(found)
-            if letter == "":
+            parts.append(self._consume(plain))
+            char = self._next_char()
+            if char == end:
+                return "".join(parts)
+            if char == "":
                 raise self._error(f"syntax error: missing '{end}'")
-            if letter == "'":
-                found.append(self._literal())
-            elif letter == '"':
-                found.append(self._quoted(keeps_escapes))
-            elif letter == "$":
-                found.append(self._variable())
+            if char == "'":
+                parts.append(self._read_single_quoted())
+            elif char == '"':
+                parts.append(self._read_double_quoted(keeps_escapes))
+            elif char == "$":
+                parts.append(self._read_variable())
             else:
-                found.append((letter if keeps_escapes else "") + self._next())
+                parts.append((char if keeps_escapes else "") + self._next_char())
 
-    def _take(self, pattern: re.Pattern[str]) -> str:
-        found = pattern.match(self._text, self._at)
-        assert found is not None  # the pattern also matches an empty text
-        self._at = found.end()
-        return found[0]
+    def _consume(self, pattern: re.Pattern[str]) -> str:
+        match = pattern.match(self._text, self._position)
+        assert match is not None  # the pattern also matches an empty text
+        self._position = match.end()
+        return match[0]
 
-    def _next(self) -> str:
-        letter = self._text[self._at : self._at + 1]
-        self._at += len(letter)
-        return letter
+    def _next_char(self) -> str:
+        char = self._text[self._position : self._position + 1]
+        self._position += len(char)
+        return char
 
-    def _literal(self) -> str:
-        found = self._take(_plain("'", knows_variables=False))
-        if not self._next():
+    def _read_single_quoted(self) -> str:
+        text = self._consume(_plain_text_pattern("'", expands_variables=False))
+        if not self._next_char():
             raise self._error("unexpected end of statement while looking for matching single-quote")
-        return found
+        return text
 
-    def _quoted(self, keeps_escapes: bool) -> str:
-        """Return a text in double quotes; only these, $ and the escape character can be escaped."""
-        plain = _plain(self._escape + '"')
-        found: list[str] = []
+    def _read_double_quoted(self, keeps_escapes: bool) -> str:
+        """Expand a double-quoted string, in which only `"`, `$` and the escape can be escaped."""
+        plain = _plain_text_pattern(self._escape + '"')
+        parts: list[str] = []
         while True:
-            found.append(self._take(plain))
-            letter = self._next()
-            if letter == '"':
-                return "".join(found)
-            if letter == "":
+            parts.append(self._consume(plain))
+            char = self._next_char()
+            if char == '"':
+                return "".join(parts)
+            if char == "":
                 raise self._error(
                     "unexpected end of statement while looking for matching double-quote"
                 )
-            if letter == "$":
-                found.append(self._variable())
+            if char == "$":
+                parts.append(self._read_variable())
             else:
-                escaped = self._next()
+                escaped = self._next_char()
                 is_escaped = escaped in {'"', "$", self._escape} and not keeps_escapes
-                found.append(escaped if is_escaped else letter + escaped)
+                parts.append(escaped if is_escaped else char + escaped)
 
-    def _variable(self) -> str:
-        is_braced = self._text.startswith("{", self._at)
-        name = _NAME.match(self._text, self._at + is_braced)
+    def _read_variable(self) -> str:
+        is_braced = self._text.startswith("{", self._position)
+        name = _NAME.match(self._text, self._position + is_braced)
         if name is None:
             if is_braced:
                 raise self._error("syntax error: bad substitution")
             return "$"
-        self._at = name.end()
+        self._position = name.end()
         value = self._variables.get(name[0])
         if value is None:
             self._undefined.add(name[0])
         self._budget.spend_on([value or ""])
-        found = self._modified(name[0], value) if is_braced else value or ""
-        self._growth += len(found)
-        if self._growth > _GROWTH + len(self._text):
-            raise self._error(f"the result is too long: variables may add {_GROWTH >> 20} MiB")
-        return found
+        expanded = self._apply_modifier(name[0], value) if is_braced else value or ""
+        self._growth += len(expanded)
+        if self._growth > _MAX_GROWTH + len(self._text):
+            raise self._error(f"the result is too long: variables may add {_MAX_GROWTH >> 20} MiB")
+        return expanded
 
-    def _modified(self, name: str, value: str | None) -> str:
-        """Return the value of `${name` with the rest up to its brace."""
-        modifier = self._next()
+    def _apply_modifier(self, name: str, value: str | None) -> str:
+        """Read the rest of `${name...}` up to the closing brace, and return its value."""
+        modifier = self._next_char()
         match modifier:
             case "}":
                 return value or ""
             case "#" | "%":
-                cut = without_prefix if modifier == "#" else without_suffix
+                trim = trim_prefix if modifier == "#" else trim_suffix
                 pattern = self.read("}", keeps_escapes=True)
                 is_longest = pattern.startswith(modifier)
                 self._budget.spend(_PATTERN_BYTES * (len(pattern) + 8))
-                return cut(value or "", pattern[is_longest:], is_longest=is_longest)
+                return trim(value or "", pattern[is_longest:], is_longest=is_longest)
             case "/":
-                if is_all := self._text.startswith("/", self._at):
-                    self._at += 1
+                if is_all := self._text.startswith("/", self._position):
+                    self._position += 1
                 pattern = self.read("/", keeps_escapes=True)
-                other = self.read("}", keeps_escapes=True)
+                replacement = self.read("}", keeps_escapes=True)
                 self._budget.spend(_PATTERN_BYTES * (len(pattern) + 8))
-                return replace_glob(value or "", pattern, other, self._budget, is_all=is_all)
-            case ":" if self._text[self._at : self._at + 1] in {"-", "+", "?"}:
-                return self._conditional(name, value or None, self._next(), "empty")
+                return replace_glob(value or "", pattern, replacement, self._budget, is_all=is_all)
+            case ":" if self._text[self._position : self._position + 1] in {"-", "+", "?"}:
+                return self._apply_conditional(name, value or None, self._next_char(), "empty")
             case "-" | "+" | "?":
-                return self._conditional(name, value, modifier, "unset")
+                return self._apply_conditional(name, value, modifier, "unset")
             case "":
                 raise self._error("syntax error: missing '}'")
         raise self._error(f"unsupported modifier ({modifier}) in substitution")
 
-    def _conditional(self, name: str, value: str | None, modifier: str, state: str) -> str:
-        other = self.read("}")
+    def _apply_conditional(self, name: str, value: str | None, modifier: str, state: str) -> str:
+        word = self.read("}")
         if modifier == "+":
-            return "" if value is None else other
+            return "" if value is None else word
         if value is None and modifier == "?":
-            raise self._error(f"{name}: {other or f'is not allowed to be {state}'}")
-        return other if value is None else value
+            raise self._error(f"{name}: {word or f'is not allowed to be {state}'}")
+        return word if value is None else value
 
     def _error(self, reason: str) -> InvalidArgument:
         return InvalidArgument(f'failed to process "{self._text[:200]}": {reason}')
 
 
 @cache
-def _plain(special: str, *, knows_variables: bool = True) -> re.Pattern[str]:
-    """Return the pattern of a text without special characters."""
-    letters = re.escape(special + "$" * knows_variables)
-    return re.compile(f"[^{letters}]*")
+def _plain_text_pattern(special: str, *, expands_variables: bool = True) -> re.Pattern[str]:
+    """Return a pattern that matches a run of ordinary characters."""
+    chars = re.escape(special + "$" * expands_variables)
+    return re.compile(f"[^{chars}]*")

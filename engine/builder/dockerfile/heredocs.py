@@ -1,4 +1,4 @@
-"""Here-documents: their openings in an instruction's text, and the shell's text with them.
+"""Here-documents: find their `<<NAME` markers, and assemble the shell command of a RUN.
 
 Source:  the Dockerfile reference, "Here-Documents".
 """
@@ -9,54 +9,54 @@ import re
 from dataclasses import dataclass
 
 from engine.builder.dockerfile.instructions import Heredoc, Run
-from engine.builder.dockerfile.words import BACKSLASH, json_words, split, take_flags, without_quotes
+from engine.builder.dockerfile.words import BACKSLASH, parse_json_array, split, split_flags, unquote
 
-_MAY_OPEN = re.compile(r"(?:ONBUILD\s+)?(?:RUN|COPY|ADD)\s+", re.IGNORECASE)
-_OPENING = re.compile(r"""[0-9]*<<(-?)((?:"[^"]*"|'[^']*'|\\.|[^\s;&|<>()"'\\])++)(?!<)""")
+_HEREDOC_INSTRUCTION = re.compile(r"(?:ONBUILD\s+)?(?:RUN|COPY|ADD)\s+", re.IGNORECASE)
+_MARKER = re.compile(r"""[0-9]*<<(-?)((?:"[^"]*"|'[^']*'|\\.|[^\s;&|<>()"'\\])++)(?!<)""")
 
 
 @dataclass(frozen=True, slots=True)
-class Opening:
-    """`<<NAME`: with `drops_tabs` it was `<<-NAME`, without `expand` the name had quotes."""
+class HeredocMarker:
+    """A `<<NAME` marker. `<<-NAME` sets `strips_tabs`; a quoted name clears `expand`."""
 
     name: str
-    drops_tabs: bool
+    strips_tabs: bool
     expand: bool
 
 
-def openings(text: str, escape: str = BACKSLASH) -> list[Opening]:
-    """Return the here-documents that an instruction opens, in order.
+def find_heredoc_markers(text: str, escape: str = BACKSLASH) -> list[HeredocMarker]:
+    """Return the here-document markers of an instruction, in order.
 
     Errors:  InvalidArgument for malformed arguments.
     """
-    start = _MAY_OPEN.match(text)
+    start = _HEREDOC_INSTRUCTION.match(text)
     if start is None or "<<" not in text:
         return []
-    _, arguments = take_flags(text[start.end() :], escape)
-    if json_words(arguments) is not None:
+    _, arguments = split_flags(text[start.end() :], escape)
+    if parse_json_array(arguments) is not None:
         return []
-    return [found for word in split(arguments) if (found := opening(word))]
+    return [marker for word in split(arguments) if (marker := parse_heredoc_marker(word))]
 
 
-def opening(word: str) -> Opening | None:
-    """Return what a word opens, None if it is any other word."""
-    found = _OPENING.match(word)
-    if found is None:
+def parse_heredoc_marker(word: str) -> HeredocMarker | None:
+    """Parse a word as a here-document marker; return None if it is not one."""
+    match = _MARKER.match(word)
+    if match is None:
         return None
-    name = found[2]
-    return Opening(without_quotes(name), bool(found[1]), not {"'", '"'} & set(name))
+    name = match[2]
+    return HeredocMarker(unquote(name), bool(match[1]), not {"'", '"'} & set(name))
 
 
-def script(run: Run) -> Heredoc | None:
-    """Return the here-document that is the whole command of a RUN: the script itself."""
+def script_heredoc(run: Run) -> Heredoc | None:
+    """Return the here-document of `RUN <<NAME`, whose content is the whole script."""
     text = run.command.shell_text or ""
-    found = _OPENING.fullmatch(text)
-    return run.heredocs[0] if found and run.heredocs else None
+    match = _MARKER.fullmatch(text)
+    return run.heredocs[0] if match and run.heredocs else None
 
 
 def shell_text(run: Run) -> str:
-    """Return what the shell of a RUN in shell form runs, here-documents included."""
-    if whole := script(run):
-        return whole.content
-    documents = [f"\n{each.content}{each.name}" for each in run.heredocs]
+    """Return the script that the shell runs for a shell-form RUN, including here-documents."""
+    if script := script_heredoc(run):
+        return script.content
+    documents = [f"\n{heredoc.content}{heredoc.name}" for heredoc in run.heredocs]
     return "".join([run.command.shell_text or "", *documents])

@@ -15,25 +15,25 @@ from api.errors import InvalidArgument
 from api.types.containers import ContainerConfig
 from engine.core.containers.signals import parse_signal
 
-_SHELL = ["/bin/sh", "-c"]
+_DEFAULT_SHELL = ["/bin/sh", "-c"]
 _MAX_PORTS = 2 * 65535
 _PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/(tcp|udp|sctp)?)?", re.IGNORECASE)
 
 
 def variables_of(config: ContainerConfig) -> dict[str, str]:
     """Return the environment by name."""
-    return dict(each.partition("=")[::2] for each in config.Env or [])
+    return dict(entry.partition("=")[::2] for entry in config.Env or [])
 
 
 def with_variables(config: ContainerConfig, pairs: Mapping[str, str]) -> ContainerConfig:
     """Return the configuration with variables added, or replaced in place."""
     environment = list(config.Env or [])
-    places: dict[str, int] = {}
-    for place, each in enumerate(environment):
-        places.setdefault(each.partition("=")[0], place)
+    positions: dict[str, int] = {}
+    for position, entry in enumerate(environment):
+        positions.setdefault(entry.partition("=")[0], position)
     for name, value in pairs.items():
-        place = places.setdefault(name, len(environment))
-        environment[place : place + 1] = [f"{name}={value}"]
+        position = positions.setdefault(name, len(environment))
+        environment[position : position + 1] = [f"{name}={value}"]
     return replace(config, Env=environment)
 
 
@@ -43,27 +43,27 @@ def with_labels(config: ContainerConfig, pairs: Mapping[str, str]) -> ContainerC
 
 
 def with_ports(config: ContainerConfig, ports: Iterable[str]) -> ContainerConfig:
-    """Return the configuration with more exposed ports, in the form of `read_ports`."""
+    """Return the configuration with more exposed ports, in the form of `parse_ports`."""
     return replace(
         config, ExposedPorts={**(config.ExposedPorts or {}), **{port: {} for port in ports}}
     )
 
 
-def read_ports(words: Iterable[str]) -> list[str]:
+def parse_ports(words: Iterable[str]) -> list[str]:
     """Return `8000/tcp` for each port of EXPOSE; host addresses and host ports are ignored.
 
     Errors:  InvalidArgument.
     """
     ports: list[str] = []
     for word in words:
-        found = _PORT.fullmatch(word)
-        first = int(found[1]) if found else 0
-        last = int(found[2] or first) if found else 0
-        if found is None or not 0 < first <= last <= 65535:
+        match = _PORT.fullmatch(word)
+        first = int(match[1]) if match else 0
+        last = int(match[2] or first) if match else 0
+        if match is None or not 0 < first <= last <= 65535:
             raise InvalidArgument(f"invalid containerPort: {word[:64]}")
         if len(ports) + last - first >= _MAX_PORTS:
             raise InvalidArgument(f"EXPOSE names more than {_MAX_PORTS} ports")
-        protocol = (found[3] or "tcp").lower()
+        protocol = (match[3] or "tcp").lower()
         ports += [f"{port}/{protocol}" for port in range(first, last + 1)]
     return ports
 
@@ -75,8 +75,8 @@ def with_volumes(config: ContainerConfig, paths: Sequence[str]) -> ContainerConf
     return replace(config, Volumes={**(config.Volumes or {}), **{path: {} for path in paths}})
 
 
-def with_directory(config: ContainerConfig, path: str) -> ContainerConfig:
-    """Return the configuration with a working directory; a relative one extends the present."""
+def with_workdir(config: ContainerConfig, path: str) -> ContainerConfig:
+    """Return the configuration with a working directory; a relative path joins the current one."""
     if not path.startswith("/"):
         path = posixpath.normpath(posixpath.join("/", config.WorkingDir, path))
     return replace(config, WorkingDir=path)
@@ -89,10 +89,10 @@ def with_stop_signal(config: ContainerConfig, signal: str) -> ContainerConfig:
 
 
 def with_trigger(config: ContainerConfig, trigger: str) -> ContainerConfig:
-    """Return the configuration with one more instruction for builds based on the image."""
+    """Return the configuration with an ONBUILD trigger appended."""
     return replace(config, OnBuild=[*(config.OnBuild or []), trigger])
 
 
-def in_shell(config: ContainerConfig, text: str) -> list[str]:
-    """Return the words with which the image's shell runs a text."""
-    return [*(config.Shell or _SHELL), text]
+def shell_command(config: ContainerConfig, text: str) -> list[str]:
+    """Return the argv that runs a script in the image's shell."""
+    return [*(config.Shell or _DEFAULT_SHELL), text]

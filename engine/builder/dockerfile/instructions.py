@@ -1,7 +1,7 @@
-"""A Dockerfile as data: its stages and instructions, words as written.
+"""The syntax tree of a Dockerfile: its stages and instructions.
 
-Variables and quotes are still in the words; `plan.py` fills them in, since what a variable means
-depends on the instructions before it.
+Words keep their variables and quotes. The planner expands them, because the value of a variable
+depends on the preceding instructions.
 Source:  the Dockerfile reference, syntax 1.26.
 """
 
@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class LineRange:
-    """The lines of a piece of the file, from 1, both included."""
+    """An inclusive range of 1-based line numbers."""
 
     first: int
     last: int
@@ -21,9 +21,9 @@ class LineRange:
 
 @dataclass(frozen=True, slots=True)
 class Heredoc:
-    """A here-document: its name, and its content with leading tabs dropped for `<<-`.
+    """A here-document's name and content. For `<<-`, leading tabs are already stripped.
 
-    `expand` is False when the name was quoted: variables in the content stay as they are then.
+    `expand` is False if the name was quoted, which disables variable expansion in the content.
     """
 
     name: str
@@ -33,15 +33,15 @@ class Heredoc:
 
 @dataclass(frozen=True, slots=True)
 class CommandSpec:
-    """A command line: words of the JSON form, or one text for the shell."""
+    """A command in exec form (`args`) or in shell form (`shell_text`)."""
 
-    words: tuple[str, ...] = ()
+    args: tuple[str, ...] = ()
     shell_text: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Instruction:
-    """Any instruction: where it stands, its name in capitals, and its text without line breaks."""
+    """Base class of instructions: lines, upper-case name, and text with continuations joined."""
 
     lines: LineRange
     name: str
@@ -50,7 +50,7 @@ class Instruction:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Arg(Instruction):
-    """ARG: names with their defaults, None for none."""
+    """ARG: names and their defaults, None if there is no default."""
 
     variables: tuple[tuple[str, str | None], ...]
 
@@ -65,14 +65,14 @@ class KeyValueInstruction(Instruction):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Unset(Instruction):
-    """ENV, LABEL or VOLUME with `--unset`: what the image shall not have."""
+    """ENV, LABEL or VOLUME with `--unset`: the names to remove from the image."""
 
     names: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Run(Instruction):
-    """RUN: `mounts` are the texts of `--mount`, to be read after variables were filled in."""
+    """RUN. `mounts` holds the raw `--mount` values, which the planner expands and parses."""
 
     command: CommandSpec
     mounts: tuple[str, ...] = ()
@@ -84,7 +84,7 @@ class Run(Instruction):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Copy(Instruction):
-    """COPY, and ADD by its subclass. A source that is a here-document is its `<<NAME`."""
+    """COPY, and the base class of ADD. A here-document source appears as `<<NAME`."""
 
     sources: tuple[str, ...]
     destination: str
@@ -99,7 +99,7 @@ class Copy(Instruction):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Add(Copy):
-    """ADD; `unpack` None means: local archives yes, downloaded ones no."""
+    """ADD. If `unpack` is None, local archives are unpacked and downloaded ones are not."""
 
     checksum: str = ""
     keep_git_dir: bool = False
@@ -108,7 +108,7 @@ class Add(Copy):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SimpleInstruction(Instruction):
-    """EXPOSE, VOLUME, SHELL, WORKDIR, USER, STOPSIGNAL, MAINTAINER: their words in order."""
+    """EXPOSE, VOLUME, SHELL, WORKDIR, USER, STOPSIGNAL or MAINTAINER, with its arguments."""
 
     words: tuple[str, ...]
 
@@ -122,23 +122,23 @@ class CmdOrEntrypoint(Instruction):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Healthcheck(Instruction):
-    """HEALTHCHECK: what follows the instruction's name, for `core/dockerfile/health_change.py`."""
+    """HEALTHCHECK, with its raw arguments for `parse_healthcheck`."""
 
     arguments: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OnBuild(Instruction):
-    """ONBUILD: the trigger's text, already known to be a good instruction."""
+    """ONBUILD, with the text of its trigger, which is already validated."""
 
     trigger: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stage:
-    """A FROM and what follows it. `image` and `platform` as written; `alias` in lower case.
+    """A FROM and its instructions. `image` and `platform` are unexpanded; `alias` is lower case.
 
-    `reset` has the words of `--reset`: parts of the configuration that are not inherited.
+    `reset` holds the values of `--reset`: parts of the configuration that are not inherited.
     """
 
     lines: LineRange
@@ -153,10 +153,10 @@ class Stage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Dockerfile:
-    """A whole file.
+    """A parsed Dockerfile.
 
-    `directives` are those at its beginning (`syntax`, `escape`, `check`), names in lower case;
-    `arguments` the ARGs before the first FROM; `source` the bytes as they came, for excerpts.
+    `directives` are the parser directives (`syntax`, `escape`, `check`), by lower-case name.
+    `arguments` are the ARGs before the first FROM. `source` is the raw file, for excerpts.
     """
 
     filename: str
@@ -167,5 +167,5 @@ class Dockerfile:
 
     @property
     def escape(self) -> str:
-        """The letter that takes the meaning from the letter behind it."""
+        """The escape character."""
         return self.directives.get("escape", "\\")

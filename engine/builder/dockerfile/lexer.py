@@ -1,4 +1,4 @@
-"""Statements of a Dockerfile: continued lines joined, here-documents taken out, comments apart.
+"""Split a Dockerfile into statements: join continuations, extract here-documents and comments.
 
 Source:  the Dockerfile reference, "Format", "Parser directives" and "Here-Documents".
 """
@@ -13,15 +13,15 @@ from itertools import islice
 
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.dockerfile.heredocs import Opening, openings
+from engine.builder.dockerfile.heredocs import HeredocMarker, find_heredoc_markers
 from engine.builder.dockerfile.instructions import Heredoc, LineRange
 from engine.builder.dockerfile.words import BACKSLASH
 
-_BYTES = 16 << 20
-_LINES = 100_000
-_STATEMENTS = 10_000
-_LETTERS = 2 << 20  # of all statements together, without comments and here-documents
-_WORDS = 100_000  # counted like the letters
+_MAX_BYTES = 16 << 20
+_MAX_LINES = 100_000
+_MAX_STATEMENTS = 10_000
+_MAX_CHARS = 2 << 20  # of all statements together, without comments and here-documents
+_MAX_WORDS = 100_000  # counted like the characters
 _WORD = re.compile(r"[^\s,]+")
 
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
@@ -33,9 +33,10 @@ _DIRECTIVES = frozenset({"syntax", "escape", "check"})
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """An instruction and its arguments in one line.
+    """An instruction and its arguments, joined into one line.
 
-    `comments` are those right above, without their sign; `empty_lines` those in the midst of it.
+    `comments` are the comment lines directly above it, without `#`. `empty_lines` are the numbers
+    of empty continuation lines.
     """
 
     lines: LineRange
@@ -46,8 +47,8 @@ class Statement:
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
-    """A file's lines without their ends, and the directives on the first of them."""
+class SourceLines:
+    """A file's lines without line endings, and the parser directives at its top."""
 
     lines: list[str]
     directives: dict[str, str] = field(default_factory=dict)
@@ -55,133 +56,137 @@ class Source:
 
     @property
     def escape(self) -> str:
-        """The escape letter, which also continues lines."""
+        """The escape character, which also continues lines."""
         return self.directives.get("escape", BACKSLASH)
 
 
-def read_source(source: bytes) -> Source:
-    """Return the lines of a file, however it was saved.
+def decode_source(source: bytes) -> SourceLines:
+    """Decode a file into lines, accepting a byte order mark and CRLF line endings.
 
-    A line that is not UTF-8 is read as Latin-1.
-    Errors:  DockerfileError for a file that is too large, or no text.
+    A line that is not valid UTF-8 is decoded as Latin-1.
+    Errors:  DockerfileError for a file that is too large or is not text.
     """
-    if len(source) > _BYTES or source.count(b"\n") > _LINES:
+    if len(source) > _MAX_BYTES or source.count(b"\n") > _MAX_LINES:
         raise DockerfileError(
-            f"Dockerfile exceeds maximum allowed size ({_BYTES >> 20} MiB, {_LINES} lines)"
+            f"Dockerfile exceeds maximum allowed size ({_MAX_BYTES >> 20} MiB, {_MAX_LINES} lines)"
         )
     if source.startswith(_UTF_16) or b"\0" in source:
         raise DockerfileError("the Dockerfile is no UTF-8 text")
     # One wide character makes Python store four bytes for each character of its text.
-    if len(source) > _BYTES // 4 and not source.removeprefix(_BYTE_ORDER_MARK).isascii():
+    if len(source) > _MAX_BYTES // 4 and not source.removeprefix(_BYTE_ORDER_MARK).isascii():
         raise DockerfileError(
-            f"Dockerfile exceeds maximum allowed size ({_BYTES >> 22} MiB with non-ASCII text)"
+            f"Dockerfile exceeds maximum allowed size ({_MAX_BYTES >> 22} MiB with non-ASCII text)"
         )
-    # If the first line ends so, the editor wrote all of them so, in here-documents too.
+    # If the first line ends in CRLF, assume that all lines do, including here-documents.
     end = b"\r" if _WINDOWS_LINE.match(source) else b""
     stream = io.BytesIO(source)
     stream.seek(len(_BYTE_ORDER_MARK) if source.startswith(_BYTE_ORDER_MARK) else 0)
-    lines = [_decoded(line.removesuffix(b"\n").removesuffix(end)) for line in stream]
-    return _with_directives(lines)
+    lines = [_decode_line(line.removesuffix(b"\n").removesuffix(end)) for line in stream]
+    return _parse_directives(lines)
 
 
-def _decoded(line: bytes) -> str:
+def _decode_line(line: bytes) -> str:
     try:
         return line.decode()
     except UnicodeDecodeError:
         return line.decode("latin-1")
 
 
-def _with_directives(lines: list[str]) -> Source:
-    """Return the lines, and the directives, which end at the first line that is none."""
-    found: dict[str, str] = {}
-    at = int(bool(lines) and lines[0].startswith("#!"))
-    while at < len(lines):
-        directive = _DIRECTIVE.fullmatch(lines[at].strip())
+def _parse_directives(lines: list[str]) -> SourceLines:
+    """Parse the parser directives, which end at the first line that is not a directive."""
+    directives: dict[str, str] = {}
+    index = int(bool(lines) and lines[0].startswith("#!"))
+    while index < len(lines):
+        directive = _DIRECTIVE.fullmatch(lines[index].strip())
         if directive is None or (name := directive[1].lower()) not in _DIRECTIVES:
             break
-        at += 1
-        if name in found:
+        index += 1
+        if name in directives:
             message = f"only one {name} parser directive can be used"
-            raise DockerfileError(message, lines=[LineRange(at, at)])
+            raise DockerfileError(message, lines=[LineRange(index, index)])
         if name == "escape" and directive[2] not in {"\\", "`"}:
             message = f"invalid escape token '{directive[2][:64]}' does not match ` or \\"
-            raise DockerfileError(message, lines=[LineRange(at, at)])
-        found[name] = directive[2]
-    return Source(lines, found, at)
+            raise DockerfileError(message, lines=[LineRange(index, index)])
+        directives[name] = directive[2]
+    return SourceLines(lines, directives, index)
 
 
-def read_statements(source: Source) -> Iterator[Statement]:
+def read_statements(source: SourceLines) -> Iterator[Statement]:
     """Yield the statements in order. Errors: DockerfileError, also for too many of them."""
-    return _Reader(source).read()
+    return _Lexer(source).read()
 
 
-class _Reader:
-    """Goes through the lines once; `_at` is the number of lines behind it."""
+class _Lexer:
+    """Reads the lines in a single pass; `_position` is the number of lines consumed."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: SourceLines) -> None:
         self._lines = source.lines
         self._escape = source.escape
-        self._at = source.directive_lines
-        self._statements = 0
-        self._letters = 0
-        self._words = 0
+        self._position = source.directive_lines
+        self._statement_count = 0
+        self._char_count = 0
+        self._word_count = 0
 
     def read(self) -> Iterator[Statement]:
         comments: list[str] = []
-        while self._at < len(self._lines):
-            line = self._lines[self._at].strip()
+        while self._position < len(self._lines):
+            line = self._lines[self._position].strip()
             if line and not line.startswith("#"):
-                if (statement := self._statement(tuple(comments))).text:
+                if (statement := self._read_statement(tuple(comments))).text:
                     yield statement
                 comments.clear()
                 continue
-            self._at += 1
+            self._position += 1
             if comment := line[1:].strip():
                 comments.append(comment)
             else:
                 comments.clear()
 
-    def _statement(self, comments: tuple[str, ...]) -> Statement:
-        first = self._at + 1
-        empty: list[int] = []
-        text = "".join(self._pieces(empty)).strip()
-        self._statements += 1
-        self._letters += len(text)
-        if self._statements > _STATEMENTS or self._letters > _LETTERS:
-            message = f"more than {_STATEMENTS} instructions, or {_LETTERS >> 20} MiB of them"
-            raise DockerfileError(message, lines=[LineRange(first, self._at)])
-        self._words += sum(1 for _ in islice(_WORD.finditer(text), _WORDS + 1))
-        if self._words > _WORDS:
-            message = f"the instructions have more than {_WORDS} words"
-            raise DockerfileError(message, lines=[LineRange(first, self._at)])
+    def _read_statement(self, comments: tuple[str, ...]) -> Statement:
+        first = self._position + 1
+        empty_lines: list[int] = []
+        text = "".join(self._read_continued_lines(empty_lines)).strip()
+        self._statement_count += 1
+        self._char_count += len(text)
+        if self._statement_count > _MAX_STATEMENTS or self._char_count > _MAX_CHARS:
+            message = f"more than {_MAX_STATEMENTS} instructions, or {_MAX_CHARS >> 20} MiB of them"
+            raise DockerfileError(message, lines=[LineRange(first, self._position)])
+        self._word_count += sum(1 for _ in islice(_WORD.finditer(text), _MAX_WORDS + 1))
+        if self._word_count > _MAX_WORDS:
+            message = f"the instructions have more than {_MAX_WORDS} words"
+            raise DockerfileError(message, lines=[LineRange(first, self._position)])
         try:
-            heredocs = tuple(self._heredoc(each) for each in openings(text, self._escape))
+            heredocs = tuple(
+                self._read_heredoc(marker) for marker in find_heredoc_markers(text, self._escape)
+            )
         except InvalidArgument as error:
-            raise DockerfileError(error.message, lines=[LineRange(first, self._at)]) from None
-        return Statement(LineRange(first, self._at), text, heredocs, comments, tuple(empty))
+            raise DockerfileError(error.message, lines=[LineRange(first, self._position)]) from None
+        return Statement(
+            LineRange(first, self._position), text, heredocs, comments, tuple(empty_lines)
+        )
 
-    def _pieces(self, empty: list[int]) -> Iterator[str]:
-        """Yield a statement's lines without what continues them; note empty lines between."""
+    def _read_continued_lines(self, empty_lines: list[int]) -> Iterator[str]:
+        """Yield a statement's lines without continuation characters; record empty lines."""
         is_continued = True
-        while is_continued and self._at < len(self._lines):
-            line = self._lines[self._at]
-            self._at += 1
-            bare = line.strip()
-            if not bare:
-                empty.append(self._at)
-            elif not bare.startswith("#"):
+        while is_continued and self._position < len(self._lines):
+            line = self._lines[self._position]
+            self._position += 1
+            stripped = line.strip()
+            if not stripped:
+                empty_lines.append(self._position)
+            elif not stripped.startswith("#"):
                 end = line.rstrip(" \t")
                 is_continued = end.endswith(self._escape) and not end.endswith(self._escape * 2)
                 yield end[:-1] if is_continued else line
 
-    def _heredoc(self, opening: Opening) -> Heredoc:
+    def _read_heredoc(self, marker: HeredocMarker) -> Heredoc:
         content: list[str] = []
-        while self._at < len(self._lines):
-            line = self._lines[self._at]
-            self._at += 1
-            if opening.drops_tabs:
+        while self._position < len(self._lines):
+            line = self._lines[self._position]
+            self._position += 1
+            if marker.strips_tabs:
                 line = line.lstrip("\t")
-            if line.removesuffix("\r") == opening.name:
-                return Heredoc(opening.name, "\n".join([*content, ""]), opening.expand)
+            if line.removesuffix("\r") == marker.name:
+                return Heredoc(marker.name, "\n".join([*content, ""]), marker.expand)
             content.append(line)
         raise InvalidArgument("unterminated heredoc")

@@ -1,4 +1,4 @@
-"""Dockerfiles as data. Variables are filled in by the plan, not here.
+"""Parse a Dockerfile. Variables are expanded later, by the planner.
 
 Source:  the Dockerfile reference, syntax 1.26; error messages are BuildKit's.
 """
@@ -12,11 +12,11 @@ from dataclasses import replace
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Arg, Dockerfile, Instruction, LineRange, Stage
-from engine.builder.dockerfile.lexer import Source, Statement, read_source, read_statements
+from engine.builder.dockerfile.lexer import SourceLines, Statement, decode_source, read_statements
 from engine.builder.dockerfile.parse_statement import check_trigger, parse_statement
 from engine.builder.dockerfile.words import BACKSLASH
 
-_BUILT_IN = re.compile(r"(?:[^@]*/)?docker/dockerfile(?:-upstream)?(?::[^/@]+)?(?:@\S+)?")
+_BUILTIN_FRONTEND = re.compile(r"(?:[^@]*/)?docker/dockerfile(?:-upstream)?(?::[^/@]+)?(?:@\S+)?")
 
 
 def parse_dockerfile(source: bytes, filename: str = "Dockerfile", syntax: str = "") -> Dockerfile:
@@ -27,12 +27,12 @@ def parse_dockerfile(source: bytes, filename: str = "Dockerfile", syntax: str = 
     if not source:
         raise DockerfileError(f"the Dockerfile ({filename[:200]}) cannot be empty", filename)
     try:
-        text = read_source(source)
+        text = decode_source(source)
         _check_syntax(text, syntax)
-        arguments, stages = _parts(text)
+        arguments, stages = _parse_stages(text)
     except DockerfileError as error:
-        where = f"dockerfile parse error on line {error.lines[0].first}: " if error.lines else ""
-        raise DockerfileError(where + error.message, filename, source, error.lines) from None
+        prefix = f"dockerfile parse error on line {error.lines[0].first}: " if error.lines else ""
+        raise DockerfileError(prefix + error.message, filename, source, error.lines) from None
     return Dockerfile(
         filename=filename,
         source=source,
@@ -43,34 +43,34 @@ def parse_dockerfile(source: bytes, filename: str = "Dockerfile", syntax: str = 
 
 
 def parse_trigger(text: str, lines: LineRange) -> Instruction:
-    """Return the instruction that a base image's ONBUILD left for the build that stands on it.
+    """Parse an ONBUILD trigger of a base image.
 
-    `lines` are those of the FROM that names the image.
+    `lines` are the lines of the FROM that names the image.
     Errors:  DockerfileError.
     """
-    found = list(read_statements(read_source(text.encode())))
-    if len(found) != 1:
+    statements = list(read_statements(decode_source(text.encode())))
+    if len(statements) != 1:
         raise DockerfileError("onbuild trigger should be a single expression", lines=[lines])
     try:
-        check_trigger(found[0].text)
-        instruction = parse_statement(replace(found[0], lines=lines), BACKSLASH)
+        check_trigger(statements[0].text)
+        instruction = parse_statement(replace(statements[0], lines=lines), BACKSLASH)
     except InvalidArgument as error:
         raise DockerfileError(error.message, lines=[lines]) from None
     assert isinstance(instruction, Instruction)
     return instruction
 
 
-def is_built_in(frontend: str) -> bool:
-    """Tell whether a frontend image, as `# syntax=` names it, reads what this parser reads.
+def is_builtin_frontend(frontend: str) -> bool:
+    """Return whether this parser can replace the frontend image that `# syntax=` names.
 
-    Any version does, and so does a registry's copy: new versions only add to the syntax.
+    All versions and mirrors of docker/dockerfile qualify: new versions only extend the syntax.
     """
-    return frontend == "dockerfile.v0" or _BUILT_IN.fullmatch(frontend) is not None
+    return frontend == "dockerfile.v0" or _BUILTIN_FRONTEND.fullmatch(frontend) is not None
 
 
-def _check_syntax(source: Source, override: str) -> None:
+def _check_syntax(source: SourceLines, override: str) -> None:
     frontend = (override or source.directives.get("syntax", "dockerfile.v0")).partition(" ")[0]
-    if not is_built_in(frontend):
+    if not is_builtin_frontend(frontend):
         raise DockerfileError(
             f'unsupported syntax "{frontend[:200]}": docker/dockerfile is built in, '
             "and no other frontend can be used",
@@ -78,17 +78,17 @@ def _check_syntax(source: Source, override: str) -> None:
         )
 
 
-def _parts(source: Source) -> tuple[tuple[Arg, ...], tuple[Stage, ...]]:
-    """Return the arguments before the first stage, and the stages."""
+def _parse_stages(source: SourceLines) -> tuple[tuple[Arg, ...], tuple[Stage, ...]]:
+    """Return the global ARGs and the stages."""
     arguments: list[Arg] = []
     stages: list[tuple[Stage, list[Instruction]]] = []
-    for statement, found in _parsed(source):
-        if isinstance(found, Stage):
-            stages.append((found, []))
+    for statement, node in _parse_statements(source):
+        if isinstance(node, Stage):
+            stages.append((node, []))
         elif stages:
-            stages[-1][1].append(found)
-        elif isinstance(found, Arg):
-            arguments.append(found)
+            stages[-1][1].append(node)
+        elif isinstance(node, Arg):
+            arguments.append(node)
         else:
             raise DockerfileError("no build stage in current context", lines=[statement.lines])
     if not stages:
@@ -100,12 +100,12 @@ def _parts(source: Source) -> tuple[tuple[Arg, ...], tuple[Stage, ...]]:
     )
 
 
-def _parsed(source: Source) -> Iterator[tuple[Statement, Stage | Instruction]]:
+def _parse_statements(source: SourceLines) -> Iterator[tuple[Statement, Stage | Instruction]]:
     for statement in read_statements(source):
-        yield statement, _statement(statement, source.escape)
+        yield statement, _parse_with_location(statement, source.escape)
 
 
-def _statement(statement: Statement, escape: str) -> Stage | Instruction:
+def _parse_with_location(statement: Statement, escape: str) -> Stage | Instruction:
     try:
         return parse_statement(statement, escape)
     except InvalidArgument as error:

@@ -1,4 +1,4 @@
-"""One statement of a Dockerfile as data.
+"""Parse one Dockerfile statement into a stage or an instruction.
 
 Source:  the Dockerfile reference, syntax 1.26; error messages are BuildKit's.
 """
@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from api.errors import InvalidArgument
-from engine.builder.dockerfile.flags import FlagNames, Flags, read_flags
-from engine.builder.dockerfile.healthcheck import read_health
-from engine.builder.dockerfile.heredocs import opening
+from engine.builder.dockerfile.flags import Flags, FlagSpec, parse_flags
+from engine.builder.dockerfile.healthcheck import parse_healthcheck
+from engine.builder.dockerfile.heredocs import parse_heredoc_marker
 from engine.builder.dockerfile.instructions import (
     Add,
     Arg,
@@ -32,37 +32,39 @@ from engine.builder.dockerfile.instructions import (
 )
 from engine.builder.dockerfile.lexer import Statement
 from engine.builder.dockerfile.suggest import suggest
-from engine.builder.dockerfile.unset_flags import check_unset, read_reset
+from engine.builder.dockerfile.unset_flags import check_unset, parse_reset
 from engine.builder.dockerfile.words import (
-    json_words,
-    key_values,
+    parse_json_array,
+    parse_key_values,
     split,
     split_at_blanks,
-    take_flags,
+    split_flags,
 )
 
 _STAGE_NAME = re.compile(r"[a-z][a-z0-9_.-]*")
-_OWNERS = ["chown", "chmod"]
+_PERMISSION_FLAGS = ["chown", "chmod"]
 _FLAGS = {
-    "ADD": FlagNames(
-        texts=[*_OWNERS, "checksum"],
+    "ADD": FlagSpec(
+        strings=[*_PERMISSION_FLAGS, "checksum"],
         lists=["exclude"],
-        switches=["link", "keep-git-dir", "unpack"],
+        booleans=["link", "keep-git-dir", "unpack"],
     ),
-    "COPY": FlagNames(texts=[*_OWNERS, "from"], lists=["exclude"], switches=["link", "parents"]),
-    "ENV": FlagNames(switches=["unset"]),
-    "FROM": FlagNames(texts=["platform"], lists=["reset"]),
-    "LABEL": FlagNames(switches=["unset"]),
-    "RUN": FlagNames(texts=["network", "security"], lists=["mount", "device"]),
-    "VOLUME": FlagNames(switches=["unset"]),
+    "COPY": FlagSpec(
+        strings=[*_PERMISSION_FLAGS, "from"], lists=["exclude"], booleans=["link", "parents"]
+    ),
+    "ENV": FlagSpec(booleans=["unset"]),
+    "FROM": FlagSpec(strings=["platform"], lists=["reset"]),
+    "LABEL": FlagSpec(booleans=["unset"]),
+    "RUN": FlagSpec(strings=["network", "security"], lists=["mount", "device"]),
+    "VOLUME": FlagSpec(booleans=["unset"]),
 }
 _NETWORKS = frozenset({"", "default", "none", "host"})
 _SECURITY = frozenset({"", "sandbox", "insecure"})
 
 
 @dataclass(frozen=True, slots=True)
-class _Given:
-    """A statement taken apart; `arguments` are what follows the flags."""
+class _ParseRequest:
+    """A statement split into name, flags, and the `arguments` that follow the flags."""
 
     lines: LineRange
     name: str
@@ -74,18 +76,18 @@ class _Given:
 
 
 def parse_statement(statement: Statement, escape: str) -> Stage | Instruction:
-    """Return the stage that a FROM begins, or what any other instruction says.
+    """Return a `Stage` for FROM, and an `Instruction` for any other statement.
 
     Errors:  InvalidArgument.
     """
-    given = _given(statement, escape)
-    if given.name == "FROM":
-        return _stage(given, statement.comments)
-    return _READERS[given.name](given)
+    request = _split_statement(statement, escape)
+    if request.name == "FROM":
+        return _parse_from(request, statement.comments)
+    return _PARSERS[request.name](request)
 
 
 def check_trigger(text: str) -> None:
-    """Refuse what ONBUILD may not carry. Errors: InvalidArgument."""
+    """Reject instructions that are not allowed as ONBUILD triggers. Errors: InvalidArgument."""
     name = text.split(None, 1)[0].upper()
     if name == "ONBUILD":
         raise InvalidArgument("Chaining ONBUILD via `ONBUILD ONBUILD` isn't allowed")
@@ -93,8 +95,8 @@ def check_trigger(text: str) -> None:
         raise InvalidArgument(f"{name} isn't allowed as an ONBUILD trigger")
 
 
-def _stage(given: _Given, comments: Sequence[str]) -> Stage:
-    words = split_at_blanks(given.arguments)
+def _parse_from(request: _ParseRequest, comments: Sequence[str]) -> Stage:
+    words = split_at_blanks(request.arguments)
     if len(words) != 1 and not (len(words) == 3 and words[1].upper() == "AS"):
         raise InvalidArgument("FROM requires either one or three arguments")
     alias = words[2].lower() if words[1:] else ""
@@ -103,224 +105,235 @@ def _stage(given: _Given, comments: Sequence[str]) -> Stage:
             f'invalid name for build stage: "{words[2][:64]}", '
             "name can't start with a number or contain symbols"
         )
-    described = [line for line in comments if alias and line.startswith(f"{alias} ")]
+    descriptions = [line for line in comments if alias and line.startswith(f"{alias} ")]
     return Stage(
-        lines=given.lines,
-        text=given.text,
+        lines=request.lines,
+        text=request.text,
         image=words[0],
-        platform=given.flags.text("platform"),
+        platform=request.flags.get("platform"),
         alias=alias,
-        reset=read_reset(given.flags.texts("reset")),
-        comment=described[0].removeprefix(alias).strip() if described else "",
+        reset=parse_reset(request.flags.get_all("reset")),
+        comment=descriptions[0].removeprefix(alias).strip() if descriptions else "",
     )
 
 
-def _given(statement: Statement, escape: str) -> _Given:
+def _split_statement(statement: Statement, escape: str) -> _ParseRequest:
     word, *rest = statement.text.split(None, 1)
     name = word.upper()
-    if name != "FROM" and name not in _READERS:
-        names = ["FROM", *_READERS]
-        near = suggest(word, map(str.lower, names) if word.islower() else names)
-        raise InvalidArgument(f"unknown instruction: {word[:64]}{near}")
+    if name != "FROM" and name not in _PARSERS:
+        names = ["FROM", *_PARSERS]
+        hint = suggest(word, map(str.lower, names) if word.islower() else names)
+        raise InvalidArgument(f"unknown instruction: {word[:64]}{hint}")
     arguments = rest[0] if rest else ""
-    words, behind = take_flags(arguments, escape)
+    words, remainder = split_flags(arguments, escape)
     if name == "HEALTHCHECK":  # its flags are read with its command
-        words, behind = [], arguments
-    flags = read_flags(words, _FLAGS.get(name, FlagNames()))
+        words, remainder = [], arguments
+    flags = parse_flags(words, _FLAGS.get(name, FlagSpec()))
     heredocs = statement.heredocs
-    return _Given(statement.lines, name, statement.text, behind, flags, heredocs, escape)
+    return _ParseRequest(statement.lines, name, statement.text, remainder, flags, heredocs, escape)
 
 
-def _command(given: _Given) -> CommandSpec:
-    words = json_words(given.arguments)
-    return CommandSpec(shell_text=given.arguments) if words is None else CommandSpec(tuple(words))
+def _parse_command(request: _ParseRequest) -> CommandSpec:
+    words = parse_json_array(request.arguments)
+    return CommandSpec(shell_text=request.arguments) if words is None else CommandSpec(tuple(words))
 
 
-def _run(given: _Given) -> Run:
-    flags = given.flags
-    network, security = flags.text("network"), flags.text("security")
+def _parse_run(request: _ParseRequest) -> Run:
+    flags = request.flags
+    network, security = flags.get("network"), flags.get("security")
     if network not in _NETWORKS:
         raise InvalidArgument(f'invalid network mode: "{network[:64]}"')
     if security not in _SECURITY:
         raise InvalidArgument(f'security "{security[:64]}" is not valid')
     return Run(
-        lines=given.lines,
-        name=given.name,
-        text=given.text,
-        command=_command(given),
-        mounts=flags.texts("mount"),
+        lines=request.lines,
+        name=request.name,
+        text=request.text,
+        command=_parse_command(request),
+        mounts=flags.get_all("mount"),
         network="" if network == "default" else network,
         security=security,
-        devices=flags.texts("device"),
-        heredocs=given.heredocs,
+        devices=flags.get_all("device"),
+        heredocs=request.heredocs,
     )
 
 
-def _start(given: _Given) -> CmdOrEntrypoint:
+def _parse_cmd_or_entrypoint(request: _ParseRequest) -> CmdOrEntrypoint:
     return CmdOrEntrypoint(
-        lines=given.lines, name=given.name, text=given.text, command=_command(given)
+        lines=request.lines, name=request.name, text=request.text, command=_parse_command(request)
     )
 
 
-def _paths(given: _Given) -> tuple[tuple[str, ...], str]:
+def _parse_paths(request: _ParseRequest) -> tuple[tuple[str, ...], str]:
     """Return the sources and the destination of COPY or ADD."""
-    words = json_words(given.arguments)
-    *sources, target = words if words is not None else split_at_blanks(given.arguments) or [""]
+    words = parse_json_array(request.arguments)
+    *sources, target = words if words is not None else split_at_blanks(request.arguments) or [""]
     if not sources:
         raise InvalidArgument(
-            f"{given.name} requires at least two arguments, but only one was provided. "
+            f"{request.name} requires at least two arguments, but only one was provided. "
             "Destination could not be determined"
         )
-    if words is None and opening(target):
-        raise InvalidArgument(f"{given.name} cannot accept a heredoc as a destination")
-    return tuple(_source(source) if words is None else source for source in sources), target
+    if words is None and parse_heredoc_marker(target):
+        raise InvalidArgument(f"{request.name} cannot accept a heredoc as a destination")
+    return tuple(
+        _normalize_source(source) if words is None else source for source in sources
+    ), target
 
 
-def _source(word: str) -> str:
-    found = opening(word)
-    return f"<<{found.name}" if found else word
+def _normalize_source(word: str) -> str:
+    marker = parse_heredoc_marker(word)
+    return f"<<{marker.name}" if marker else word
 
 
-def _copy(given: _Given) -> Copy:
-    sources, destination = _paths(given)
-    flags = given.flags
+def _parse_copy(request: _ParseRequest) -> Copy:
+    sources, destination = _parse_paths(request)
+    flags = request.flags
     return Copy(
-        lines=given.lines,
-        name=given.name,
-        text=given.text,
+        lines=request.lines,
+        name=request.name,
+        text=request.text,
         sources=sources,
         destination=destination,
-        from_=flags.text("from"),
-        chown=flags.text("chown"),
-        chmod=flags.text("chmod"),
-        link=bool(flags.switch("link")),
-        parents=bool(flags.switch("parents")),
-        exclude=flags.texts("exclude"),
-        heredocs=given.heredocs,
+        from_=flags.get("from"),
+        chown=flags.get("chown"),
+        chmod=flags.get("chmod"),
+        link=bool(flags.get_bool("link")),
+        parents=bool(flags.get_bool("parents")),
+        exclude=flags.get_all("exclude"),
+        heredocs=request.heredocs,
     )
 
 
-def _add(given: _Given) -> Add:
-    sources, destination = _paths(given)
-    flags = given.flags
+def _parse_add(request: _ParseRequest) -> Add:
+    sources, destination = _parse_paths(request)
+    flags = request.flags
     return Add(
-        lines=given.lines,
-        name=given.name,
-        text=given.text,
+        lines=request.lines,
+        name=request.name,
+        text=request.text,
         sources=sources,
         destination=destination,
-        chown=flags.text("chown"),
-        chmod=flags.text("chmod"),
-        link=bool(flags.switch("link")),
-        exclude=flags.texts("exclude"),
-        heredocs=given.heredocs,
-        checksum=flags.text("checksum"),
-        keep_git_dir=bool(flags.switch("keep-git-dir")),
-        unpack=flags.switch("unpack"),
+        chown=flags.get("chown"),
+        chmod=flags.get("chmod"),
+        link=bool(flags.get_bool("link")),
+        exclude=flags.get_all("exclude"),
+        heredocs=request.heredocs,
+        checksum=flags.get("checksum"),
+        keep_git_dir=bool(flags.get_bool("keep-git-dir")),
+        unpack=flags.get_bool("unpack"),
     )
 
 
-def _arg(given: _Given) -> Arg:
-    words = split(given.arguments, given.escape)
+def _parse_arg(request: _ParseRequest) -> Arg:
+    words = split(request.arguments, request.escape)
     if not words:
         raise InvalidArgument("ARG requires at least one argument")
     variables = [word.partition("=") for word in words]
     if not all(name for name, _, _ in variables):
         raise InvalidArgument("ARG names can not be blank")
     return Arg(
-        lines=given.lines,
-        name=given.name,
-        text=given.text,
+        lines=request.lines,
+        name=request.name,
+        text=request.text,
         variables=tuple((name, value if equals else None) for name, equals, value in variables),
     )
 
 
-def _pairs(given: _Given) -> KeyValueInstruction | Unset:
-    if given.flags.switch("unset"):
-        return _unset(given, check_unset(given.name, split(given.arguments, given.escape)))
-    pairs, is_legacy = key_values(given.name, given.arguments, given.escape)
+def _parse_key_values(request: _ParseRequest) -> KeyValueInstruction | Unset:
+    if request.flags.get_bool("unset"):
+        return _to_unset(
+            request, check_unset(request.name, split(request.arguments, request.escape))
+        )
+    pairs, is_legacy = parse_key_values(request.name, request.arguments, request.escape)
     return KeyValueInstruction(
-        lines=given.lines, name=given.name, text=given.text, pairs=tuple(pairs), is_legacy=is_legacy
+        lines=request.lines,
+        name=request.name,
+        text=request.text,
+        pairs=tuple(pairs),
+        is_legacy=is_legacy,
     )
 
 
-def _whole(given: _Given) -> SimpleInstruction:
-    """Return an instruction that takes all that follows as one word."""
-    if not given.arguments:
-        raise InvalidArgument(f"{given.name} requires exactly one argument")
-    return _words(given, [given.arguments])
+def _parse_single_argument(request: _ParseRequest) -> SimpleInstruction:
+    """Parse an instruction whose single argument is the rest of the line."""
+    if not request.arguments:
+        raise InvalidArgument(f"{request.name} requires exactly one argument")
+    return _to_simple_instruction(request, [request.arguments])
 
 
-def _expose(given: _Given) -> SimpleInstruction:
-    return _words(given, split_at_blanks(given.arguments))
+def _parse_expose(request: _ParseRequest) -> SimpleInstruction:
+    return _to_simple_instruction(request, split_at_blanks(request.arguments))
 
 
-def _volume(given: _Given) -> SimpleInstruction | Unset:
-    words = json_words(given.arguments)
-    words = split_at_blanks(given.arguments) if words is None else words
+def _parse_volume(request: _ParseRequest) -> SimpleInstruction | Unset:
+    words = parse_json_array(request.arguments)
+    words = split_at_blanks(request.arguments) if words is None else words
     if not all(word.strip() for word in words):
         raise InvalidArgument("VOLUME specified can not be an empty string")
-    found = _words(given, [word.strip() for word in words])
-    return _unset(given, found.words) if given.flags.switch("unset") else found
+    volume = _to_simple_instruction(request, [word.strip() for word in words])
+    return _to_unset(request, volume.words) if request.flags.get_bool("unset") else volume
 
 
-def _unset(given: _Given, names: tuple[str, ...]) -> Unset:
-    return Unset(lines=given.lines, name=given.name, text=given.text, names=names)
+def _to_unset(request: _ParseRequest, names: tuple[str, ...]) -> Unset:
+    return Unset(lines=request.lines, name=request.name, text=request.text, names=names)
 
 
-def _shell(given: _Given) -> SimpleInstruction:
-    words = json_words(given.arguments)
-    if words is None and given.arguments:
+def _parse_shell(request: _ParseRequest) -> SimpleInstruction:
+    words = parse_json_array(request.arguments)
+    if words is None and request.arguments:
         raise InvalidArgument("SHELL requires the arguments to be in JSON form")
-    return _words(given, words or [])
+    return _to_simple_instruction(request, words or [])
 
 
-def _words(given: _Given, words: list[str]) -> SimpleInstruction:
+def _to_simple_instruction(request: _ParseRequest, words: list[str]) -> SimpleInstruction:
     if not words:
-        raise InvalidArgument(f"{given.name} requires at least one argument")
+        raise InvalidArgument(f"{request.name} requires at least one argument")
     return SimpleInstruction(
-        lines=given.lines, name=given.name, text=given.text, words=tuple(words)
+        lines=request.lines, name=request.name, text=request.text, words=tuple(words)
     )
 
 
-def _healthcheck(given: _Given) -> Healthcheck:
-    if not given.arguments:
+def _parse_healthcheck(request: _ParseRequest) -> Healthcheck:
+    if not request.arguments:
         raise InvalidArgument("HEALTHCHECK requires at least one argument")
-    read_health(given.arguments, given.escape)
+    parse_healthcheck(request.arguments, request.escape)
     return Healthcheck(
-        lines=given.lines, name=given.name, text=given.text, arguments=given.arguments
+        lines=request.lines, name=request.name, text=request.text, arguments=request.arguments
     )
 
 
-def _on_build(given: _Given) -> OnBuild:
-    """Return the trigger, once it is known to be an instruction that may be one."""
-    text = given.arguments
+def _parse_onbuild(request: _ParseRequest) -> OnBuild:
+    """Parse ONBUILD, and validate its trigger."""
+    text = request.arguments
     if not text:
         raise InvalidArgument("ONBUILD requires at least one argument")
     check_trigger(text)
-    parse_statement(Statement(given.lines, text, given.heredocs), given.escape)
-    documents = [f"\n{each.content}{each.name}" for each in given.heredocs]
+    parse_statement(Statement(request.lines, text, request.heredocs), request.escape)
+    documents = [f"\n{heredoc.content}{heredoc.name}" for heredoc in request.heredocs]
     return OnBuild(
-        lines=given.lines, name=given.name, text=given.text, trigger="".join([text, *documents])
+        lines=request.lines,
+        name=request.name,
+        text=request.text,
+        trigger="".join([text, *documents]),
     )
 
 
-_READERS: dict[str, Callable[[_Given], Instruction]] = {
-    "ADD": _add,
-    "ARG": _arg,
-    "CMD": _start,
-    "COPY": _copy,
-    "ENTRYPOINT": _start,
-    "ENV": _pairs,
-    "EXPOSE": _expose,
-    "HEALTHCHECK": _healthcheck,
-    "LABEL": _pairs,
-    "MAINTAINER": _whole,
-    "ONBUILD": _on_build,
-    "RUN": _run,
-    "SHELL": _shell,
-    "STOPSIGNAL": _whole,
-    "USER": _whole,
-    "VOLUME": _volume,
-    "WORKDIR": _whole,
+_PARSERS: dict[str, Callable[[_ParseRequest], Instruction]] = {
+    "ADD": _parse_add,
+    "ARG": _parse_arg,
+    "CMD": _parse_cmd_or_entrypoint,
+    "COPY": _parse_copy,
+    "ENTRYPOINT": _parse_cmd_or_entrypoint,
+    "ENV": _parse_key_values,
+    "EXPOSE": _parse_expose,
+    "HEALTHCHECK": _parse_healthcheck,
+    "LABEL": _parse_key_values,
+    "MAINTAINER": _parse_single_argument,
+    "ONBUILD": _parse_onbuild,
+    "RUN": _parse_run,
+    "SHELL": _parse_shell,
+    "STOPSIGNAL": _parse_single_argument,
+    "USER": _parse_single_argument,
+    "VOLUME": _parse_volume,
+    "WORKDIR": _parse_single_argument,
 }

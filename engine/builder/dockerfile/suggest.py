@@ -4,33 +4,37 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-_NEAR = 3  # words with this many differences are unrelated
+_UNRELATED_DISTANCE = 3
 _MAX_LENGTH = 64  # the comparison takes quadratic time
 
 
-def suggest(word: str, options: Iterable[str], sign: str = "") -> str:
+def suggest(word: str, options: Iterable[str], prefix: str = "") -> str:
     """Return ` (did you mean OPTION?)` for the most similar option, "" if none is similar.
 
-    `sign` is put before the option.
+    `prefix` is prepended to the option.
     """
     if len(word) > _MAX_LENGTH:
         return ""
-    near = [(_distance(word, option), option) for option in options]
-    distance, option = min(near, default=(_NEAR, ""))
-    return f" (did you mean {sign}{option}?)" if 0 < distance < _NEAR else ""
+    candidates = [(_edit_distance(word, option), option) for option in options]
+    distance, option = min(candidates, default=(_UNRELATED_DISTANCE, ""))
+    return f" (did you mean {prefix}{option}?)" if 0 < distance < _UNRELATED_DISTANCE else ""
 
 
-def _distance(one: str, other: str) -> int:
-    """Return the edit distance between two words, at most `_NEAR`."""
-    if abs(len(one) - len(other)) >= _NEAR:
-        return _NEAR
-    row = list(range(len(other) + 1))
-    for at, letter in enumerate(one, 1):
-        last, row = row, [at]
-        for column, second in enumerate(other):
+def _edit_distance(left: str, right: str) -> int:
+    """Return the edit distance between two words, at most `_UNRELATED_DISTANCE`."""
+    if abs(len(left) - len(right)) >= _UNRELATED_DISTANCE:
+        return _UNRELATED_DISTANCE
+    row = list(range(len(right) + 1))
+    for row_number, left_char in enumerate(left, 1):
+        previous, row = row, [row_number]
+        for column, right_char in enumerate(right):
             row.append(
-                min(last[column + 1] + 1, row[column] + 1, last[column] + (letter != second))
+                min(
+                    previous[column + 1] + 1,
+                    row[column] + 1,
+                    previous[column] + (left_char != right_char),
+                )
             )
-        if min(row) >= _NEAR:
-            return _NEAR
-    return min(row[-1], _NEAR)
+        if min(row) >= _UNRELATED_DISTANCE:
+            return _UNRELATED_DISTANCE
+    return min(row[-1], _UNRELATED_DISTANCE)

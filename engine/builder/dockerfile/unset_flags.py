@@ -1,4 +1,4 @@
-"""Flags that drop what a stage inherits: `FROM --reset`, and `--unset` of ENV, LABEL, VOLUME."""
+"""Flags that remove inherited settings: `FROM --reset`, and `--unset` of ENV, LABEL and VOLUME."""
 
 from __future__ import annotations
 
@@ -7,25 +7,29 @@ from collections.abc import Sequence
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.suggest import suggest
 
-_WORDS = (
+_RESET_FIELDS = (
     "all", "cmd", "entrypoint", "env", "expose", "healthcheck", "label", "onbuild", "shell",
     "stopsignal", "user", "volume", "workdir",
 )  # fmt: skip
 
 
-def read_reset(texts: Sequence[str]) -> tuple[str, ...]:
-    """Return the words of `--reset=word,word`, each once. Errors: InvalidArgument."""
-    words = [word for text in texts for word in text.split(",")]
-    for word in words:
-        if word not in _WORDS:
-            lower = word.lower()
-            near = f" (did you mean {lower}?)" if lower in _WORDS else suggest(lower, _WORDS)
-            raise InvalidArgument(f'invalid FROM --reset value: "{word[:64]}"{near}')
-    return tuple(dict.fromkeys(words))
+def parse_reset(texts: Sequence[str]) -> tuple[str, ...]:
+    """Return the distinct fields of `--reset=field,field`. Errors: InvalidArgument."""
+    fields = [field for text in texts for field in text.split(",")]
+    for field in fields:
+        if field not in _RESET_FIELDS:
+            lower = field.lower()
+            hint = (
+                f" (did you mean {lower}?)"
+                if lower in _RESET_FIELDS
+                else suggest(lower, _RESET_FIELDS)
+            )
+            raise InvalidArgument(f'invalid FROM --reset value: "{field[:64]}"{hint}')
+    return tuple(dict.fromkeys(fields))
 
 
 def check_unset(instruction: str, names: Sequence[str]) -> tuple[str, ...]:
-    """Return the names that ENV or LABEL drops. Errors: InvalidArgument."""
+    """Validate and return the names of `ENV --unset` or `LABEL --unset`. Errors: InvalidArgument."""
     if not names:
         raise InvalidArgument(f"{instruction} --unset requires at least one argument")
     for name in names:

@@ -1,6 +1,6 @@
-"""Wildcards of paths: `*`, `?`, `[a-z]`, `[^a-z]`, and a backslash before a letter meant as such.
+"""Wildcards in paths: `*`, `?`, `[a-z]`, `[^a-z]`, and backslash escapes.
 
-Source:  Go's `filepath.Match`, by which Dockerfiles are read.
+Source:  Go's `filepath.Match`, which Dockerfiles use.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ _OPTIONS.dot_nl = True
 
 
 class BadPattern(InvalidArgument):
-    """A pattern has an open bracket, an empty range or nothing behind its backslash."""
+    """A pattern has an unclosed bracket, an empty range or a trailing backslash."""
 
     def __init__(self, pattern: str) -> None:
         super().__init__(f"syntax error in pattern {pattern!r}")
 
 
-class Expression:
-    """A compiled pattern; matching takes time linear in the text, whatever the pattern is."""
+class Regex:
+    """A compiled RE2 expression; matching takes linear time for any pattern."""
 
     __slots__ = ("_compiled",)
 
@@ -32,102 +32,100 @@ class Expression:
         self._compiled = re2.compile(text, _OPTIONS)
 
     def matches(self, text: str) -> bool:
-        """Tell whether all of a text is matched."""
+        """Return whether the whole text matches."""
         try:
             return self._compiled.fullmatch(text) is not None
-        except UnicodeEncodeError:  # a name that is no UTF-8
+        except UnicodeEncodeError:  # a file name that is not valid UTF-8
             return self._compiled.fullmatch(text.encode(errors="replace").decode()) is not None
 
 
 def has_wildcards(text: str) -> bool:
-    """Tell whether a path is a pattern."""
-    letters = iter(text)
-    return any(
-        letter in "*?[" or (letter == "\\" and next(letters, None) is None) for letter in letters
-    )
+    """Return whether a path is a pattern."""
+    chars = iter(text)
+    return any(char in "*?[" or (char == "\\" and next(chars, None) is None) for char in chars)
 
 
-def plain(text: str) -> str:
-    """Return a path without wildcards as the name that it means."""
-    letters = iter(text)
-    return "".join(next(letters, "") if letter == "\\" else letter for letter in letters)
+def unescape(text: str) -> str:
+    """Remove the backslash escapes from a path that has no wildcards."""
+    chars = iter(text)
+    return "".join(next(chars, "") if char == "\\" else char for char in chars)
 
 
-def escaped(name: str) -> str:
-    """Return a name as the pattern that means it."""
-    return "".join(f"\\{letter}" if letter in "*?[\\" else letter for letter in name)
+def escape_wildcards(name: str) -> str:
+    """Return the pattern that matches exactly this name."""
+    return "".join(f"\\{char}" if char in "*?[\\" else char for char in name)
 
 
-def translate(pattern: str, *, crosses: bool = False) -> str:
-    """Return a pattern as a regular expression.
+def translate(pattern: str, *, allows_double_star: bool = False) -> str:
+    """Translate a pattern to a regular expression.
 
-    `crosses` gives `**` its meaning: any number of directories, none too.
+    With `allows_double_star`, `**` matches zero or more directories.
     Errors:  BadPattern.
     """
-    letters = _Letters(pattern)
-    found = []
-    for letter in letters:
-        if letter == "*":
-            found.append(_stars(letters, crosses=crosses))
-        elif letter == "?":
-            found.append("[^/]")
-        elif letter == "[":
-            found.append(_class(letters))
+    scanner = _Scanner(pattern)
+    parts = []
+    for char in scanner:
+        if char == "*":
+            parts.append(_translate_star(scanner, allows_double_star=allows_double_star))
+        elif char == "?":
+            parts.append("[^/]")
+        elif char == "[":
+            parts.append(_translate_class(scanner))
         else:
-            found.append(re2.escape(letters.escaped() if letter == "\\" else letter))
-    return "".join(found)
+            parts.append(re2.escape(scanner.next_char() if char == "\\" else char))
+    return "".join(parts)
 
 
-class _Letters:
-    """The letters of a pattern, with a look at the next one."""
+class _Scanner:
+    """Iterates over the characters of a pattern, with one character of lookahead."""
 
     def __init__(self, pattern: str) -> None:
         self.pattern = pattern
-        self._at = 0
+        self._position = 0
 
     def __iter__(self) -> Iterator[str]:
-        while self._at < len(self.pattern):
-            self._at += 1
-            yield self.pattern[self._at - 1]
+        while self._position < len(self.pattern):
+            self._position += 1
+            yield self.pattern[self._position - 1]
 
-    def skip(self, letter: str) -> bool:
-        """Pass over a letter if it is the next one."""
-        is_next = self.pattern.startswith(letter, self._at)
-        self._at += is_next
+    def skip(self, char: str) -> bool:
+        """Consume the next character if it equals `char`."""
+        is_next = self.pattern.startswith(char, self._position)
+        self._position += is_next
         return is_next
 
     def is_at_end(self) -> bool:
-        return self._at == len(self.pattern)
+        return self._position == len(self.pattern)
 
-    def escaped(self) -> str:
-        """Return the next letter, which must be there."""
+    def next_char(self) -> str:
+        """Consume and return the next character. Errors: BadPattern at the end of the pattern."""
         if self.is_at_end():
             raise BadPattern(self.pattern)
-        self._at += 1
-        return self.pattern[self._at - 1]
+        self._position += 1
+        return self.pattern[self._position - 1]
 
 
-def _stars(letters: _Letters, *, crosses: bool) -> str:
-    if not (crosses and letters.skip("*")):
+def _translate_star(scanner: _Scanner, *, allows_double_star: bool) -> str:
+    if not (allows_double_star and scanner.skip("*")):
         return "[^/]*"
-    letters.skip("/")
-    return ".*" if letters.is_at_end() else "(?:.*/)?"
+    scanner.skip("/")
+    return ".*" if scanner.is_at_end() else "(?:.*/)?"
 
 
-def _class(letters: _Letters) -> str:
-    sign = "^" if letters.skip("^") else ""
+def _translate_class(scanner: _Scanner) -> str:
+    negation = "^" if scanner.skip("^") else ""
     ranges: list[str] = []
-    while not (ranges and letters.skip("]")):
-        first = _bound(letters)
-        last = _bound(letters) if letters.skip("-") else first
+    while not (ranges and scanner.skip("]")):
+        first = _read_range_bound(scanner)
+        last = _read_range_bound(scanner) if scanner.skip("-") else first
         if last < first:
-            raise BadPattern(letters.pattern)
+            raise BadPattern(scanner.pattern)
         ranges.append(f"{re2.escape(first)}-{re2.escape(last)}")
-    return f"[{sign}{''.join(ranges)}]"
+    return f"[{negation}{''.join(ranges)}]"
 
 
-def _bound(letters: _Letters) -> str:
-    letter = letters.escaped()
-    if letter in "-]":
-        raise BadPattern(letters.pattern)
-    return letters.escaped() if letter == "\\" else letter
+def _read_range_bound(scanner: _Scanner) -> str:
+    char = scanner.next_char()
+    if char in "-]":
+        raise BadPattern(scanner.pattern)
+    return scanner.next_char() if char == "\\" else char

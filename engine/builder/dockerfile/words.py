@@ -15,15 +15,15 @@ from api.errors import InvalidArgument
 BACKSLASH = "\\"
 
 _BLANKS = re.compile(r"[\t\v\f\r ]+")  # without the line feed, which may occur in here-documents
-_FLAGS = 1000
+_MAX_FLAGS = 1000
 _SPACE = re.compile(r"\s*")
-_HALF_LETTERS = re.compile("[\ud800-\udfff]")
+_SURROGATES = re.compile("[\ud800-\udfff]")
 _JSON = json.JSONDecoder()
 
 
 def split(text: str, escape: str = BACKSLASH) -> list[str]:
     """Return the words; quotes and the escape character protect blanks."""
-    return _word(escape).findall(text)
+    return _word_pattern(escape).findall(text)
 
 
 def split_at_blanks(text: str) -> list[str]:
@@ -31,7 +31,9 @@ def split_at_blanks(text: str) -> list[str]:
     return [word for word in _BLANKS.split(text) if word]
 
 
-def key_values(name: str, text: str, escape: str = BACKSLASH) -> tuple[list[tuple[str, str]], bool]:
+def parse_key_values(
+    name: str, text: str, escape: str = BACKSLASH
+) -> tuple[list[tuple[str, str]], bool]:
     """Return the keys and values of ENV or LABEL, and whether they have the legacy form.
 
     Shape:   `key=value key2="a b"`, or the legacy form `key value with blanks`.
@@ -56,70 +58,72 @@ def key_values(name: str, text: str, escape: str = BACKSLASH) -> tuple[list[tupl
     return [(key, value) for key, _, value in pairs], False
 
 
-def json_words(text: str) -> list[str] | None:
-    """Return the words of a JSON list, None for any other text. Text after the list is ignored.
+def parse_json_array(text: str) -> list[str] | None:
+    """Parse a JSON array of strings, ignoring trailing text; return None for any other text.
 
-    Errors:  InvalidArgument for a list with other elements than strings.
+    Errors:  InvalidArgument for an array with elements that are not strings.
     """
     if not text.startswith("["):
         return None
     try:
-        found, _ = _JSON.raw_decode(text)
+        elements, _ = _JSON.raw_decode(text)
     except (ValueError, RecursionError):
         return None
-    if not all(isinstance(word, str) for word in found):
+    if not all(isinstance(word, str) for word in elements):
         raise InvalidArgument(
             "when using JSON array syntax, arrays must be comprised of strings only"
         )
-    return [_HALF_LETTERS.sub("\ufffd", word) for word in found]
+    return [_SURROGATES.sub("\ufffd", word) for word in elements]
 
 
-def take_flags(text: str, escape: str = BACKSLASH) -> tuple[list[str], str]:
-    """Return the words at the beginning that start with `--`, without quotes, and the rest.
+def split_flags(text: str, escape: str = BACKSLASH) -> tuple[list[str], str]:
+    """Split off the leading words that start with `--`; return them unquoted, and the rest.
 
-    The word `--` alone ends them, and is dropped.
-    Errors:  InvalidArgument for more flags than any instruction has.
+    A bare `--` ends the flags and is dropped.
+    Errors:  InvalidArgument for too many flags.
     """
     flags: list[str] = []
-    at = 0
-    while text.startswith("--", at) and (found := _word(escape).match(text, at)):
-        at = _SPACE.match(text, found.end()).end()  # type: ignore[union-attr]  # it fits anywhere
-        flag = without_quotes(found[0], escape)
+    position = 0
+    while text.startswith("--", position) and (
+        match := _word_pattern(escape).match(text, position)
+    ):
+        position = _SPACE.match(text, match.end()).end()  # type: ignore[union-attr]  # always matches
+        flag = unquote(match[0], escape)
         if flag == "--":
             break
         flags.append(flag)
-        if len(flags) > _FLAGS:
+        if len(flags) > _MAX_FLAGS:
             raise InvalidArgument("too many flags")
-    return flags, text[at:]
+    return flags, text[position:]
 
 
-def without_quotes(word: str, escape: str = BACKSLASH) -> str:
+def unquote(word: str, escape: str = BACKSLASH) -> str:
     """Return a word without its quotes and escape characters."""
-    found: list[str] = []
+    parts: list[str] = []
     quote = ""
-    letters = iter(word)
-    for letter in letters:
-        if letter == escape:
-            found.append(next(letters, ""))
+    chars = iter(word)
+    for char in chars:
+        if char == escape:
+            parts.append(next(chars, ""))
         elif quote:
-            quote = "" if letter == quote else quote
-            found.append(letter if quote else "")
-        elif letter in "\"'":
-            quote = letter
+            quote = "" if char == quote else quote
+            parts.append(char if quote else "")
+        elif char in "\"'":
+            quote = char
         else:
-            found.append(letter)
-    return "".join(found)
+            parts.append(char)
+    return "".join(parts)
 
 
 @cache
-def _word(escape: str) -> re.Pattern[str]:
+def _word_pattern(escape: str) -> re.Pattern[str]:
     """Return the pattern of a word. It never backtracks, so it takes linear time."""
-    letter = re.escape(escape)
+    escape_re = re.escape(escape)
     return re.compile(
-        rf"""(?: [^\s"'{letter}]++
-          | {letter}(?:.|\Z)
+        rf"""(?: [^\s"'{escape_re}]++
+          | {escape_re}(?:.|\Z)
           | ' [^']*+ (?:'|\Z)
-          | " (?:[^"{letter}]++ | {letter}.)*+ (?:"|{letter}?\Z)
+          | " (?:[^"{escape_re}]++ | {escape_re}.)*+ (?:"|{escape_re}?\Z)
           )++""",
         re.DOTALL | re.VERBOSE,
     )

@@ -17,7 +17,7 @@ from engine.adapters.worker_launcher import (
     ProcessRunner,
     run_with_processes,
 )
-from engine.builder.dockerfile.wildcards import escaped
+from engine.builder.dockerfile.wildcards import escape_wildcards
 from engine.builder.fileops import jobs, read_files
 from engine.builder.fileops.content_hash import HashBudgetExceeded
 from engine.builder.fileops.core.chown import NamesWithLink, resolve_owner
@@ -173,9 +173,9 @@ def _paths(tree: FileTree, part: CopyPart) -> list[str]:
     """Return what is read of a source; the names of its own files are no patterns."""
     match part.source:
         case InlineFiles():
-            return [escaped(each) for each in part.paths]
+            return [escape_wildcards(each) for each in part.paths]
         case RemoteFile() if part.paths == ("/",):
-            return [escaped(each) for each in os.listdir(tree.root)]
+            return [escape_wildcards(each) for each in os.listdir(tree.root)]
         case _:
             return list(part.paths)
 

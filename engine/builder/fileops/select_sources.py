@@ -62,7 +62,7 @@ class Rules:
     def may_take_below(self, path: str) -> bool:
         """Tell whether something in a directory may be taken."""
         if self._exclude is not None and self._exclude.matches(path):
-            return self._exclude.takes_back
+            return self._exclude.has_exceptions
         parts = path.split("/")
         return all(one == other for one, other in zip(parts, self._lead, strict=False))
 
@@ -166,14 +166,14 @@ def _with_parents(root: int, path: str, exclude: PathPatterns | None) -> Iterato
 
 def _matches(root: int, pattern: str) -> list[str]:
     """Return the paths that a pattern matches, in the order of their names."""
-    from engine.builder.dockerfile.wildcards import Expression, translate  # noqa: PLC0415 rare
+    from engine.builder.dockerfile.wildcards import Regex, translate  # noqa: PLC0415 rare
 
     parts = pattern.strip("/").split("/")
     found = ["/"]
     while parts and not _is_pattern(parts[0]):
         found = [posixpath.join(found[0], _meant(parts.pop(0)))]
     for at, part in enumerate(parts):
-        expression = Expression(translate(part))
+        expression = Regex(translate(part))
         is_last = at == len(parts) - 1
         found = [
             posixpath.join(above, name)
@@ -210,6 +210,6 @@ def _is_pattern(text: str) -> bool:
 def _meant(text: str) -> str:
     if "\\" not in text:
         return text
-    from engine.builder.dockerfile.wildcards import plain  # noqa: PLC0415 rare
+    from engine.builder.dockerfile.wildcards import unescape  # noqa: PLC0415 rare
 
-    return plain(text)
+    return unescape(text)

@@ -1,1 +1,1 @@
-"""Build checks, as `docker build --check` reports them."""
+"""The Dockerfile linter: the build checks that `docker build --check` reports."""

@@ -1,4 +1,4 @@
-"""Build checks of single instructions, and of those that a stage should have once."""
+"""Lint rules for single instructions, and for instructions that a stage should not repeat."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ _SECRET = re.compile(
     "(?:_|^)(?:apikey|auth|credentials?|key|password|pword|passwd|psw|secret|token)(?:_|$)",
     re.IGNORECASE,
 )
-_NO_SECRET = re.compile("(?:_|^)(?:public|file|version)(?:_|$)", re.IGNORECASE)
-_USED_ONCE = frozenset({"CMD", "ENTRYPOINT", "HEALTHCHECK"})
+_NOT_SECRET = re.compile("(?:_|^)(?:public|file|version)(?:_|$)", re.IGNORECASE)
+_SINGLE_USE = frozenset({"CMD", "ENTRYPOINT", "HEALTHCHECK"})
 
 
 def check_instruction(instruction: Instruction, linter: Linter, *, has_shell: bool) -> None:
-    """Check one instruction; `has_shell` says that a SHELL stands before it in its stage."""
+    """Check one instruction; `has_shell` is true if a SHELL precedes it in its stage."""
     name, lines = instruction.name, instruction.lines
     if name == "MAINTAINER":
         text = "Maintainer instruction is deprecated in favor of using label"
@@ -52,7 +52,7 @@ def check_instruction(instruction: Instruction, linter: Linter, *, has_shell: bo
 
 def _check_secrets(instruction: Instruction, keys: Sequence[str], linter: Linter) -> None:
     for key in keys:
-        if _SECRET.search(key) and not _NO_SECRET.search(key):
+        if _SECRET.search(key) and not _NOT_SECRET.search(key):
             text = (
                 "Do not use ARG or ENV instructions for sensitive data "
                 f'({instruction.name} "{key}")'
@@ -74,12 +74,12 @@ def _check_ports(instruction: SimpleInstruction, linter: Linter) -> None:
             linter.warn(rules.EXPOSE_INVALID_FORMAT, instruction.lines, text)
 
 
-def check_used_once(stage: Stage, linter: Linter) -> None:
-    """Note instructions of which a stage uses the last one only."""
+def check_repeated_instructions(stage: Stage, linter: Linter) -> None:
+    """Warn about a repeated CMD, ENTRYPOINT or HEALTHCHECK: only the last takes effect."""
     last: dict[str, LineRange] = {}
     for instruction in stage.instructions:
         name = instruction.name
-        if name in _USED_ONCE:
+        if name in _SINGLE_USE:
             if name in last:
                 text = (
                     f"Multiple {name} instructions should not be used in the same stage "

@@ -1,4 +1,4 @@
-"""Build checks that need what the plan knows: variables, directories, ignored files, images."""
+"""Lint rules that need the planner's state: variables, directories, ignored files, images."""
 
 from __future__ import annotations
 
@@ -9,45 +9,47 @@ from engine.builder.dockerfile.suggest import suggest
 from engine.builder.linter import rules
 from engine.builder.linter.warnings import Linter
 
-# Beyond these no name is looked for that may have been meant: each is compared with each.
-_MANY_VARIABLES = 1000
-_MANY_FINDINGS = 100
+# Suggestions compare every undefined name with every defined one, so they stop at these limits.
+_MAX_VARIABLES = 1000
+_MAX_ATTEMPTS = 100
 
 
-def may_suggest(linter: Linter, known: Collection[str]) -> bool:
+def may_suggest(linter: Linter, defined: Collection[str]) -> bool:
     """Return whether a search for a similar name is cheap enough."""
-    return len(known) <= _MANY_VARIABLES and linter.attempts < _MANY_FINDINGS
+    return len(defined) <= _MAX_VARIABLES and linter.attempts < _MAX_ATTEMPTS
 
 
 def check_variables(
-    linter: Linter, lines: LineRange, undefined: Iterable[str], known: Collection[str]
+    linter: Linter, lines: LineRange, undefined: Iterable[str], defined: Collection[str]
 ) -> None:
-    """Note variables that an instruction uses and nothing defines.
+    """Warn about undefined variables in an instruction.
 
-    `undefined` are names that `expand` did not find, less the stage's ARGs without a value;
-    `known` are names that may have been meant.
+    `undefined` are the names that `expand` did not find, except the stage's ARGs without a value.
+    `defined` are the candidates for a suggestion.
     """
     for name in sorted(undefined):
-        near = suggest(name, known, "$") if may_suggest(linter, known) else ""
-        text = f"Usage of undefined variable '${name}'{near}"
+        hint = suggest(name, defined, "$") if may_suggest(linter, defined) else ""
+        text = f"Usage of undefined variable '${name}'{hint}"
         linter.warn(rules.UNDEFINED_VAR, lines, text)
 
 
 def check_workdir(linter: Linter, lines: LineRange, path: str) -> None:
-    """Note a relative path in the first WORKDIR of a stage and those that it stands on."""
+    """Warn if the first WORKDIR of a stage and its parent stages is relative."""
     if not path.startswith("/"):
         text = f'Relative workdir "{path}" can have unexpected results if the base image changes'
         linter.warn(rules.WORKDIR_RELATIVE_PATH, lines, text)
 
 
-def check_source(linter: Linter, lines: LineRange, name: str, path: str) -> None:
-    """Note a source of COPY or ADD that the ignore file leaves out."""
+def warn_ignored_source(linter: Linter, lines: LineRange, name: str, path: str) -> None:
+    """Warn that the ignore file excludes a source of COPY or ADD."""
     text = f'Attempting to {name.capitalize()} file "{path}" that is excluded by .dockerignore'
     linter.warn(rules.COPY_IGNORED_FILE, lines, text)
 
 
-def check_base(linter: Linter, lines: LineRange, image: str, wanted: str, found: str) -> None:
-    """Note a base image for another platform (`os/architecture`) than the one that is built."""
-    if wanted != found:
-        text = f'Base image {image} was pulled with platform "{found}", expected "{wanted}"'
+def check_base_platform(
+    linter: Linter, lines: LineRange, image: str, expected: str, actual: str
+) -> None:
+    """Warn if a base image's platform (`os/architecture`) differs from the target platform."""
+    if expected != actual:
+        text = f'Base image {image} was pulled with platform "{actual}", expected "{expected}"'
         linter.warn(rules.INVALID_BASE_PLATFORM, lines, f"{text} for current build")

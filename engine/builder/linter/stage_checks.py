@@ -1,4 +1,4 @@
-"""Build checks of FROM: its words, its variables, its platform."""
+"""Lint rules for FROM: stage names, variables and platform."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from engine.builder.linter.plan_checks import may_suggest
 from engine.builder.linter.warnings import Linter
 
 _RESERVED = frozenset({"context", "scratch"})
-_TARGET = re.compile(r"\$TARGETPLATFORM|\$\{TARGETPLATFORM\}")
+_TARGET_PLATFORM = re.compile(r"\$TARGETPLATFORM|\$\{TARGETPLATFORM\}")
 _PLATFORM = {
     "OS": "linux",
     "ARCH": "amd64",
@@ -24,23 +24,25 @@ _PLATFORM = {
     "VARIANT": "",
     "OSVERSION": "",
 }
-_GIVEN = {f"{side}{part}": _PLATFORM[part] for side in ("BUILD", "TARGET") for part in _PLATFORM}
+_BUILTIN_ARGS = {
+    f"{side}{part}": _PLATFORM[part] for side in ("BUILD", "TARGET") for part in _PLATFORM
+}
 
 
-def check_names(stages: Sequence[Stage], linter: Linter) -> None:
-    """Check the names of stages, and the words around them."""
+def check_stage_names(stages: Sequence[Stage], linter: Linter) -> None:
+    """Check stage names, and the casing of FROM and AS."""
     seen: set[str] = set()
     for stage in stages:
         if not stage.alias:
             continue
-        begin, *_, keyword, name = stage.text.split()
+        from_keyword, *_, as_keyword, name = stage.text.split()
         if name != name.lower():
             text = f"Stage name '{name}' should be lowercase"
             linter.warn(rules.STAGE_NAME_CASING, stage.lines, text)
-        if (begin.islower() and not keyword.islower()) or (
-            begin.isupper() and not keyword.isupper()
+        if (from_keyword.islower() and not as_keyword.islower()) or (
+            from_keyword.isupper() and not as_keyword.isupper()
         ):
-            text = f"'{keyword}' and '{begin}' keywords' casing do not match"
+            text = f"'{as_keyword}' and '{from_keyword}' keywords' casing do not match"
             linter.warn(rules.FROM_AS_CASING, stage.lines, text)
         if stage.alias in _RESERVED:
             text = f'Stage name should not use the same name as reserved stage "{stage.alias}"'
@@ -52,19 +54,19 @@ def check_names(stages: Sequence[Stage], linter: Linter) -> None:
 
 
 def check_bases(dockerfile: Dockerfile, linter: Linter) -> None:
-    """Check the variables and platforms of FROM, with the defaults that the file gives."""
-    names = {name for each in dockerfile.arguments for name, _ in each.variables}
+    """Check the variables and platform of each FROM, using the ARG defaults."""
+    names = {name for argument in dockerfile.arguments for name, _ in argument.variables}
     budget = ExpansionBudget()
-    defaults = _defaults(dockerfile, budget)
+    defaults = _default_args(dockerfile, budget)
     for stage in dockerfile.stages:
         undefined: set[str] = set()
-        image = _expanded(stage.image, defaults, dockerfile.escape, undefined, budget)
-        _expanded(stage.platform, defaults, dockerfile.escape, undefined, budget)
+        image = _try_expand(stage.image, defaults, dockerfile.escape, undefined, budget)
+        _try_expand(stage.platform, defaults, dockerfile.escape, undefined, budget)
         for name in sorted(undefined - names):
-            near = suggest(name, [*names, *_GIVEN]) if may_suggest(linter, names) else ""
-            text = f"FROM argument '{name}' is not declared{near}"
+            hint = suggest(name, [*names, *_BUILTIN_ARGS]) if may_suggest(linter, names) else ""
+            text = f"FROM argument '{name}' is not declared{hint}"
             linter.warn(rules.UNDEFINED_ARG_IN_FROM, stage.lines, text)
-        if image is not None and not _is_image(image):
+        if image is not None and not _is_valid_reference(image):
             text = (
                 f"Default value for ARG {stage.image} results in empty or invalid base image name"
             )
@@ -73,40 +75,40 @@ def check_bases(dockerfile: Dockerfile, linter: Linter) -> None:
 
 
 def _check_platform(stage: Stage, linter: Linter) -> None:
-    if _TARGET.fullmatch(stage.platform):
+    if _TARGET_PLATFORM.fullmatch(stage.platform):
         text = (
             f"Setting platform to predefined {stage.platform} in FROM is redundant "
             "as this is the default behavior"
         )
         linter.warn(rules.REDUNDANT_TARGET_PLATFORM, stage.lines, text)
     elif stage.platform and "$" not in stage.platform:
-        parts = stage.platform.split("/")[:2]  # a stage may be there for one platform, and say so
+        parts = stage.platform.split("/")[:2]  # allowed in a stage named for its platform
         if not any(part in stage.alias for part in parts):
             text = f'FROM --platform flag should not use constant value "{stage.platform}"'
             linter.warn(rules.CONSTANT_PLATFORM, stage.lines, text)
 
 
-def _defaults(dockerfile: Dockerfile, budget: ExpansionBudget) -> dict[str, str]:
-    """Return the arguments that FROM may use, as they are without any build argument."""
-    values = dict(_GIVEN)
+def _default_args(dockerfile: Dockerfile, budget: ExpansionBudget) -> dict[str, str]:
+    """Return the values that the global ARGs have without any `--build-arg`."""
+    values = dict(_BUILTIN_ARGS)
     for argument in dockerfile.arguments:
         for name, default in argument.variables:
             if default is not None:
-                values[name] = _expanded(default, values, dockerfile.escape, set(), budget) or ""
+                values[name] = _try_expand(default, values, dockerfile.escape, set(), budget) or ""
     return values
 
 
-def _expanded(
+def _try_expand(
     word: str, values: dict[str, str], escape: str, undefined: set[str], budget: ExpansionBudget
 ) -> str | None:
-    """Return a word's meaning, None for a malformed one, which the plan refuses."""
+    """Expand a word; return None if it is malformed, which the planner reports."""
     try:
         return expand(word, values, escape, undefined=undefined, budget=budget)
     except InvalidArgument:
         return None
 
 
-def _is_image(name: str) -> bool:
+def _is_valid_reference(name: str) -> bool:
     try:
         parse_normalized(name)
     except InvalidArgument:

@@ -1,4 +1,4 @@
-"""Findings of the build checks: which checks run, what they found, how clients are told.
+"""Lint warnings: select the rules, collect the warnings, and format them for clients.
 
 Source:  the Dockerfile reference, `# check=`.
 """
@@ -16,23 +16,23 @@ from api.go_text import read_bool
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Dockerfile, LineRange
 from engine.builder.linter import rules as check_rules
-from engine.builder.linter.rules import Rule
+from engine.builder.linter.rules import LintRule
 from engine.builder.progress.events import VertexWarning
 
 _ALL = "all"
 _NAMES = frozenset(
-    {_ALL, *(each.name for each in vars(check_rules).values() if isinstance(each, Rule))}
+    {_ALL, *(rule.name for rule in vars(check_rules).values() if isinstance(rule, LintRule))}
 )
-_MAX_FINDINGS = 1000
+_MAX_WARNINGS = 1000
 _MAX_TEXT = 1000
 _MAX_SETTING = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class LintWarning:
-    """A place in a Dockerfile, and what is wrong there."""
+    """A violation of a rule, and its location in the Dockerfile."""
 
-    rule: Rule
+    rule: LintRule
     text: str
     lines: LineRange
 
@@ -43,22 +43,22 @@ class LintWarning:
 
 
 @dataclass(frozen=True, slots=True)
-class CheckSettings:
-    """Checks left out, experimental ones wanted, by name or "all"; findings that fail a build."""
+class LintConfig:
+    """Rules to skip and experimental rules to run, by name or "all"; whether warnings are fatal."""
 
     skipped: frozenset[str] = frozenset()
     experimental: frozenset[str] = frozenset()
     is_error: bool = False
 
-    def want(self, rule: Rule) -> bool:
-        """Tell whether a check runs."""
+    def is_enabled(self, rule: LintRule) -> bool:
+        """Return whether a rule runs."""
         if rule.is_experimental and not {rule.name, _ALL} & self.experimental:
             return False
         return not {rule.name, _ALL} & self.skipped
 
 
-def read_settings(text: str) -> CheckSettings:
-    """Return what `skip=A,B;error=true;experimental=all` says. Errors: InvalidArgument."""
+def parse_lint_config(text: str) -> LintConfig:
+    """Parse `skip=A,B;error=true;experimental=all`. Errors: InvalidArgument."""
     if len(text) > _MAX_SETTING:
         raise InvalidArgument(f"a check option is longer than {_MAX_SETTING} characters")
     values: dict[str, Any] = {}
@@ -66,92 +66,97 @@ def read_settings(text: str) -> CheckSettings:
         key, equals, value = option.partition("=")
         match key.strip():
             case ("skip" | "experimental") as name if equals:
-                rules = _NAMES.intersection(each.strip() for each in value.split(","))
+                rules = _NAMES.intersection(rule.strip() for rule in value.split(","))
                 values["skipped" if name == "skip" else name] = rules
             case "error" if (is_error := read_bool(value.strip())) is not None:
                 values["is_error"] = is_error
             case _:
                 raise InvalidArgument(f'invalid check option "{option[:200]}"')
-    return CheckSettings(**values)
+    return LintConfig(**values)
 
 
 class Linter:
-    """Collects the first 1,000 linter, each once.
+    """Collects up to 1,000 distinct warnings.
 
-    `skipped` are the checks that an instruction's comment leaves out, by its first line.
+    `skipped` maps an instruction's first line to the rules that its `# check=` comment skips.
     """
 
     def __init__(
         self,
-        settings: CheckSettings | None = None,
+        config: LintConfig | None = None,
         skipped: Mapping[int, frozenset[str]] | None = None,
     ) -> None:
-        self._settings = settings or CheckSettings()
+        self._config = config or LintConfig()
         self._skipped = skipped or {}
-        self._found: dict[LintWarning, None] = {}
-        self.attempts = 0  # calls of `warn`, also for checks that are skipped
+        self._warnings: dict[LintWarning, None] = {}
+        self.attempts = 0  # calls of `warn`, including skipped rules
 
     @property
     def warnings(self) -> list[LintWarning]:
-        """All linter, in the order of the file."""
-        return sorted(self._found, key=lambda finding: finding.lines.first)
+        """All warnings, in line order."""
+        return sorted(self._warnings, key=lambda warning: warning.lines.first)
 
-    def warn(self, rule: Rule, lines: LineRange, text: str) -> None:
-        """Note what a check found, unless the Dockerfile does not want to know."""
+    def warn(self, rule: LintRule, lines: LineRange, text: str) -> None:
+        """Record a warning, unless its rule is disabled or skipped for this instruction."""
         self.attempts += 1
-        if len(self._found) >= _MAX_FINDINGS:
+        if len(self._warnings) >= _MAX_WARNINGS:
             return
         skipped = self._skipped.get(lines.first, frozenset())
-        if self._settings.want(rule) and not {rule.name, _ALL} & skipped:
-            self._found[LintWarning(rule, text[:_MAX_TEXT], lines)] = None
+        if self._config.is_enabled(rule) and not {rule.name, _ALL} & skipped:
+            self._warnings[LintWarning(rule, text[:_MAX_TEXT], lines)] = None
 
     def raise_if_error(self, dockerfile: Dockerfile) -> None:
-        """Fail the build if there are findings and the Dockerfile has `error=true`.
+        """Fail the build if there are warnings and the Dockerfile sets `error=true`.
 
         Errors:  DockerfileError.
         """
-        if self._settings.is_error and self._found:
-            names = ", ".join(sorted({finding.rule.name for finding in self._found}))
+        if self._config.is_error and self._warnings:
+            names = ", ".join(sorted({warning.rule.name for warning in self._warnings}))
             raise DockerfileError(
                 f"lint violation found for rules: {names}", dockerfile.filename, dockerfile.source
             )
 
 
-def to_vertex_warning(finding: LintWarning, dockerfile: Dockerfile, step: str) -> VertexWarning:
-    """Return a finding as clients are shown it, below a step."""
+def to_vertex_warning(warning: LintWarning, dockerfile: Dockerfile, step: str) -> VertexWarning:
+    """Convert a warning to the progress event that clients show below the vertex `step`."""
     return VertexWarning(
         step=step,
-        short=finding.short,
-        detail=(finding.rule.description,),
-        url=finding.rule.url,
+        short=warning.short,
+        detail=(warning.rule.description,),
+        url=warning.rule.url,
         filename=dockerfile.filename,
         source=dockerfile.source,
-        lines=((finding.lines.first, finding.lines.last),),
+        lines=((warning.lines.first, warning.lines.last),),
     )
 
 
-def to_report(
-    found: Sequence[LintWarning], filename: str, source: bytes, error: DockerfileError | None = None
+def encode_lint_report(
+    warnings: Sequence[LintWarning],
+    filename: str,
+    source: bytes,
+    error: DockerfileError | None = None,
 ) -> bytes:
     """Return the JSON that `docker build --check` reads. Source: BuildKit's `result.json`."""
     report: dict[str, Any] = {
         "warnings": [
             {
-                "ruleName": finding.rule.name,
-                "description": finding.rule.description,
-                "url": finding.rule.url,
-                "detail": finding.text,
-                "location": _location([finding.lines]),
+                "ruleName": warning.rule.name,
+                "description": warning.rule.description,
+                "url": warning.rule.url,
+                "detail": warning.text,
+                "location": _to_location([warning.lines]),
             }
-            for finding in found
+            for warning in warnings
         ],
         "sources": [{"filename": filename, "language": "Dockerfile", "data": source}],
     }
     if error:
-        report["buildError"] = {"message": error.message, "location": _location(error.lines)}
+        report["buildError"] = {"message": error.message, "location": _to_location(error.lines)}
     return msgspec.json.encode(report)
 
 
-def _location(pieces: Sequence[LineRange]) -> dict[str, Any]:
-    ranges = [{"start": {"line": each.first}, "end": {"line": each.last}} for each in pieces]
+def _to_location(line_ranges: Sequence[LineRange]) -> dict[str, Any]:
+    ranges = [
+        {"start": {"line": lines.first}, "end": {"line": lines.last}} for lines in line_ranges
+    ]
     return {"sourceIndex": 0, "ranges": ranges}

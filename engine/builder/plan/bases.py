@@ -10,7 +10,7 @@ from msgspec import UNSET, structs
 from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.image_config import variables_of, with_variables
 from engine.builder.dockerfile.instructions import Copy, Instruction, Run, SimpleInstruction
-from engine.builder.linter.plan_checks import check_base
+from engine.builder.linter.plan_checks import check_base_platform
 from engine.builder.plan.dependencies import origin_of
 from engine.builder.plan.paths import absolute
 from engine.builder.plan.resolve_name import SCRATCH
@@ -98,7 +98,7 @@ def _check_platform(state: StageState, image: BaseImage) -> None:
     wanted = state.placed.platform
     if found.os and found.architecture:
         names = [f"{each.os}/{each.architecture}" for each in (wanted, normalized(found))]
-        check_base(state.scope.linter, state.lines, state.placed.stage.image, *names)
+        check_base_platform(state.scope.linter, state.lines, state.placed.stage.image, *names)
 
 
 def _makes_layer(instruction: Instruction) -> bool:

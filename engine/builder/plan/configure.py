@@ -13,10 +13,10 @@ from msgspec import UNSET, structs
 
 from api.errors import InvalidArgument
 from api.types.containers import HealthConfig
-from engine.builder.dockerfile.healthcheck import read_health
+from engine.builder.dockerfile.healthcheck import parse_healthcheck
 from engine.builder.dockerfile.image_config import (
-    in_shell,
-    read_ports,
+    parse_ports,
+    shell_command,
     with_labels,
     with_ports,
     with_stop_signal,
@@ -84,7 +84,7 @@ def set_start(state: StageState, instruction: CmdOrEntrypoint) -> StageState:
 
 def set_health(state: StageState, instruction: Healthcheck) -> StageState:
     """HEALTHCHECK."""
-    health = read_health(instruction.arguments, state.scope.dockerfile.escape)
+    health = parse_healthcheck(instruction.arguments, state.scope.dockerfile.escape)
     state = state.configured(structs.replace(state.config, Healthcheck=health))
     return state.recorded(f"HEALTHCHECK {_health_text(health)}")
 
@@ -97,7 +97,7 @@ def set_words(state: StageState, instruction: SimpleInstruction) -> StageState:
     shown = f"[{' '.join(words)}]"
     match instruction.name:
         case "EXPOSE":
-            ports = read_ports(port for word in words for port in word.split())
+            ports = parse_ports(port for word in words for port in word.split())
             state.scope.budget.spend(_PORT_BYTES * len(ports))
             config, shown = with_ports(config, ports), f"[{' '.join(ports)}]"
         case "VOLUME":
@@ -118,9 +118,9 @@ def set_words(state: StageState, instruction: SimpleInstruction) -> StageState:
 def command_words(state: StageState, command: CommandSpec) -> list[str]:
     """Return the words of a command; a text is run by the stage's shell."""
     if command.shell_text is None:
-        return list(command.words)
+        return list(command.args)
     state.scope.budget.spend_on(state.config.Shell or ())
-    return in_shell(state.config, command.shell_text)
+    return shell_command(state.config, command.shell_text)
 
 
 def _with_author(state: StageState, author: str) -> StageState:

@@ -9,9 +9,9 @@ from itertools import groupby
 from api.errors import InvalidArgument
 from api.url_credentials import redact_credentials
 from engine.builder.dockerfile.expand import expand
-from engine.builder.dockerfile.image_config import with_directory
+from engine.builder.dockerfile.image_config import with_workdir
 from engine.builder.dockerfile.instructions import Add, Copy, Heredoc, SimpleInstruction
-from engine.builder.linter.plan_checks import check_source, check_workdir
+from engine.builder.linter.plan_checks import check_workdir, warn_ignored_source
 from engine.builder.plan.bases import source_named
 from engine.builder.plan.git_url import is_git_url, is_http_url
 from engine.builder.plan.options import CONTEXT
@@ -36,7 +36,7 @@ def change_directory(state: StageState, instruction: SimpleInstruction) -> Stage
     written = state.fill(instruction.words[0])
     if not state.has_directory:
         check_workdir(state.scope.linter, instruction.lines, written)
-    state = state.configured(with_directory(state.config, written))
+    state = state.configured(with_workdir(state.config, written))
     path = absolute("/", state.config.WorkingDir)
     state.scope.budget.spend_on([path, path])
     state = replace(state, directory=path, has_directory=True)
@@ -93,7 +93,9 @@ def _check_ignored(state: StageState, instruction: Copy, action: CopyFiles) -> N
         if part.source == LocalFiles(CONTEXT):
             for path in part.paths:
                 if absolute("/", path)[1:] in state.scope.ignored:
-                    check_source(state.scope.linter, instruction.lines, instruction.name, path)
+                    warn_ignored_source(
+                        state.scope.linter, instruction.lines, instruction.name, path
+                    )
 
 
 def _parts(

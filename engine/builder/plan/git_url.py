@@ -55,12 +55,12 @@ class GitUrl:
 
 
 def is_git_url(address: str) -> bool:
-    """Tell whether an address is that of a git repository: another http address is a download."""
+    """Return whether an address is that of a git repository: another http address is a download."""
     return _REPOSITORY.match(address) is not None
 
 
 def is_http_url(address: str) -> bool:
-    """Tell whether an address is that of a file to download."""
+    """Return whether an address is that of a file to download."""
     return address.startswith(("http://", "https://")) and not is_git_url(address)
 
 
@@ -99,7 +99,7 @@ def choose_commit(ref: str, listed: Mapping[str, str]) -> str:
 
 
 def is_part_of_commit(ref: str) -> bool:
-    """Tell whether a ref may be the beginning of a commit."""
+    """Return whether a ref may be the beginning of a commit."""
     return _PART_OF_COMMIT.fullmatch(ref) is not None
 
 

@@ -15,7 +15,7 @@ import msgspec
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.instructions import Arg, Dockerfile, LineRange
-from engine.builder.dockerfile.lexer import read_source, read_statements
+from engine.builder.dockerfile.lexer import decode_source, read_statements
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.scope import Scope, scopes_of
 from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages, RunCommand
@@ -137,7 +137,7 @@ def _mounts(finished: Finished, kind: str) -> list[Row]:
 
 def _comments(dockerfile: Dockerfile) -> dict[int, list[str]]:
     """Return the comments above the instructions, by first line."""
-    statements = read_statements(read_source(dockerfile.source))
+    statements = read_statements(decode_source(dockerfile.source))
     return {each.lines.first: list(each.comments) for each in statements}
 
 

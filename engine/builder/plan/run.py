@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import chain
 
-from engine.builder.dockerfile.heredocs import script, shell_text
+from engine.builder.dockerfile.heredocs import script_heredoc, shell_text
 from engine.builder.dockerfile.instructions import CommandSpec, Run
 from engine.builder.plan.bases import source_named
 from engine.builder.plan.builtin_args import CACHE_MOUNT_NS
@@ -26,7 +26,7 @@ def run(state: StageState, instruction: Run) -> StageState:
     if command.shell_text is not None:
         command = CommandSpec(shell_text=shell_text(instruction))
     mounts: list[Mount] = []
-    document = script(instruction)
+    document = script_heredoc(instruction)
     if document is not None and document.content.startswith("#!"):
         state.scope.budget.spend_on([document.content])
         command = CommandSpec(shell_text=f"{_SCRIPTS}/{document.name}")

@@ -99,7 +99,7 @@ def _placed(
 
 
 def _has_labels(dockerfile: Dockerfile) -> bool:
-    """Tell whether names of steps name their stage: always but in a stage that reads no other.
+    """Return whether names of steps name their stage: always but in a stage that reads no other.
 
     To BuildKit images and caches that are mounted are stages, too.
     """

@@ -9,7 +9,7 @@ from api.errors import InvalidArgument
 from api.url_credentials import redact_credentials
 from engine.builder.dockerfile.budget import BudgetExceeded, ExpansionBudget
 from engine.builder.dockerfile.expand import expand
-from engine.builder.dockerfile.heredocs import script
+from engine.builder.dockerfile.heredocs import script_heredoc
 from engine.builder.dockerfile.instructions import Instruction, Run
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import format_platform
@@ -71,7 +71,7 @@ def _shown_command(
         budget.spend_on([shown])
         return shown
 
-    document = script(run)
+    document = script_heredoc(run)
     if document is not None:
         first, more, _ = document.content.strip().partition("\n")
         text = f"{text} ({first.rstrip()}{'...' if more else ''})"

@@ -119,7 +119,7 @@ async def _delete_rest(env: BuildEnv, image: ImageRecord) -> None:
 
 
 class PullProgress:
-    """Fulfils `Progress`: shows each layer of a pull as a line below a step."""
+    """Implements `Progress`: shows each layer of a pull as a line below a step."""
 
     def __init__(self, journal: ProgressJournal, now_ns: Callable[[], int], step: str) -> None:
         self._journal = journal

@@ -39,7 +39,7 @@ _CONTEXT = "source.http"
 
 
 class DiskSourceProvider:
-    """Fulfils `BuildSources`."""
+    """Implements `BuildSources`."""
 
     def __init__(self, root: Path, files: FileOps, clock: Clock) -> None:
         self._files = files
@@ -146,7 +146,7 @@ class DiskSourceProvider:
 
 
 def _is_archive(directory: Path) -> bool:
-    """Tell whether the only file of a directory is an archive."""
+    """Return whether the only file of a directory is an archive."""
     [name] = os.listdir(directory)
     opened = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:

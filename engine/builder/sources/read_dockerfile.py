@@ -11,7 +11,7 @@ from api.errors import NotFound
 from engine.builder.client import BuildClient
 from engine.builder.dockerfile.dockerignore import (
     IGNORE_FILE,
-    ignore_files,
+    ignore_file_names,
     ignored_build_files,
     parse_dockerignore,
 )
@@ -45,7 +45,7 @@ async def read_definition(
 ) -> BuildDefinition:
     """Return what a client wants built. Errors: DockerfileError, and what the client raises."""
     name, kind = request.dockerfile, request.options.context_kind
-    own_ignore, _ = ignore_files(name)
+    own_ignore, _ = ignore_file_names(name)
     names = dockerfile_names(name)
 
     async def read(title: str, line: str, folder: str, paths: Sequence[str]) -> dict[str, bytes]:

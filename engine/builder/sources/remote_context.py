@@ -17,7 +17,7 @@ from engine.ports.registry import Registry
 
 
 class RemoteContext:
-    """Fulfils `BuildClient`: its folder `context` is the remote one, all else is the client's.
+    """Implements `BuildClient`: its folder `context` is the remote one, all else is the client's.
 
     Files that an ignore file names are there as well, as with BuildKit.
     """
@@ -53,7 +53,7 @@ class RemoteContext:
         return await self._client.secret(secret_id)
 
     async def has_ssh_agent(self, agent_id: str) -> bool:
-        """Tell whether the client forwards this ssh agent."""
+        """Return whether the client forwards this ssh agent."""
         return await self._client.has_ssh_agent(agent_id)
 
     async def forward_ssh_agent(

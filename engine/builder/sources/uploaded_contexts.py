@@ -35,7 +35,7 @@ _TAR = "the build context must be a tar, plain or compressed with gzip, bzip2, x
 
 
 class UploadedContexts:
-    """Fulfils `BuildUploads`. `root` is ours alone, on the file system of the layers."""
+    """Implements `BuildUploads`. `root` is ours alone, on the file system of the layers."""
 
     def __init__(self, root: Path, trees: Archiver) -> None:
         """Begin with no contexts: those of an earlier daemon are deleted."""
@@ -60,7 +60,7 @@ class UploadedContexts:
         *,
         is_classic: bool = False,
     ) -> AsyncIterator[BuildClient]:
-        """Fulfil `BuildUploads.receive`."""
+        """Implement `BuildUploads.receive`."""
         place = self._root / new_id()
         files, ignored = place / "files", place / "ignored"
         try:
@@ -88,7 +88,7 @@ class UploadedContexts:
 
 
 class UploadedClient:
-    """Fulfils `BuildClient` with the files in a directory, and has no secrets and no agents.
+    """Implements `BuildClient` with the files in a directory, and has no secrets and no agents.
 
     Files that a build ignores are moved into the directory `ignored`, where only `read` finds them.
     """
@@ -103,7 +103,7 @@ class UploadedClient:
         self._hiding = asyncio.Lock()
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
-        """Fulfil `BuildClient.read`."""
+        """Implement `BuildClient.read`."""
         _check(name)
         found = await asyncio.to_thread(lambda: {path: self._read(path) for path in paths})
         return {path: content for path, content in found.items() if content is not None}
@@ -112,7 +112,7 @@ class UploadedClient:
     async def open_directory(
         self, wanted: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
-        """Fulfil `BuildClient.open_directory`: all of it is here, whatever is wanted."""
+        """Implement `BuildClient.open_directory`: all of it is here, whatever is wanted."""
         _check(wanted.name)
         exclude = tuple(wanted.exclude)
         async with self._hiding:
@@ -123,33 +123,33 @@ class UploadedClient:
         yield self._files
 
     async def credentials(self, host: str) -> RegistryCredentials | None:
-        """Fulfil `BuildClient.credentials`."""
+        """Implement `BuildClient.credentials`."""
         return self._logins.get(registry_domain(host))
 
     async def secret(self, secret_id: str) -> bytes | None:
-        """Fulfil `BuildClient.secret`: none came along."""
+        """Implement `BuildClient.secret`: none came along."""
         return None
 
     async def has_ssh_agent(self, agent_id: str) -> bool:
-        """Fulfil `BuildClient.has_ssh_agent`: none came along."""
+        """Implement `BuildClient.has_ssh_agent`: none came along."""
         return False
 
     async def forward_ssh_agent(
         self, agent_id: str, reader: AsyncIterator[bytes]
     ) -> AsyncIterator[bytes]:
-        """Fulfil `BuildClient.forward_ssh_agent`."""
+        """Implement `BuildClient.forward_ssh_agent`."""
         raise NotFound(f"no ssh agent {agent_id}")
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
-        """Fulfil `BuildClient.send_tar`."""
+        """Implement `BuildClient.send_tar`."""
         raise Unsupported("this way to build gives images only, no files")
 
     async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
-        """Fulfil `BuildClient.send_directory`."""
+        """Implement `BuildClient.send_directory`."""
         raise Unsupported("this way to build gives images only, no files")
 
     def content_store(self, name: str) -> Registry:
-        """Fulfil `BuildClient.content_store`."""
+        """Implement `BuildClient.content_store`."""
         raise Unsupported("this way to build reaches no folders of the client")
 
     def _read(self, path: str) -> bytes | None:
@@ -173,7 +173,7 @@ class UploadedClient:
             for item in os.scandir(self._files / folder):
                 path = f"{folder}/{item.name}".lstrip("/")
                 is_folder = item.is_dir(follow_symlinks=False)
-                if ignored.matches(path) and not (is_folder and ignored.takes_back):
+                if ignored.matches(path) and not (is_folder and ignored.has_exceptions):
                     target = self._ignored / path
                     target.parent.mkdir(parents=True, exist_ok=True)
                     os.rename(item.path, target)

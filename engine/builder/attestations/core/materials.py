@@ -44,7 +44,7 @@ class MadeFrom:
 
     @property
     def is_complete(self) -> bool:
-        """Tell whether the materials are all that went in: a client's folder has no digest."""
+        """Return whether the materials are all that went in: a client's folder has no digest."""
         return not self.locals and all(self.materials.values())
 
     def listed(self) -> list[dict[str, Any]]:

@@ -76,7 +76,7 @@ class _Facts:
 
     @property
     def is_hermetic(self) -> bool:
-        """Tell whether nothing unknown could come in."""
+        """Return whether nothing unknown could come in."""
         return self.made_from.is_complete and not self.made_from.uses_network
 
 

@@ -1,4 +1,4 @@
-"""What `-c` of commit and import makes of a configuration; compared with dockerd 20.10."""
+"""`--change` of commit and import, compared with dockerd 20.10."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from engine.builder.dockerfile.changes import apply_changes
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.words import split
 
-BEFORE = ContainerConfig(
+BASE_CONFIG = ContainerConfig(
     Env=["PATH=/bin", "A=1", "B=x y"], Entrypoint=["/ep"], Cmd=["c"], WorkingDir="/w"
 )
 
@@ -38,11 +38,11 @@ BEFORE = ContainerConfig(
         ("C=${B#x?}", "y"),
     ],
 )
-def test_variables_stand_for_what_the_configuration_has(change: str, value: str) -> None:
-    """Of before the instruction; not in single quotes."""
-    found = apply_changes(BEFORE, [f"ENV {change}"])
+def test_variables_expand_from_the_config_environment(change: str, value: str) -> None:
+    """Values are those from before the instruction; single quotes prevent expansion."""
+    config = apply_changes(BASE_CONFIG, [f"ENV {change}"])
 
-    assert f"C={value}" in (found.Env or [])
+    assert f"C={value}" in (config.Env or [])
 
 
 @pytest.mark.parametrize(
@@ -80,10 +80,8 @@ def test_variables_stand_for_what_the_configuration_has(change: str, value: str)
         ),
     ],
 )
-def test_instructions_mean_what_they_mean_in_a_dockerfile(
-    change: str, field: str, value: Any
-) -> None:
-    assert value == getattr(apply_changes(BEFORE, [change]), field)
+def test_change_sets_the_same_field_as_in_a_dockerfile(change: str, field: str, value: Any) -> None:
+    assert value == getattr(apply_changes(BASE_CONFIG, [change]), field)
 
 
 @pytest.mark.parametrize(
@@ -99,12 +97,12 @@ def test_instructions_mean_what_they_mean_in_a_dockerfile(
 )  # fmt: skip
 def test_malformed_changes_are_refused(change: str) -> None:
     with pytest.raises(InvalidArgument):
-        apply_changes(BEFORE, [change])
+        apply_changes(BASE_CONFIG, [change])
 
 
 @given(text=st.text("a $\\\"'{}:-+?\n", max_size=20))
-def test_any_text_is_read_or_refused(text: str) -> None:
-    """Words lose nothing but the blanks between them."""
+def test_any_text_is_split_and_expanded_or_rejected(text: str) -> None:
+    """Splitting drops only the whitespace between words."""
     words = split(text)
 
     assert "".join(text.split()) == "".join("".join(words).split())
@@ -113,24 +111,22 @@ def test_any_text_is_read_or_refused(text: str) -> None:
             expand(word, {"a": "b"})
 
 
-def test_changes_are_instructions() -> None:
-    """The forms that Dockerfiles know."""
-    found = apply_changes(ContainerConfig(), [
+def test_changes_are_applied_in_order() -> None:
+    config = apply_changes(ContainerConfig(), [
         "CMD echo hi", 'entrypoint ["/x", "y"]', "ENV A b c", 'ENV A="1 2" B=\\"', "LABEL k=v",
         "EXPOSE 80 90-91/udp", "VOLUME /a /b", "WORKDIR /w", "WORKDIR sub", "USER 1:2",
         "STOPSIGNAL 9", "ONBUILD RUN x",
     ])  # fmt: skip
 
-    assert found.Cmd == ["/bin/sh", "-c", "echo hi"]
-    assert found.Entrypoint == ["/x", "y"]
-    assert found.Env == ["A=1 2", 'B="']
-    assert found.ExposedPorts == {"80/tcp": {}, "90/udp": {}, "91/udp": {}}
-    assert found.Volumes == {"/a": {}, "/b": {}}
-    assert (found.WorkingDir, found.User, found.StopSignal) == ("/w/sub", "1:2", "9")
+    assert config.Cmd == ["/bin/sh", "-c", "echo hi"]
+    assert config.Entrypoint == ["/x", "y"]
+    assert config.Env == ["A=1 2", 'B="']
+    assert config.ExposedPorts == {"80/tcp": {}, "90/udp": {}, "91/udp": {}}
+    assert config.Volumes == {"/a": {}, "/b": {}}
+    assert (config.WorkingDir, config.User, config.StopSignal) == ("/w/sub", "1:2", "9")
 
 
 @pytest.mark.parametrize("change", ["RUN x", "CMD", "EXPOSE 0", "EXPOSE x", "ENV A", 'ENV A="'])
-def test_false_changes_are_refused(change: str) -> None:
-    """Unknown instructions and malformed ones."""
+def test_unsupported_or_invalid_changes_are_rejected(change: str) -> None:
     with pytest.raises(InvalidArgument):
         apply_changes(ContainerConfig(), [change])

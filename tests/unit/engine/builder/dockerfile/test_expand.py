@@ -1,4 +1,4 @@
-"""Variables in words. Source: the Dockerfile reference, "Environment replacement"."""
+"""Variable expansion. Source: the Dockerfile reference, "Environment replacement"."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from api.errors import InvalidArgument
 from engine.builder.dockerfile.expand import expand
 
-SET = {"FOO": "xxyy", "EMPTY": "", "PATH": "/tmp/tmp/a*b.txt", "STAR": "\\*"}
+VARIABLES = {"FOO": "xxyy", "EMPTY": "", "PATH": "/tmp/tmp/a*b.txt", "STAR": "\\*"}
 
 
 @pytest.mark.parametrize(
@@ -47,8 +47,8 @@ SET = {"FOO": "xxyy", "EMPTY": "", "PATH": "/tmp/tmp/a*b.txt", "STAR": "\\*"}
         ("$", "$"),
     ],
 )
-def test_substitutions_are_those_of_the_reference(word: str, expected: str) -> None:
-    assert expected == expand(word, SET)
+def test_substitutions_follow_the_reference(word: str, expected: str) -> None:
+    assert expected == expand(word, VARIABLES)
 
 
 @pytest.mark.parametrize(
@@ -66,32 +66,32 @@ def test_substitutions_are_those_of_the_reference(word: str, expected: str) -> N
         ("${NOT:-" * 5000, "substitutions nest too deep"),
     ],
 )
-def test_mistakes_are_named(word: str, message: str) -> None:
+def test_invalid_substitution_has_buildkit_error_message(word: str, message: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
-        expand(word, SET)
+        expand(word, VARIABLES)
 
     assert caught.value.message.endswith(message)
 
 
-def test_backtick_escapes_where_a_file_says_so() -> None:
-    assert "c:\\xxyy $FOO" == expand("c:\\$FOO `$FOO", SET, "`")
+def test_backtick_can_be_the_escape_character() -> None:
+    assert "c:\\xxyy $FOO" == expand("c:\\$FOO `$FOO", VARIABLES, "`")
 
 
 def test_here_documents_keep_their_quotes() -> None:
     text = 'it\'s "$FOO" \\$FOO \\\\\n'
 
-    assert 'it\'s "xxyy" $FOO \\\n' == expand(text, SET, keeps_quotes=True)
+    assert 'it\'s "xxyy" $FOO \\\n' == expand(text, VARIABLES, keeps_quotes=True)
 
 
-def test_names_that_nothing_defines_are_told() -> None:
+def test_undefined_variables_are_collected() -> None:
     undefined: set[str] = set()
 
-    expand("$A ${B:-$C} $FOO ${D#x}", SET, undefined=undefined)
+    expand("$A ${B:-$C} $FOO ${D#x}", VARIABLES, undefined=undefined)
 
     assert {"A", "B", "C", "D"} == undefined
 
 
-def test_variables_cannot_grow_a_word_without_end() -> None:
+def test_expansion_size_is_limited() -> None:
     """Each ENV may double the last one."""
 
     def doubled(value: str, times: int) -> str:
@@ -107,6 +107,6 @@ def test_patterns_take_linear_time() -> None:
 
 
 @given(st.lists(st.sampled_from([*"$A{}:-+?#%/\\'\"* ", "${A", "$A"]), max_size=20).map("".join))
-def test_any_word_is_read_or_refused(word: str) -> None:
+def test_any_word_is_expanded_or_rejected(word: str) -> None:
     with contextlib.suppress(InvalidArgument):
         expand(word, {"A": "a/b"})

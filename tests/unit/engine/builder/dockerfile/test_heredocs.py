@@ -1,10 +1,10 @@
-"""Here-documents of RUN as the shell gets them."""
+"""The shell script of a RUN with here-documents."""
 
 from __future__ import annotations
 
 import pytest
 
-from engine.builder.dockerfile.heredocs import script, shell_text
+from engine.builder.dockerfile.heredocs import script_heredoc, shell_text
 from engine.builder.dockerfile.instructions import Run
 from engine.builder.dockerfile.parse import parse_dockerfile
 
@@ -19,9 +19,9 @@ from engine.builder.dockerfile.parse import parse_dockerfile
         ("RUN echo a", False, "echo a"),
     ],
 )
-def test_document_alone_is_the_script(text: str, is_script: bool, expected: str) -> None:
+def test_lone_heredoc_is_the_script(text: str, is_script: bool, expected: str) -> None:
     (run,) = parse_dockerfile(f"FROM a\n{text}".encode()).stages[0].instructions
 
     assert isinstance(run, Run)
-    assert is_script is (script(run) is not None)
+    assert is_script is (script_heredoc(run) is not None)
     assert expected == shell_text(run)

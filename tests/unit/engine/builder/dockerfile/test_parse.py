@@ -1,4 +1,4 @@
-"""Whole Dockerfiles, as people write and save them. Source: the Dockerfile reference."""
+"""Parsing of whole Dockerfiles. Source: the Dockerfile reference."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from engine.builder.dockerfile.instructions import (
     Run,
     Stage,
 )
-from engine.builder.dockerfile.parse import is_built_in, parse_dockerfile, parse_trigger
+from engine.builder.dockerfile.parse import is_builtin_frontend, parse_dockerfile, parse_trigger
 
 EVERYTHING = r"""#!/usr/bin/env builds
 # syntax=docker/dockerfile:1.26-labs@sha256:aa
@@ -64,25 +64,28 @@ CMD x --y
 """
 
 
-def only(text: str) -> Instruction:
-    """Return the single instruction of a file's stage."""
-    (found,) = parse_dockerfile(f"FROM a\n{text}".encode()).stages[0].instructions
-    return found
+def parse_instruction(text: str) -> Instruction:
+    """Parse one instruction inside a stage."""
+    (instruction,) = parse_dockerfile(f"FROM a\n{text}".encode()).stages[0].instructions
+    return instruction
 
 
-def test_every_instruction_is_read() -> None:
-    found = parse_dockerfile(EVERYTHING.encode())
+def test_every_instruction_is_parsed() -> None:
+    dockerfile = parse_dockerfile(EVERYTHING.encode())
 
-    first = found.stages[0]
-    assert ["syntax", "check"] == list(found.directives)
-    assert (("VERSION", "1"), ("EMPTY", None)) == found.arguments[0].variables
+    first = dockerfile.stages[0]
+    assert ["syntax", "check"] == list(dockerfile.directives)
+    assert (("VERSION", "1"), ("EMPTY", None)) == dockerfile.arguments[0].variables
     assert "golang:${VERSION}" == first.image
     assert ("$BUILDPLATFORM", "build", "compiles it") == (
         first.platform,
         first.alias,
         first.comment,
     )
-    names = [" ".join(each.name for each in stage.instructions) for stage in found.stages]
+    names = [
+        " ".join(instruction.name for instruction in stage.instructions)
+        for stage in dockerfile.stages
+    ]
     assert "ARG ENV ENV LABEL RUN RUN COPY ADD" == names[0]
     assert (
         "COPY WORKDIR USER EXPOSE VOLUME SHELL STOPSIGNAL MAINTAINER HEALTHCHECK "
@@ -129,17 +132,17 @@ def test_lines_of_an_instruction_include_continuations_and_here_documents() -> N
         ("ADD --unpack a /c", "unpack", True),
     ],
 )
-def test_arguments_are_read(text: str, field: str, value: Any) -> None:
-    assert value == getattr(only(text), field)
+def test_instruction_arguments_are_parsed(text: str, field: str, value: Any) -> None:
+    assert value == getattr(parse_instruction(text), field)
 
 
-def test_continued_lines_are_one_text_without_comments_and_empty_lines() -> None:
-    found = only("RUN a \\  \n\n  # comment \\\n  b \\\n\n")
+def test_continuation_lines_are_joined_without_comments_and_empty_lines() -> None:
+    instruction = parse_instruction("RUN a \\  \n\n  # comment \\\n  b \\\n\n")
 
-    assert "RUN a   b" == found.text
+    assert "RUN a   b" == instruction.text
 
 
-def test_backtick_continues_and_escapes_where_the_file_says_so() -> None:
+def test_escape_directive_selects_backtick() -> None:
     file = '# escape=`\nFROM a\nENV A=b` c `\n  B="`""\nWORKDIR c:\\\nUSER x'
 
     env, workdir, _ = parse_dockerfile(file.encode()).stages[0].instructions
@@ -150,7 +153,7 @@ def test_backtick_continues_and_escapes_where_the_file_says_so() -> None:
 
 
 @pytest.mark.parametrize(
-    "saved",
+    "source",
     [
         "FROM a\nRUN <<E\nx\nE\nUSER b\n".encode("utf-8-sig"),
         b"FROM a\r\nRUN <<E\r\nx\r\nE\r\nUSER b\r\n",
@@ -159,18 +162,18 @@ def test_backtick_continues_and_escapes_where_the_file_says_so() -> None:
         b"# caf\xe9\nFROM a\nRUN <<E\nx\nE\n# \xff\xfe\nUSER b\n",
     ],
 )
-def test_files_are_read_however_they_were_saved(saved: bytes) -> None:
-    (stage,) = parse_dockerfile(saved).stages
+def test_bom_crlf_tabs_and_latin_1_are_accepted(source: bytes) -> None:
+    (stage,) = parse_dockerfile(source).stages
 
     run, user = stage.instructions
     assert isinstance(run, Run)
     assert ("a", (Heredoc("E", "x\n"),), "USER b") == (stage.image, run.heredocs, user.text)
 
 
-def test_line_in_latin_1_keeps_its_letters() -> None:
-    found = parse_dockerfile(b"FROM a\nLABEL by=Jos\xe9 is=\xa9").stages[0].instructions[0]
+def test_latin_1_line_is_decoded() -> None:
+    instruction = parse_dockerfile(b"FROM a\nLABEL by=Jos\xe9 is=\xa9").stages[0].instructions[0]
 
-    assert "LABEL by=José is=©" == found.text
+    assert "LABEL by=José is=©" == instruction.text
 
 
 @pytest.mark.parametrize(
@@ -190,32 +193,32 @@ def test_line_in_latin_1_keeps_its_letters() -> None:
         ('RUN ["cat", "<<E"]', []),
     ],
 )
-def test_here_documents_are_taken_out(text: str, heredocs: list[Heredoc]) -> None:
-    found = only(text)
+def test_here_documents_are_extracted(text: str, heredocs: list[Heredoc]) -> None:
+    instruction = parse_instruction(text)
 
-    assert isinstance(found, Run | Copy)
-    assert tuple(heredocs) == found.heredocs
-
-
-def test_source_that_is_a_here_document_is_its_plain_name() -> None:
-    found = only('COPY a <<-"E" /x/\nE')
-
-    assert isinstance(found, Copy)
-    assert ("a", "<<E") == found.sources
+    assert isinstance(instruction, Run | Copy)
+    assert tuple(heredocs) == instruction.heredocs
 
 
-def test_trigger_carries_its_here_documents() -> None:
-    found = only("ONBUILD RUN <<A <<B cat\na\nA\nb\nB")
+def test_heredoc_source_is_normalized() -> None:
+    instruction = parse_instruction('COPY a <<-"E" /x/\nE')
 
-    assert isinstance(found, OnBuild)
-    trigger = parse_trigger(found.trigger, LineRange(7, 7))
+    assert isinstance(instruction, Copy)
+    assert ("a", "<<E") == instruction.sources
+
+
+def test_onbuild_trigger_keeps_its_here_documents() -> None:
+    instruction = parse_instruction("ONBUILD RUN <<A <<B cat\na\nA\nb\nB")
+
+    assert isinstance(instruction, OnBuild)
+    trigger = parse_trigger(instruction.trigger, LineRange(7, 7))
     assert isinstance(trigger, Run)
     assert (Heredoc("A", "a\n"), Heredoc("B", "b\n")) == trigger.heredocs
     assert LineRange(7, 7) == trigger.lines
 
 
 @pytest.mark.parametrize("trigger", ["FROM a", "ONBUILD RUN x", "", "RUN a\nRUN b", "RUNN x"])
-def test_trigger_that_no_dockerfile_can_leave_is_refused(trigger: str) -> None:
+def test_invalid_onbuild_trigger_is_rejected(trigger: str) -> None:
     with pytest.raises(DockerfileError) as caught:
         parse_trigger(trigger, LineRange(3, 3))
 
@@ -288,10 +291,10 @@ NOT_STRINGS = "when using JSON array syntax, arrays must be comprised of strings
         ),
     ],
 )
-def test_errors_say_what_is_wrong_and_where(
+def test_parse_errors_have_message_and_lines(
     text: str, lines: tuple[int, int], message: str
 ) -> None:
-    """In BuildKit's words, which people search for."""
+    """Messages match BuildKit's, which users search for."""
     with pytest.raises(DockerfileError) as caught:
         parse_dockerfile(text.encode(), "Dockerfile.dev")
 
@@ -301,7 +304,7 @@ def test_errors_say_what_is_wrong_and_where(
     assert ("Dockerfile.dev", text.encode()) == (error.filename, error.source)
 
 
-AT = "dockerfile parse error on line "
+ERROR_PREFIX = "dockerfile parse error on line "
 
 
 @pytest.mark.parametrize(
@@ -313,11 +316,17 @@ AT = "dockerfile parse error on line "
         ("FROM a".encode("utf-16"), "the Dockerfile is no UTF-8 text"),
         (b"#" * (17 << 20), "Dockerfile exceeds maximum allowed size (16 MiB, 100000 lines)"),
         (b"\n" * 200_000, "Dockerfile exceeds maximum allowed size (16 MiB, 100000 lines)"),
-        (b"FROM a\n" * 10_001, f"{AT}10001: more than 10000 instructions, or 2 MiB of them"),
-        (b"FROM " + b"a" * (3 << 20), f"{AT}1: more than 10000 instructions, or 2 MiB of them"),
+        (
+            b"FROM a\n" * 10_001,
+            f"{ERROR_PREFIX}10001: more than 10000 instructions, or 2 MiB of them",
+        ),
+        (
+            b"FROM " + b"a" * (3 << 20),
+            f"{ERROR_PREFIX}1: more than 10000 instructions, or 2 MiB of them",
+        ),
     ],
 )
-def test_files_that_are_no_dockerfiles_are_refused(source: bytes, message: str) -> None:
+def test_empty_oversized_or_non_text_file_is_rejected(source: bytes, message: str) -> None:
     with pytest.raises(DockerfileError) as caught:
         parse_dockerfile(source)
 
@@ -340,30 +349,40 @@ def test_files_that_are_no_dockerfiles_are_refused(source: bytes, message: str) 
     ],
 )
 def test_frontends_of_docker_are_built_in(frontend: str, expected: bool) -> None:
-    assert expected is is_built_in(frontend)
+    assert expected is is_builtin_frontend(frontend)
 
 
-PIECES = ["FROM a\n", "RUN ", "COPY ", "ADD ", "ONBUILD ", "ENV ", "ARG ", "HEALTHCHECK CMD "]
-PIECES += ["--from=", "--mount=", "<<E", "<<-'E'", "\nE\n", "\\\n", "\n", "# escape=`\n", '["a"]']
-PIECES += [*"#`\"'\\[= \t\0\r\u00e9b", "$A", "AS "]
+FRAGMENTS = ["FROM a\n", "RUN ", "COPY ", "ADD ", "ONBUILD ", "ENV ", "ARG ", "HEALTHCHECK CMD "]
+FRAGMENTS += [
+    "--from=",
+    "--mount=",
+    "<<E",
+    "<<-'E'",
+    "\nE\n",
+    "\\\n",
+    "\n",
+    "# escape=`\n",
+    '["a"]',
+]
+FRAGMENTS += [*"#`\"'\\[= \t\0\r\u00e9b", "$A", "AS "]
 
 
 @given(
-    st.lists(st.sampled_from(PIECES), max_size=30).map(lambda found: "".join(found).encode())
+    st.lists(st.sampled_from(FRAGMENTS), max_size=30).map(lambda parts: "".join(parts).encode())
     | st.binary(max_size=200)
 )
 @example(b"FROM a\nRUN <<E<\n")
 @example(b"FROM a\n\\")
-def test_any_bytes_are_read_or_refused(source: bytes) -> None:
-    """What is read lies within the file, in order."""
-    pieces: list[Stage | Instruction] = []
+def test_any_bytes_are_parsed_or_rejected(source: bytes) -> None:
+    """Line ranges are in order and lie within the file."""
+    nodes: list[Stage | Instruction] = []
     with contextlib.suppress(DockerfileError):
-        found = parse_dockerfile(source)
-        pieces += found.arguments
-        for stage in found.stages:
-            pieces += [stage, *stage.instructions]
+        dockerfile = parse_dockerfile(source)
+        nodes += dockerfile.arguments
+        for stage in dockerfile.stages:
+            nodes += [stage, *stage.instructions]
 
     end = 0
-    for piece in pieces:
-        assert end < piece.lines.first <= piece.lines.last <= source.count(b"\n") + 1
-        end = piece.lines.last
+    for node in nodes:
+        assert end < node.lines.first <= node.lines.last <= source.count(b"\n") + 1
+        end = node.lines.last

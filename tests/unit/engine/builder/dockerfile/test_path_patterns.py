@@ -12,10 +12,10 @@ from api.errors import InvalidArgument
 from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.dockerfile.wildcards import (
     BadPattern,
-    Expression,
+    Regex,
     has_wildcards,
-    plain,
     translate,
+    unescape,
 )
 
 
@@ -55,17 +55,17 @@ from engine.builder.dockerfile.wildcards import (
         ([r"\*"], "a", False),
     ],
 )
-def test_last_match_decides_and_covers_what_is_below(
+def test_last_match_wins_and_covers_subdirectories(
     patterns: list[str], path: str, is_match: bool
 ) -> None:
     assert is_match is PathPatterns(patterns).matches(path)
 
 
-def test_name_that_is_no_utf8_can_be_matched() -> None:
+def test_non_utf8_name_can_be_matched() -> None:
     assert PathPatterns(["*.txt"]).matches("\udcff.txt")
 
 
-def test_thousands_of_patterns_are_compiled_in_parts() -> None:
+def test_thousands_of_patterns_are_compiled_in_batches() -> None:
     patterns = PathPatterns(f"folder{number}/**/*.{number}" for number in range(5000))
 
     assert patterns.matches("folder4321/a/b.4321")
@@ -76,7 +76,7 @@ def test_thousands_of_patterns_are_compiled_in_parts() -> None:
     st.lists(st.text("a*?[]^-!/\\.{", max_size=12), max_size=4),
     st.text("a/.-\n", min_size=1, max_size=12),
 )
-def test_any_patterns_are_taken_or_refused(patterns: list[str], path: str) -> None:
+def test_any_patterns_are_compiled_or_rejected(patterns: list[str], path: str) -> None:
     with contextlib.suppress(InvalidArgument):
         assert PathPatterns(patterns).matches(path) in {False, bool(patterns)}
 
@@ -99,8 +99,8 @@ def test_lone_exclamation_mark_is_refused() -> None:
         ("**", "a/b", False),
     ],
 )
-def test_wildcards_are_those_of_go(pattern: str, name: str, is_match: bool) -> None:
-    assert is_match is Expression(translate(pattern)).matches(name)
+def test_wildcards_follow_go_filepath_match(pattern: str, name: str, is_match: bool) -> None:
+    assert is_match is Regex(translate(pattern)).matches(name)
 
 
 @pytest.mark.parametrize("pattern", ["[", "[]a]", "[a", "[b-a]", "a\\"])
@@ -109,7 +109,7 @@ def test_malformed_pattern_is_refused(pattern: str) -> None:
         translate(pattern)
 
 
-def test_escaped_wildcard_is_a_plain_name() -> None:
+def test_escaped_wildcard_is_literal() -> None:
     assert has_wildcards("a/*.txt")
     assert not has_wildcards(r"a/\*.txt")
-    assert "a/*.txt" == plain(r"a/\*.txt")
+    assert "a/*.txt" == unescape(r"a/\*.txt")

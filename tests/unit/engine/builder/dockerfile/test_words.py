@@ -1,13 +1,13 @@
-"""Words, flags and pairs of instructions as written. Source: the Dockerfile reference."""
+"""Splitting instructions into words and flags. Source: the Dockerfile reference."""
 
 from __future__ import annotations
 
 import pytest
 
 from api.errors import InvalidArgument
-from engine.builder.dockerfile.flags import FlagNames, read_flags
+from engine.builder.dockerfile.flags import FlagSpec, parse_flags
 from engine.builder.dockerfile.suggest import suggest
-from engine.builder.dockerfile.words import json_words, split, split_at_blanks, take_flags
+from engine.builder.dockerfile.words import parse_json_array, split, split_at_blanks, split_flags
 
 
 def test_quotes_and_escapes_keep_words_together() -> None:
@@ -15,7 +15,7 @@ def test_quotes_and_escapes_keep_words_together() -> None:
     assert ["a` b", "c\\"] == split("a` b c\\", "`")
 
 
-def test_blanks_alone_part_the_words_of_copy() -> None:
+def test_copy_arguments_split_at_whitespace_despite_quotes() -> None:
     assert ['"a', 'b"', "c"] == split_at_blanks('"a b"\t c ')
 
 
@@ -31,30 +31,30 @@ def test_blanks_alone_part_the_words_of_copy() -> None:
         ('["\\ud800"]', ["\ufffd"]),
     ],
 )
-def test_json_form_is_a_list_of_texts(text: str, expected: list[str] | None) -> None:
-    assert expected == json_words(text)
+def test_json_form_is_an_array_of_strings(text: str, expected: list[str] | None) -> None:
+    assert expected == parse_json_array(text)
 
 
-def test_list_of_other_things_is_refused() -> None:
+def test_json_array_with_non_strings_is_rejected() -> None:
     with pytest.raises(InvalidArgument):
-        json_words('["a", 1]')
+        parse_json_array('["a", 1]')
 
 
-def test_flags_end_at_the_first_other_word() -> None:
-    assert (["--a=b c", "--d"], "x --e") == take_flags('--a="b c" --d x --e')
-    assert (["--a"], "--b") == take_flags("--a -- --b")
+def test_flags_end_at_the_first_argument() -> None:
+    assert (["--a=b c", "--d"], "x --e") == split_flags('--a="b c" --d x --e')
+    assert (["--a"], "--b") == split_flags("--a -- --b")
 
 
-def test_flags_have_one_value_several_or_none() -> None:
-    known = FlagNames(texts=["a"], lists=["b"], switches=["c", "d"])
+def test_string_list_and_boolean_flags_are_parsed() -> None:
+    spec = FlagSpec(strings=["a"], lists=["b"], booleans=["c", "d"])
 
-    flags = read_flags(["--a=1", "--b=2", "--b=3", "--c"], known)
+    flags = parse_flags(["--a=1", "--b=2", "--b=3", "--c"], spec)
 
     assert ("1", ("2", "3"), True, None) == (
-        flags.text("a"),
-        flags.texts("b"),
-        flags.switch("c"),
-        flags.switch("d"),
+        flags.get("a"),
+        flags.get_all("b"),
+        flags.get_bool("c"),
+        flags.get_bool("d"),
     )
 
 
@@ -62,7 +62,7 @@ def test_flags_have_one_value_several_or_none() -> None:
     ("word", "expected"),
     [("RUNN", "RUN"), ("EVN", "ENV"), ("RUN", ""), ("OTHER", ""), ("", "")],
 )
-def test_near_words_are_suggested(word: str, expected: str) -> None:
-    found = suggest(word, ["RUN", "ENV", "EXPOSE"])
+def test_similar_words_are_suggested(word: str, expected: str) -> None:
+    hint = suggest(word, ["RUN", "ENV", "EXPOSE"])
 
-    assert (f" (did you mean {expected}?)" if expected else "") == found
+    assert (f" (did you mean {expected}?)" if expected else "") == hint

@@ -1,4 +1,4 @@
-"""Build checks: their findings in the words that `docker build --check` shows.
+"""Lint warnings, with the messages that `docker build --check` shows.
 
 Source:  the build checks of the Dockerfile reference.
 """
@@ -15,20 +15,20 @@ from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.linter.lint import check_dockerfile, create_linter
 from engine.builder.linter.plan_checks import (
-    check_base,
-    check_source,
+    check_base_platform,
     check_variables,
     check_workdir,
+    warn_ignored_source,
 )
-from engine.builder.linter.warnings import Linter, to_report, to_vertex_warning
+from engine.builder.linter.warnings import Linter, encode_lint_report, to_vertex_warning
 
 
 def check(text: str, setting: str | None = None, built: list[int] | None = None) -> list[str]:
-    """Return the short texts of all linter."""
+    """Lint a Dockerfile and return the one-line text of each warning."""
     dockerfile = parse_dockerfile(text.encode())
     linter = create_linter(dockerfile, setting)
     check_dockerfile(dockerfile, linter, built)
-    return [finding.short for finding in linter.warnings]
+    return [lint_warning.short for lint_warning in linter.warnings]
 
 
 SIGNALS = "to prevent unintended behavior related to OS signals"
@@ -161,7 +161,7 @@ ONCE = "instructions should not be used in the same stage because only the last 
         ),
     ],
 )
-def test_checks_find_what_they_are_for(text: str, expected: list[str]) -> None:
+def test_each_rule_reports_its_warning(text: str, expected: list[str]) -> None:
     assert expected == check(text)
 
 
@@ -174,17 +174,17 @@ def test_checks_find_what_they_are_for(text: str, expected: list[str]) -> None:
         ("FROM a\n# check=skip=JSONArgsRecommended\nCMD x\nENV a b", None, "LegacyKeyValueFormat"),
     ],
 )
-def test_checks_are_left_out_by_file_client_or_comment(
+def test_rules_are_skipped_by_directive_build_arg_or_comment(
     text: str, setting: str | None, names: str
 ) -> None:
-    assert names.split() == [each.partition(":")[0] for each in check(text, setting)]
+    assert names.split() == [warning.partition(":")[0] for warning in check(text, setting)]
 
 
 def test_instructions_of_stages_that_are_not_built_are_not_checked() -> None:
     assert [] == check("FROM a\nENV a b\nFROM a", built=[1])
 
 
-def test_findings_fail_the_build_where_the_file_asks_for_it() -> None:
+def test_warnings_fail_the_build_with_error_true() -> None:
     dockerfile = parse_dockerfile(b"# check=error=true\nFROM a\nCMD x\nENV a b")
     linter = create_linter(dockerfile)
     linter.raise_if_error(dockerfile)
@@ -205,16 +205,16 @@ def test_malformed_setting_is_refused(setting: str) -> None:
     assert f'invalid check option "{setting}"' == caught.value.message
 
 
-def test_plan_adds_what_it_knows() -> None:
+def test_plan_checks_report_variables_workdir_ignored_file_and_platform() -> None:
     linter = Linter()
-    at = LineRange(2, 3)
+    lines = LineRange(2, 3)
 
-    check_variables(linter, at, {"PAHT", "x"}, ["PATH"])
-    check_workdir(linter, at, "app/")
-    check_workdir(linter, at, "/app")
-    check_source(linter, at, "COPY", "a.log")
-    check_base(linter, at, "a", "linux/amd64", "linux/arm64")
-    check_base(linter, at, "a", "linux/amd64", "linux/amd64")
+    check_variables(linter, lines, {"PAHT", "x"}, ["PATH"])
+    check_workdir(linter, lines, "app/")
+    check_workdir(linter, lines, "/app")
+    warn_ignored_source(linter, lines, "COPY", "a.log")
+    check_base_platform(linter, lines, "a", "linux/amd64", "linux/arm64")
+    check_base_platform(linter, lines, "a", "linux/amd64", "linux/amd64")
 
     assert [
         "UndefinedVar: Usage of undefined variable '$PAHT' (did you mean $PATH?) (line 2)",
@@ -225,21 +225,23 @@ def test_plan_adds_what_it_knows() -> None:
         "(line 2)",
         'InvalidBaseImagePlatform: Base image a was pulled with platform "linux/arm64", expected '
         '"linux/amd64" for current build (line 2)',
-    ] == [each.short for each in linter.warnings]
+    ] == [warning.short for warning in linter.warnings]
 
 
-def test_findings_are_news_and_a_report() -> None:
+def test_warning_converts_to_vertex_warning_and_json_report() -> None:
     """Source: BuildKit's `VertexWarning` and `result.json`."""
     dockerfile = parse_dockerfile(b"FROM a\nENV a b")
     linter = create_linter(dockerfile)
     check_dockerfile(dockerfile, linter)
-    (finding,) = linter.warnings
+    (lint_warning,) = linter.warnings
 
-    news = to_vertex_warning(finding, dockerfile, "sha256:1")
-    report = msgspec.json.decode(to_report([finding], "Dockerfile", dockerfile.source))
+    event = to_vertex_warning(lint_warning, dockerfile, "sha256:1")
+    report = msgspec.json.decode(
+        encode_lint_report([lint_warning], "Dockerfile", dockerfile.source)
+    )
 
     page = "https://docs.docker.com/go/dockerfile/rule/legacy-key-value-format/"
-    assert (page, ((2, 2),), dockerfile.source) == (news.url, news.lines, news.source)
+    assert (page, ((2, 2),), dockerfile.source) == (event.url, event.lines, event.source)
     (warning,) = report["warnings"]
     assert "LegacyKeyValueFormat" == warning["ruleName"]
     assert [{"start": {"line": 2}, "end": {"line": 2}}] == warning["location"]["ranges"]

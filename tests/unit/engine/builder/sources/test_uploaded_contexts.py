@@ -106,7 +106,7 @@ async def test_context_that_is_no_tar_leaves_nothing(tmp_path: Path) -> None:
 
 
 class FakeTrees:
-    """Fulfils as much of `Archiver` as a context that is no tar needs."""
+    """Implements as much of `Archiver` as a context that is no tar needs."""
 
     async def extract(self, *_: object) -> None:
         raise InvalidArgument("unexpected end of the tar")

@@ -1,1 +1,0 @@
-"""Protocols that the builder depends on."""
