@@ -211,9 +211,9 @@ async def test_build_is_told_in_the_words_of_the_first_builder(
     assert ("abc", {"current": 1, "total": 2}) == (moving["id"], moving["progressDetail"])
     assert [
         {"status": "Pull complete", "progressDetail": {}, "id": "abc"},
-        {"stream": "BuildStep 1/3 : FROM a\n"},
-        {"stream": "BuildStep 2/3 : ENV A=b\n"},
-        {"stream": "BuildStep 3/3 : RUN x\n"},
+        {"stream": "Step 1/3 : FROM a\n"},
+        {"stream": "Step 2/3 : ENV A=b\n"},
+        {"stream": "Step 3/3 : RUN x\n"},
         {"stream": "RUN x\n"},
         {"aux": {"ID": IMAGE}},
         {"stream": f"Successfully built {'5' * 12}\n"},
@@ -297,7 +297,7 @@ async def test_missing_base_image_is_an_error_of_the_first_step(client: Client) 
     assert 200 == reply.status
     message = "pull access denied for missing"
     assert [
-        {"stream": "BuildStep 1/2 : FROM missing\n"},
+        {"stream": "Step 1/2 : FROM missing\n"},
         {"errorDetail": {"message": message}, "error": message},
     ] == lines(reply)
 
@@ -315,7 +315,7 @@ async def test_remote_context_is_the_builders_to_fetch(client: Client, builder: 
     reply = await post(client, b"", remote="https://r.io/a.git#main")
 
     assert "https://r.io/a.git#main" == builder.requests[0].context
-    assert {"stream": "BuildStep 1/1 : RUN x\n"} in lines(reply)
+    assert {"stream": "Step 1/1 : RUN x\n"} in lines(reply)
 
 
 async def test_another_request_brings_the_files_of_a_session(

@@ -17,7 +17,7 @@ from engine.builder.sources.provider import (
 
 
 class FakeSourceProvider:
-    """Implements `BuildSources`; `lent` counts what was not given back, `files` are in every tree."""
+    """Implements `SourceProvider`. `leases` counts unreleased leases; every tree has `files`."""
 
     def __init__(self, files: Mapping[str, bytes] | None = None) -> None:
         self.asked: list[object] = []

@@ -15,7 +15,7 @@ from engine.builder.attestations.core.statement import Attestation, read_lists, 
 from engine.builder.env import BuildEnv
 from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.plan.export_options import parse_bool_attribute
-from engine.builder.plan.sbom_scan import LISTS
+from engine.builder.plan.sbom_scan import SBOM_OUTPUT_DIR
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles
 from engine.builder.requests import BuildResult, BuiltImage
 from engine.builder.snapshots.views import view_layers
@@ -62,7 +62,7 @@ async def attestations_of(
     found = []
     if image.sbom_layers:
         async with view_layers(env, image.sbom_layers) as files:
-            lists = await env.files.read_directory(files, LISTS)
+            lists = await env.files.read_directory(files, SBOM_OUTPUT_DIR)
         found += await asyncio.to_thread(read_lists, lists)
     options = built.attestations.provenance
     if options and image.capture and (is_inline or not options.is_inline_only):

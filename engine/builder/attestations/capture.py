@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.builder.attestations.core.capture import ProvenanceCapture
-from engine.builder.plan.builtin_args import check_arguments
+from engine.builder.plan.builtin_args import check_build_args
 from engine.builder.plan.export_options import check_cache
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import BuildPlan
@@ -54,7 +54,7 @@ def warn_unsupported_options(
         f"attestation {name[:100]} is not known here and changes nothing"
         for name in request.attestations.unknown
     ]
-    warnings += check_arguments(request.options.build_args, definition.dockerfile)
+    warnings += check_build_args(request.options.build_args, definition.dockerfile)
     for cache in (*request.cache_from, *request.cache_to):
         warnings += check_cache(cache.kind, cache.attributes)
     for text in dict.fromkeys(warnings):

@@ -29,7 +29,7 @@ def parse_reset(texts: Sequence[str]) -> tuple[str, ...]:
 
 
 def check_unset(instruction: str, names: Sequence[str]) -> tuple[str, ...]:
-    """Validate and return the names of `ENV --unset` or `LABEL --unset`. Errors: InvalidArgument."""
+    """Validate and return the names after `--unset` in ENV or LABEL. Errors: InvalidArgument."""
     if not names:
         raise InvalidArgument(f"{instruction} --unset requires at least one argument")
     for name in names:

@@ -1,1 +1,1 @@
-"""What a plan is made of: stages and what they stand on, and what each instruction means."""
+"""The planner: converts a Dockerfile to a graph of build steps, like BuildKit's dockerfile2llb."""

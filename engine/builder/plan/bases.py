@@ -1,4 +1,4 @@
-"""The tree and the configuration that a stage begins with."""
+"""The initial root file system and configuration of a stage, from its FROM."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from api.types.containers import ContainerConfig
 from engine.builder.dockerfile.image_config import variables_of, with_variables
 from engine.builder.dockerfile.instructions import Copy, Instruction, Run, SimpleInstruction
 from engine.builder.linter.plan_checks import check_base_platform
-from engine.builder.plan.dependencies import origin_of
-from engine.builder.plan.paths import absolute
+from engine.builder.plan.dependencies import resolve_from_flag
+from engine.builder.plan.paths import to_absolute
 from engine.builder.plan.resolve_name import SCRATCH
-from engine.builder.plan.scope import Scope
-from engine.builder.plan.stages import PlacedStage
+from engine.builder.plan.scope import PlatformScope
+from engine.builder.plan.stages import ResolvedStage
 from engine.builder.plan.state import StageState, step_id
 from engine.builder.plan.steps import (
     BaseImage,
@@ -27,115 +27,118 @@ from engine.builder.plan.steps import (
     StepFiles,
     UseImage,
 )
-from engine.builder.plan.unset import reset
-from engine.core.images.image_config import ConfigRootFS, ImageConfigFile
+from engine.core.images.image_config import ConfigRootFS
+from engine.core.images.image_config import ImageConfigFile
+from engine.builder.plan.unset import apply_reset
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import normalized
 
-_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-def begin(
-    scope: Scope,
-    stages: Sequence[PlacedStage],
-    finished: Mapping[int, StageState],
-    placed: PlacedStage,
+def start_stage(
+    scope: PlatformScope,
+    stages: Sequence[ResolvedStage],
+    planned: Mapping[int, StageState],
+    resolved: ResolvedStage,
     instructions: Sequence[Instruction],
 ) -> StageState:
-    """Return a stage before its first instruction."""
+    """Return the state of a stage before its first instruction."""
     state = StageState(
         scope=scope,
         stages=stages,
-        finished=finished,
-        placed=placed,
-        total=sum(map(_makes_layer, instructions)),
+        planned=planned,
+        resolved=resolved,
+        total_steps=sum(map(_creates_layer, instructions)),
         image=_empty_image(scope.platform),
         variables={},
-        lines=placed.stage.lines,
+        lines=resolved.stage.lines,
     )
-    match placed.base:
+    match resolved.base:
         case int(number):
-            state = _on_stage(state, finished[number])
-        case ImageRequest() as wanted:
-            image = scope.images[wanted]
+            state = _inherit_stage(state, planned[number])
+        case ImageRequest() as request:
+            image = scope.images[request]
             _check_platform(state, image)
-            state = _on_image(state, image)
+            state = _inherit_image(state, image)
         case None:
             pass
         case files:
-            state = _on_files(state, files)
-    if placed.stage.reset and not placed.is_replaced:
-        state = reset(state, placed.stage.reset)
+            state = _start_from_files(state, files)
+    if resolved.stage.reset and not resolved.is_replaced:
+        state = apply_reset(state, resolved.stage.reset)
     config = state.config
     if "PATH" not in variables_of(config):
-        config = with_variables(config, {"PATH": _PATH})
+        config = with_variables(config, {"PATH": _DEFAULT_PATH})
     variables = {**state.variables, **variables_of(config)}
-    directory = absolute("/", config.WorkingDir)
-    return replace(state.configured(config), variables=variables, directory=directory)
+    directory = to_absolute("/", config.WorkingDir)
+    return replace(state.with_config(config), variables=variables, directory=directory)
 
 
-def source_named(state: StageState, name: str) -> tuple[StageState, Source]:
-    """Return what `--from` or a mount's `from` reads; a step may be needed to bring it.
+def resolve_from_source(state: StageState, name: str) -> tuple[StageState, Source]:
+    """Resolve `COPY --from` or a mount's `from`, adding a step if it names an image.
 
     Errors:  InvalidArgument.
     """
-    origin = origin_of(state.scope, state.stages, state.placed, name)
+    origin = resolve_from_flag(state.scope, state.stages, state.resolved, name)
     if isinstance(origin, int):
-        tree = state.finished[origin].tree
-        if tree is not None:
-            return state, StepFiles(tree)
+        rootfs_step = state.planned[origin].rootfs_step
+        if rootfs_step is not None:
+            return state, StepFiles(rootfs_step)
         origin = None
     if not (origin is None or isinstance(origin, ImageRequest)):
         return state, origin
     image = state.scope.images[origin] if origin else None
-    action = _use(image)
+    action = _use_image_action(image)
     step = BuildStep(id=step_id(action, None), name=f"FROM {action.reference}", action=action)
     return replace(state, steps=(*state.steps, step)), StepFiles(step.id)
 
 
 def _check_platform(state: StageState, image: BaseImage) -> None:
-    found = Platform(os=image.config.os, architecture=image.config.architecture)
-    wanted = state.placed.platform
-    if found.os and found.architecture:
-        names = [f"{each.os}/{each.architecture}" for each in (wanted, normalized(found))]
-        check_base_platform(state.scope.linter, state.lines, state.placed.stage.image, *names)
+    actual = Platform(os=image.config.os, architecture=image.config.architecture)
+    expected = state.resolved.platform
+    if actual.os and actual.architecture:
+        names = [
+            f"{platform.os}/{platform.architecture}" for platform in (expected, normalized(actual))
+        ]
+        check_base_platform(state.scope.linter, state.lines, state.resolved.stage.image, *names)
 
 
-def _makes_layer(instruction: Instruction) -> bool:
-    is_directory = isinstance(instruction, SimpleInstruction) and instruction.name == "WORKDIR"
-    return is_directory or isinstance(instruction, (Run, Copy))
+def _creates_layer(instruction: Instruction) -> bool:
+    is_workdir = isinstance(instruction, SimpleInstruction) and instruction.name == "WORKDIR"
+    return is_workdir or isinstance(instruction, (Run, Copy))
 
 
-def _on_stage(state: StageState, parent: StageState) -> StageState:
+def _inherit_stage(state: StageState, parent: StageState) -> StageState:
     config = structs.replace(parent.config, OnBuild=UNSET)
     return replace(
         state,
         image=structs.replace(parent.image, config=config),
         variables=dict(parent.variables),
         arguments=dict(parent.arguments),
-        has_directory=parent.has_directory,
+        has_workdir=parent.has_workdir,
         base_digest=parent.base_digest,
-        tree=parent.tree,
+        rootfs_step=parent.rootfs_step,
         layers=parent.layers,
     )
 
 
-def _on_image(state: StageState, image: BaseImage) -> StageState:
-    state = replace(state, image=_inherited(image.config), base_digest=image.digest)
+def _inherit_image(state: StageState, image: BaseImage) -> StageState:
+    state = replace(state, image=_inheritable_config(image.config), base_digest=image.digest)
     if not image.chain_ids:
         return state
-    state = replace(state, total=state.total + 1)
-    step = state.step(_use(image), f"FROM {image.reference}")
-    return replace(state, numbered=1, tree=step.id, steps=(step,))
+    state = replace(state, total_steps=state.total_steps + 1)
+    step = state.create_step(_use_image_action(image), f"FROM {image.reference}")
+    return replace(state, step_count=1, rootfs_step=step.id, steps=(step,))
 
 
-def _on_files(state: StageState, files: Source) -> StageState:
-    """Return a stage that stands on a folder, which is the first layer of its image."""
-    shown = f"FROM {state.placed.stage.image}"
-    state = replace(state, total=state.total + 1).recorded(shown, has_layer=True)
+def _start_from_files(state: StageState, files: Source) -> StageState:
+    """Start a stage from a named context, whose files become the image's first layer."""
+    text = f"FROM {state.resolved.stage.image}"
+    state = replace(state, total_steps=state.total_steps + 1).with_history(text, has_layer=True)
     action = CopyFiles(parts=(CopyPart(source=files),), destination="/")
-    step = state.step(action, shown)
-    return replace(state, numbered=1, tree=step.id, layers=(step.id,), steps=(step,))
+    step = state.create_step(action, text)
+    return replace(state, step_count=1, rootfs_step=step.id, layers=(step.id,), steps=(step,))
 
 
 def _empty_image(platform: Platform) -> ImageConfigFile:
@@ -148,8 +151,8 @@ def _empty_image(platform: Platform) -> ImageConfigFile:
     )
 
 
-def _inherited(image: ImageConfigFile) -> ImageConfigFile:
-    """Return what an image leaves to those that stand on it: nothing of a single container."""
+def _inheritable_config(image: ImageConfigFile) -> ImageConfigFile:
+    """Return the part of a base image's config that is inherited, without container fields."""
     config = image.config
     return structs.replace(
         image,
@@ -175,7 +178,7 @@ def _inherited(image: ImageConfigFile) -> ImageConfigFile:
     )
 
 
-def _use(image: BaseImage | None) -> UseImage:
+def _use_image_action(image: BaseImage | None) -> UseImage:
     if image is None:
         return UseImage(reference=SCRATCH, chain_ids=())
     return UseImage(reference=image.reference, chain_ids=image.chain_ids)

@@ -19,7 +19,7 @@ SYNTAX = "BUILDKIT_SYNTAX"
 
 _FLAGS = frozenset({INLINE_CACHE, KEEP_GIT_DIR, MULTI_PLATFORM})
 # Clients read BUILDKIT_BUILD_NAME from the build's history record.
-_HONOURED = _FLAGS | {
+_SUPPORTED = _FLAGS | {
     CACHE_MOUNT_NS, HOSTNAME, SYNTAX, "BUILDKIT_BUILD_NAME", "BUILDKIT_DOCKERFILE_CHECK",
     "BUILDKIT_SBOM_SCAN_CONTEXT", "BUILDKIT_SBOM_SCAN_STAGE",
 }  # fmt: skip
@@ -30,9 +30,11 @@ def is_enabled(arguments: Mapping[str, str | None], name: str) -> bool:
     return read_bool(arguments.get(name) or "") is True
 
 
-def check_arguments(arguments: Mapping[str, str | None], dockerfile: Dockerfile) -> list[str]:
+def check_build_args(arguments: Mapping[str, str | None], dockerfile: Dockerfile) -> list[str]:
     """Return a warning for each `BUILDKIT_` argument that neither builder nor Dockerfile uses."""
-    instructions = [each for stage in dockerfile.stages for each in stage.instructions]
+    instructions = [
+        instruction for stage in dockerfile.stages for instruction in stage.instructions
+    ]
     declared = {
         name
         for instruction in (*dockerfile.arguments, *instructions)
@@ -41,7 +43,7 @@ def check_arguments(arguments: Mapping[str, str | None], dockerfile: Dockerfile)
     }
     warnings = []
     for name, value in sorted(arguments.items()):
-        is_used = name in _HONOURED or name in declared or name.startswith("BUILDKIT_ATTEST_")
+        is_used = name in _SUPPORTED or name in declared or name.startswith("BUILDKIT_ATTEST_")
         if name in _FLAGS and value and read_bool(value) is None:
             warnings.append(f"build argument {name} is neither true nor false and has no effect")
         elif name.startswith("BUILDKIT_") and not is_used:

@@ -1,6 +1,6 @@
-"""Instructions that change the image's configuration, and no file.
+"""Instructions that change only the image's configuration.
 
-The words of the history are BuildKit's.
+The history entries match BuildKit's.
 """
 
 from __future__ import annotations
@@ -36,87 +36,87 @@ from engine.core.containers.health import format_duration
 _PORT_BYTES = 200
 
 
-def declare(state: StageState, instruction: Arg) -> StageState:
-    """ARG: a value is the client's, else the default, else that of the global argument."""
-    given, shown = state.scope.options.build_args, []
+def apply_arg(state: StageState, instruction: Arg) -> StageState:
+    """Apply ARG. The value is the build argument, else the default, else the global ARG's."""
+    build_args, entries = state.scope.options.build_args, []
     for name, default in instruction.variables:
-        if name in given:
-            value = given[name]
+        if name in build_args:
+            value = build_args[name]
         elif default is not None:
-            value = state.fill(default)
+            value = state.expand_word(default)
         else:
             value = state.scope.arguments.get(name)
         if value is not None:
             state.scope.budget.spend_on([name, value])
             state.variables[name] = value
         state.arguments[name] = None
-        shown.append(name if value is None else f"{name}={value}")
-    return state.recorded(" ".join(["ARG", *shown]))
+        entries.append(name if value is None else f"{name}={value}")
+    return state.with_history(" ".join(["ARG", *entries]))
 
 
-def set_pairs(state: StageState, instruction: KeyValueInstruction) -> StageState:
-    """ENV and LABEL: variables mean what they were before the instruction."""
-    pairs = {state.fill(key): state.fill(value) for key, value in instruction.pairs}
+def apply_env_or_label(state: StageState, instruction: KeyValueInstruction) -> StageState:
+    """Apply ENV or LABEL. Variables expand to their values from before the instruction."""
+    pairs = {state.expand_word(key): state.expand_word(value) for key, value in instruction.pairs}
     if "" in pairs:
         raise InvalidArgument(f"{instruction.name} names can not be blank")
     if instruction.name == "LABEL":
-        state = state.configured(with_labels(state.config, pairs))
+        state = state.with_config(with_labels(state.config, pairs))
     else:
         state.variables.update(pairs)
         state.environment.update(pairs)
-    return state.recorded(
+    return state.with_history(
         " ".join([instruction.name, *(f"{key}={value}" for key, value in pairs.items())])
     )
 
 
-def set_start(state: StageState, instruction: CmdOrEntrypoint) -> StageState:
-    """CMD and ENTRYPOINT; a new ENTRYPOINT drops a CMD that was meant for that of before."""
-    words = command_words(state, instruction.command)
+def apply_cmd_or_entrypoint(state: StageState, instruction: CmdOrEntrypoint) -> StageState:
+    """Apply CMD or ENTRYPOINT. An ENTRYPOINT clears a CMD inherited from the base."""
+    args = command_args(state, instruction.command)
     if instruction.name == "CMD":
-        state = replace(state, has_command=True)
-        state = state.configured(structs.replace(state.config, Cmd=words, ArgsEscaped=True))
+        state = replace(state, has_cmd=True)
+        state = state.with_config(structs.replace(state.config, Cmd=args, ArgsEscaped=True))
     else:
-        command = state.config.Cmd if state.has_command else None
-        state = state.configured(structs.replace(state.config, Entrypoint=words, Cmd=command))
-    quoted = " ".join(json.dumps(word, ensure_ascii=False) for word in words)
-    return state.recorded(f"{instruction.name} [{quoted}]")
+        command = state.config.Cmd if state.has_cmd else None
+        state = state.with_config(structs.replace(state.config, Entrypoint=args, Cmd=command))
+    quoted = " ".join(json.dumps(arg, ensure_ascii=False) for arg in args)
+    return state.with_history(f"{instruction.name} [{quoted}]")
 
 
-def set_health(state: StageState, instruction: Healthcheck) -> StageState:
-    """HEALTHCHECK."""
+def apply_healthcheck(state: StageState, instruction: Healthcheck) -> StageState:
+    """Apply HEALTHCHECK."""
     health = parse_healthcheck(instruction.arguments, state.scope.dockerfile.escape)
-    state = state.configured(structs.replace(state.config, Healthcheck=health))
-    return state.recorded(f"HEALTHCHECK {_health_text(health)}")
+    state = state.with_config(structs.replace(state.config, Healthcheck=health))
+    return state.with_history(f"HEALTHCHECK {_format_healthcheck(health)}")
 
 
-def set_words(state: StageState, instruction: SimpleInstruction) -> StageState:
-    """EXPOSE, VOLUME, USER, STOPSIGNAL, SHELL and MAINTAINER."""
+def apply_simple_instruction(state: StageState, instruction: SimpleInstruction) -> StageState:
+    """Apply EXPOSE, VOLUME, USER, STOPSIGNAL, SHELL or MAINTAINER."""
     config, words = state.config, list(instruction.words)
     if instruction.name not in {"SHELL", "MAINTAINER"}:
-        words = [state.fill(word) for word in words]
-    shown = f"[{' '.join(words)}]"
+        words = [state.expand_word(word) for word in words]
+    history_text = f"[{' '.join(words)}]"
     match instruction.name:
         case "EXPOSE":
             ports = parse_ports(port for word in words for port in word.split())
             state.scope.budget.spend(_PORT_BYTES * len(ports))
-            config, shown = with_ports(config, ports), f"[{' '.join(ports)}]"
+            config, history_text = with_ports(config, ports), f"[{' '.join(ports)}]"
         case "VOLUME":
             config = with_volumes(config, words)
         case "SHELL":
             config = structs.replace(config, Shell=words)
         case "USER":
-            config, shown = structs.replace(config, User=words[0]), words[0]
+            config, history_text = structs.replace(config, User=words[0]), words[0]
         case "STOPSIGNAL":
-            config, shown = with_stop_signal(config, words[0]), words[0]
+            config, history_text = with_stop_signal(config, words[0]), words[0]
         case "MAINTAINER":
-            state, shown = _with_author(state, words[0]), words[0]
+            state, history_text = _with_author(state, words[0]), words[0]
         case name:
             raise AssertionError(name)
-    return state.configured(config).recorded(f"{instruction.name} {shown}")
+    return state.with_config(config).with_history(f"{instruction.name} {history_text}")
 
 
-def command_words(state: StageState, command: CommandSpec) -> list[str]:
-    """Return the words of a command; a text is run by the stage's shell."""
+def command_args(state: StageState, command: CommandSpec) -> list[str]:
+    """Return a command's argv; the shell form runs in the stage's shell."""
     if command.shell_text is None:
         return list(command.args)
     state.scope.budget.spend_on(state.config.Shell or ())
@@ -127,16 +127,16 @@ def _with_author(state: StageState, author: str) -> StageState:
     return replace(state, image=structs.replace(state.image, author=author))
 
 
-def _health_text(health: HealthConfig) -> str:
+def _format_healthcheck(health: HealthConfig) -> str:
     test: Sequence[str] = health.Test or ()
-    spans = {
+    durations = {
         "Interval": health.Interval,
         "Timeout": health.Timeout,
         "StartPeriod": health.StartPeriod,
         "StartInterval": health.StartInterval,
     }
-    shown = " ".join(
-        f"{name}:{'0s' if span in {0, UNSET} else format_duration(span)}"
-        for name, span in spans.items()
+    text = " ".join(
+        f"{name}:{'0s' if duration in {0, UNSET} else format_duration(duration)}"
+        for name, duration in durations.items()
     )
-    return f"{{Test:[{' '.join(test)}] {shown} Retries:{health.Retries or 0}}}"
+    return f"{{Test:[{' '.join(test)}] {text} Retries:{health.Retries or 0}}}"

@@ -1,4 +1,4 @@
-"""COPY, ADD and WORKDIR."""
+"""Plan the steps of COPY, ADD and WORKDIR."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.image_config import with_workdir
 from engine.builder.dockerfile.instructions import Add, Copy, Heredoc, SimpleInstruction
 from engine.builder.linter.plan_checks import check_workdir, warn_ignored_source
-from engine.builder.plan.bases import source_named
+from engine.builder.plan.bases import resolve_from_source
 from engine.builder.plan.git_url import is_git_url, is_http_url
 from engine.builder.plan.options import CONTEXT
-from engine.builder.plan.paths import absolute, destination
+from engine.builder.plan.paths import resolve_destination, to_absolute
 from engine.builder.plan.state import StageState
 from engine.builder.plan.steps import (
     CopyFiles,
@@ -28,43 +28,46 @@ from engine.builder.plan.steps import (
     Source,
 )
 
-_NUMBERS = re.compile(r"(?:[0-9]+(?::[0-9]+)?)?")
+_NUMERIC_OWNER = re.compile(r"(?:[0-9]+(?::[0-9]+)?)?")
 
 
-def change_directory(state: StageState, instruction: SimpleInstruction) -> StageState:
-    """WORKDIR: the directory is made, and is the user's."""
-    written = state.fill(instruction.words[0])
-    if not state.has_directory:
-        check_workdir(state.scope.linter, instruction.lines, written)
-    state = state.configured(with_workdir(state.config, written))
-    path = absolute("/", state.config.WorkingDir)
+def apply_workdir(state: StageState, instruction: SimpleInstruction) -> StageState:
+    """Apply WORKDIR, which creates the directory, owned by the current user."""
+    workdir = state.expand_word(instruction.words[0])
+    if not state.has_workdir:
+        check_workdir(state.scope.linter, instruction.lines, workdir)
+    state = state.with_config(with_workdir(state.config, workdir))
+    path = to_absolute("/", state.config.WorkingDir)
     state.scope.budget.spend_on([path, path])
-    state = replace(state, directory=path, has_directory=True)
+    state = replace(state, directory=path, has_workdir=True)
     if path != "/":
-        state = state.stepped(MakeDirectory(path=path, user=state.config.User), instruction)
-    return state.recorded(f"WORKDIR {state.config.WorkingDir}", has_layer=path != "/")
+        state = state.with_layer_step(MakeDirectory(path=path, user=state.config.User), instruction)
+    return state.with_history(f"WORKDIR {state.config.WorkingDir}", has_layer=path != "/")
 
 
-def copy(state: StageState, instruction: Copy) -> StageState:
-    """COPY and ADD."""
+def apply_copy(state: StageState, instruction: Copy) -> StageState:
+    """Apply COPY or ADD."""
     is_add = isinstance(instruction, Add)
-    owner, mode = state.fill(instruction.chown), state.fill(instruction.chmod)
-    target = state.fill(instruction.destination)
-    sources = [each if each.startswith("<<") else state.fill(each) for each in instruction.sources]
-    _check(instruction, sources)
+    owner, mode = state.expand_word(instruction.chown), state.expand_word(instruction.chmod)
+    target = state.expand_word(instruction.destination)
+    sources = [
+        source if source.startswith("<<") else state.expand_word(source)
+        for source in instruction.sources
+    ]
+    _check_checksum(instruction, sources)
     files: Source = LocalFiles(CONTEXT)
     if instruction.from_:
-        state, files = source_named(state, instruction.from_)
+        state, files = resolve_from_source(state, instruction.from_)
     action = CopyFiles(
-        parts=_parts(state, instruction, sources, files),
-        destination=destination(state.directory, target),
+        parts=_build_parts(state, instruction, sources, files),
+        destination=resolve_destination(state.directory, target),
         owner=owner,
         mode=mode,
-        exclude=tuple(map(state.fill, instruction.exclude)),
+        exclude=tuple(map(state.expand_word, instruction.exclude)),
         keeps_parents=instruction.parents,
-        # Names are looked up in the tree below, so that such a copy cannot stand alone. BuildKit
+        # User names are looked up in the lower layers, so such a copy depends on them. BuildKit
         # does not link a copy with --chmod either, so existing directories keep their owners.
-        is_link=instruction.link and not mode and _NUMBERS.fullmatch(owner) is not None,
+        is_link=instruction.link and not mode and _NUMERIC_OWNER.fullmatch(owner) is not None,
         is_add=is_add,
         unpack=instruction.unpack if isinstance(instruction, Add) else False,
     )
@@ -76,11 +79,11 @@ def copy(state: StageState, instruction: Copy) -> StageState:
     )
     state.scope.budget.spend_on([action.destination])
     _check_ignored(state, instruction, action)
-    return state.stepped(action, instruction).recorded(text, has_layer=True)
+    return state.with_layer_step(action, instruction).with_history(text, has_layer=True)
 
 
-def _check(instruction: Copy, sources: list[str]) -> None:
-    """Refuse a checksum of what has none. Errors: InvalidArgument."""
+def _check_checksum(instruction: Copy, sources: list[str]) -> None:
+    """Reject `--checksum` unless there is one HTTP or Git source. Errors: InvalidArgument."""
     if isinstance(instruction, Add) and instruction.checksum:
         if len(sources) != 1:
             raise InvalidArgument("checksum can't be specified for multiple sources")
@@ -92,23 +95,23 @@ def _check_ignored(state: StageState, instruction: Copy, action: CopyFiles) -> N
     for part in action.parts:
         if part.source == LocalFiles(CONTEXT):
             for path in part.paths:
-                if absolute("/", path)[1:] in state.scope.ignored:
+                if to_absolute("/", path)[1:] in state.scope.ignored:
                     warn_ignored_source(
                         state.scope.linter, instruction.lines, instruction.name, path
                     )
 
 
-def _parts(
+def _build_parts(
     state: StageState, instruction: Copy, sources: list[str], files: Source
 ) -> tuple[CopyPart, ...]:
-    """Return the sources in order, paths of one folder together."""
-    documents = {f"<<{each.name}": each for each in instruction.heredocs}
+    """Return the sources in order, grouping consecutive paths of the same context or stage."""
+    heredocs = {f"<<{heredoc.name}": heredoc for heredoc in instruction.heredocs}
     parts: list[CopyPart] = []
     for path in sources:
-        if path in documents:
-            part = _document(state, documents[path])
+        if path in heredocs:
+            part = _heredoc_part(state, heredocs[path])
         elif isinstance(instruction, Add) and (is_git_url(path) or is_http_url(path)):
-            part = CopyPart(source=_remote(state, instruction, path))
+            part = CopyPart(source=_remote_source(state, instruction, path))
         elif is_git_url(path) or is_http_url(path):
             kind = "a git ref" if is_git_url(path) else "a URL"
             raise InvalidArgument(f"source can't be {kind} for COPY")
@@ -125,18 +128,16 @@ def _parts(
     return tuple(merged)
 
 
-def _document(state: StageState, document: Heredoc) -> CopyPart:
-    content = document.content
+def _heredoc_part(state: StageState, heredoc: Heredoc) -> CopyPart:
+    content = heredoc.content
     state.scope.budget.spend(len(content))
-    if document.expand:
+    if heredoc.expand:
         content = expand(content, state.variables, keeps_quotes=True, budget=state.scope.budget)
-    return CopyPart(
-        source=InlineFiles(((document.name, content.encode()),)), paths=(document.name,)
-    )
+    return CopyPart(source=InlineFiles(((heredoc.name, content.encode()),)), paths=(heredoc.name,))
 
 
-def _remote(state: StageState, instruction: Add, address: str) -> Source:
-    checksum = state.fill(instruction.checksum)
-    if is_git_url(address):
-        return GitFiles(address, keep_git_dir=instruction.keep_git_dir, checksum=checksum)
-    return RemoteFile(address, checksum=checksum)
+def _remote_source(state: StageState, instruction: Add, url: str) -> Source:
+    checksum = state.expand_word(instruction.checksum)
+    if is_git_url(url):
+        return GitFiles(url, keep_git_dir=instruction.keep_git_dir, checksum=checksum)
+    return RemoteFile(url, checksum=checksum)

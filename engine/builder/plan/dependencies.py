@@ -1,4 +1,4 @@
-"""What a target needs: stages before it, and images that must be found."""
+"""Find the stages and images that a target stage depends on."""
 
 from __future__ import annotations
 
@@ -11,52 +11,57 @@ from engine.builder.dockerfile.budget import ITEM_BYTES
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Copy, Instruction, LineRange, OnBuild, Run
 from engine.builder.dockerfile.parse import parse_trigger
-from engine.builder.plan.resolve_name import Origin, outside
-from engine.builder.plan.scope import Scope
-from engine.builder.plan.stages import PlacedStage, find_stage
+from engine.builder.plan.resolve_name import Origin, resolve_external_name
+from engine.builder.plan.scope import PlatformScope
+from engine.builder.plan.stages import ResolvedStage, find_stage
 from engine.builder.plan.steps import ImageRequest
 
 
 @dataclass(frozen=True, slots=True)
-class Needs:
-    """Numbers of the needed stages, in order, and the images that they use."""
+class StageDependencies:
+    """The indexes of the required stages, in order, and the images that they use."""
 
     stages: tuple[int, ...]
     images: tuple[ImageRequest, ...]
 
 
-def needs_of(scope: Scope, stages: Sequence[PlacedStage], target: PlacedStage) -> Needs:
-    """Return what a stage needs, itself included. Errors: DockerfileError.
+def find_dependencies(
+    scope: PlatformScope, stages: Sequence[ResolvedStage], target: ResolvedStage
+) -> StageDependencies:
+    """Return the dependencies of a stage, including the stage itself. Errors: DockerfileError.
 
-    Triggers of an image that is not found yet are not known, and may need more.
+    The ONBUILD triggers of an unresolved image are not known yet, and may add dependencies.
     """
     needed = {target.number}
     images: dict[ImageRequest, None] = {}
-    # A stage needs none behind it, so that one way back through the file finds all.
-    for placed in reversed(stages[: target.number + 1]):
-        if placed.number not in needed:
+    # A stage depends only on earlier stages, so one backward pass finds them all.
+    for resolved in reversed(stages[: target.number + 1]):
+        if resolved.number not in needed:
             continue
-        origins = [(placed.base, placed.stage.lines), *_origins(scope, stages, placed)]
+        origins = [
+            (resolved.base, resolved.stage.lines),
+            *_instruction_origins(scope, stages, resolved),
+        ]
         for origin, lines in origins:
             if isinstance(origin, int):
                 needed.add(origin)
             elif isinstance(origin, ImageRequest):
                 images.setdefault(replace(origin, lines=lines))
-    return Needs(tuple(sorted(needed)), tuple(images))
+    return StageDependencies(tuple(sorted(needed)), tuple(images))
 
 
-def origin_of(
-    scope: Scope, stages: Sequence[PlacedStage], placed: PlacedStage, name: str
+def resolve_from_flag(
+    scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage, name: str
 ) -> Origin:
-    """Return what `--from` or a mount's `from` means in a stage. Errors: InvalidArgument."""
+    """Resolve `COPY --from` or a mount's `from` in a stage. Errors: InvalidArgument."""
     scope.budget.spend(len(stages))  # the search is linear
-    number = find_stage(stages[: placed.number], name)
+    number = find_stage(stages[: resolved.number], name)
     if number is not None:
         return number
     if find_stage(stages, name) is not None:
         raise InvalidArgument(
             f'cannot copy from stage "{name}", it needs to be defined before current stage '
-            f'"{placed.label}"'
+            f'"{resolved.label}"'
         )
     if name.isascii() and name.isdecimal():
         raise InvalidArgument(f"invalid stage index {name[:64]}")
@@ -65,52 +70,52 @@ def origin_of(
             "variable expansion is not supported for --from, define a new stage with FROM using "
             "ARG from global scope as a workaround"
         )
-    return outside(scope.options, name, scope.platform)
+    return resolve_external_name(scope.options, name, scope.platform)
 
 
 def triggers_of(
-    scope: Scope, stages: Sequence[PlacedStage], placed: PlacedStage
+    scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage
 ) -> tuple[Instruction, ...]:
-    """Return the ONBUILD instructions of what a stage stands on. Errors: DockerfileError."""
+    """Return the ONBUILD triggers of a stage's base. Errors: DockerfileError."""
     texts: Sequence[str] = ()
-    if placed.is_replaced or {"all", "onbuild"} & set(placed.stage.reset):
+    if resolved.is_replaced or {"all", "onbuild"} & set(resolved.stage.reset):
         return ()
-    match placed.base:
+    match resolved.base:
         case int(number):
-            before = stages[number].instructions
-            texts = [each.trigger for each in before if isinstance(each, OnBuild)]
-        case ImageRequest() as wanted if wanted in scope.images:
-            texts = scope.images[wanted].config.config.OnBuild or ()
+            parent_instructions = stages[number].instructions
+            texts = [item.trigger for item in parent_instructions if isinstance(item, OnBuild)]
+        case ImageRequest() as request if request in scope.images:
+            texts = scope.images[request].config.config.OnBuild or ()
         case _:
             return ()
     scope.budget.spend(sum(map(len, texts)) * ITEM_BYTES)  # each stage parses them again
-    return tuple(parse_trigger(text, placed.stage.lines) for text in texts)
+    return tuple(parse_trigger(text, resolved.stage.lines) for text in texts)
 
 
-def _origins(
-    scope: Scope, stages: Sequence[PlacedStage], placed: PlacedStage
+def _instruction_origins(
+    scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage
 ) -> Iterator[tuple[Origin, LineRange]]:
-    """Yield what a stage's instructions read, each with the instruction's lines."""
-    for instruction in (*triggers_of(scope, stages, placed), *placed.instructions):
+    """Yield the origins that a stage's instructions read, with each instruction's lines."""
+    for instruction in (*triggers_of(scope, stages, resolved), *resolved.instructions):
         try:
-            for name in _names(instruction):
-                yield origin_of(scope, stages, placed, name), instruction.lines
+            for name in _referenced_names(instruction):
+                yield resolve_from_flag(scope, stages, resolved, name), instruction.lines
         except InvalidArgument as error:
             raise DockerfileError(error.message, lines=[instruction.lines]) from None
 
 
-def _names(instruction: Instruction) -> list[str]:
+def _referenced_names(instruction: Instruction) -> list[str]:
     """Return the names of stages, images and contexts that an instruction reads."""
     match instruction:
         case Copy(from_=name) if name:
             return [name]
         case Run(mounts=texts):
-            fields = [field.partition("=") for text in texts for field in _fields(text)]
+            fields = [field.partition("=") for text in texts for field in _parse_csv(text)]
             return [name for key, _, name in fields if key.lower() == "from" and name]
     return []
 
 
-def _fields(text: str) -> list[str]:
+def _parse_csv(text: str) -> list[str]:
     try:
         return next(csv.reader([text]), [])
     except csv.Error as error:

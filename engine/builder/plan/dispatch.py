@@ -1,4 +1,4 @@
-"""One instruction after another."""
+"""Dispatch each instruction to its handler."""
 
 from __future__ import annotations
 
@@ -16,45 +16,45 @@ from engine.builder.dockerfile.instructions import (
     Unset,
 )
 from engine.builder.plan.configure import (
-    declare,
-    set_health,
-    set_pairs,
-    set_start,
-    set_words,
+    apply_arg,
+    apply_cmd_or_entrypoint,
+    apply_env_or_label,
+    apply_healthcheck,
+    apply_simple_instruction,
 )
-from engine.builder.plan.copy import change_directory, copy
-from engine.builder.plan.run import run
+from engine.builder.plan.copy import apply_copy, apply_workdir
+from engine.builder.plan.run import apply_run
 from engine.builder.plan.state import StageState
-from engine.builder.plan.unset import unset
+from engine.builder.plan.unset import apply_unset
 
 
-def apply(state: StageState, instruction: Instruction) -> StageState:  # noqa: C901, PLR0911  (a row of a table each)
-    """Return the stage after an instruction. Errors: InvalidArgument."""
+def dispatch(state: StageState, instruction: Instruction) -> StageState:  # noqa: C901, PLR0911  (one case per kind)
+    """Apply an instruction to a stage and return the new state. Errors: InvalidArgument."""
     if isinstance(
         instruction, (SimpleInstruction, KeyValueInstruction, Unset)
     ):  # these may copy a collection
         config = state.config
-        sizes = (len(each or ()) for each in (config.Labels, config.ExposedPorts, config.Volumes))
+        sizes = (len(items or ()) for items in (config.Labels, config.ExposedPorts, config.Volumes))
         state.scope.budget.spend(sum(sizes) // 4)
     match instruction:
         case Run():
-            return run(state, instruction)
+            return apply_run(state, instruction)
         case Copy():
-            return copy(state, instruction)
+            return apply_copy(state, instruction)
         case SimpleInstruction(name="WORKDIR"):
-            return change_directory(state, instruction)
+            return apply_workdir(state, instruction)
         case SimpleInstruction():
-            return set_words(state, instruction)
+            return apply_simple_instruction(state, instruction)
         case Arg():
-            return declare(state, instruction)
+            return apply_arg(state, instruction)
         case KeyValueInstruction():
-            return set_pairs(state, instruction)
+            return apply_env_or_label(state, instruction)
         case Unset():
-            return unset(state, instruction)
+            return apply_unset(state, instruction)
         case CmdOrEntrypoint():
-            return set_start(state, instruction)
+            return apply_cmd_or_entrypoint(state, instruction)
         case Healthcheck():
-            return set_health(state, instruction)
+            return apply_healthcheck(state, instruction)
         case OnBuild():
-            return state.configured(with_trigger(state.config, instruction.trigger))
+            return state.with_config(with_trigger(state.config, instruction.trigger))
     raise AssertionError(instruction.name)

@@ -1,6 +1,6 @@
 """Validate the attributes of `--output`, `--cache-to` and `--cache-from`.
 
-An attribute is honoured, refused here before the build starts, or named in a warning.
+An attribute is supported, rejected here before the build starts, or named in a warning.
 Source:  BuildKit's exporters and cache backends.
 """
 
@@ -35,21 +35,21 @@ _ARCHIVE = frozenset({
 })  # fmt: skip
 _FILES = frozenset({"name", "dest", "platform-split", "attestation-prefix", "attestation-inline"})
 _CACHE = frozenset({"mode", "compression", "force-compression", "ignore-error"})
-_HONOURED = {
+_SUPPORTED = {
     "moby": _IMAGE, "image": _IMAGE, "docker": _ARCHIVE, "oci": _ARCHIVE,
     "local": _FILES, "tar": _FILES,
 }  # fmt: skip
-_HONOURED_BY_CACHE = {
+_SUPPORTED_BY_CACHE = {
     "registry": _CACHE | {"ref"},
     "local": _CACHE | {"dest", "src", "tag", "digest", "reset"},
     "inline": frozenset({"ignore-error"}),
 }
-_LAST_SECOND = 253_402_300_799  # of the year 9999
+_MAX_EPOCH_S = 253_402_300_799  # the end of the year 9999
 
 
 @dataclass(frozen=True, slots=True)
 class Annotation:
-    """An `--annotation`. `level` is its place, such as "index"; `platform` "" means all."""
+    """An `--annotation`. `level` is where it applies, such as "index"; `platform` "" means all."""
 
     level: str
     platform: str
@@ -74,7 +74,7 @@ def parse_epoch_s(text: str, name: str) -> int | None:
     """Return seconds since 1970, None for an empty text. Errors: InvalidArgument."""
     if not text:
         return None
-    if not (text.isascii() and text.isdecimal()) or int(text[:20]) > _LAST_SECOND:
+    if not (text.isascii() and text.isdecimal()) or int(text[:20]) > _MAX_EPOCH_S:
         raise InvalidArgument(f"invalid {name}: {text[:64]}: it is seconds since 1970")
     return int(text[:20])
 
@@ -93,17 +93,24 @@ def parse_annotations(attributes: Mapping[str, str]) -> list[Annotation]:
 
 def manifest_annotations(attributes: Mapping[str, str], platform: Platform) -> dict[str, str]:
     """Return the annotations of one platform's manifest. Errors: InvalidArgument."""
-    annotations = sorted(parse_annotations(attributes), key=lambda each: (each.key, each.platform))
+    annotations = sorted(
+        parse_annotations(attributes), key=lambda annotation: (annotation.key, annotation.platform)
+    )
     return {
-        each.key: each.value
-        for each in annotations
-        if each.level == "manifest" and (not each.platform or _is_platform(each.platform, platform))
+        annotation.key: annotation.value
+        for annotation in annotations
+        if annotation.level == "manifest"
+        and (not annotation.platform or _is_platform(annotation.platform, platform))
     }
 
 
 def index_annotations(attributes: Mapping[str, str]) -> dict[str, str]:
     """Return the annotations of the index. Errors: InvalidArgument."""
-    return {each.key: each.value for each in parse_annotations(attributes) if each.level == "index"}
+    return {
+        annotation.key: annotation.value
+        for annotation in parse_annotations(attributes)
+        if annotation.level == "index"
+    }
 
 
 def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
@@ -111,7 +118,7 @@ def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
 
     Errors:  Unsupported (the exporter, `push-by-digest`), InvalidArgument (a value).
     """
-    if kind not in _HONOURED:
+    if kind not in _SUPPORTED:
         raise Unsupported(
             f"exporter {kind[:64]!r} is not supported: use image, docker, oci, local or tar"
         )
@@ -121,13 +128,13 @@ def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
         raise Unsupported("push-by-digest is not supported: push the image under a tag")
     parse_epoch_s(attributes.get("source-date-epoch", ""), "source-date-epoch")
     parse_annotations(attributes)
-    honoured = _HONOURED[kind]
-    if honoured is _IMAGE and attributes.get("compression") == "gzip":
-        honoured |= {"compression"}  # a push compresses new layers with gzip
-    names = _without_effect(attributes, honoured)
-    if honoured is not _FILES:
-        names = (name for name in names if not _is_honoured_annotation(name))
-    return [_warning(f"the {kind} exporter", name, attributes) for name in names]
+    supported = _SUPPORTED[kind]
+    if supported is _IMAGE and attributes.get("compression") == "gzip":
+        supported |= {"compression"}  # a push compresses new layers with gzip
+    names = _unsupported_names(attributes, supported)
+    if supported is not _FILES:
+        names = (name for name in names if not _is_supported_annotation(name))
+    return [_format_warning(f"the {kind} exporter", name, attributes) for name in names]
 
 
 def check_cache(kind: str, attributes: Mapping[str, str]) -> list[str]:
@@ -135,27 +142,27 @@ def check_cache(kind: str, attributes: Mapping[str, str]) -> list[str]:
 
     Errors:  InvalidArgument (a value).
     """
-    if kind not in _HONOURED_BY_CACHE:
+    if kind not in _SUPPORTED_BY_CACHE:
         return []  # the import or export itself reports an unknown type
-    names = _without_effect(attributes, _HONOURED_BY_CACHE[kind])
+    names = _unsupported_names(attributes, _SUPPORTED_BY_CACHE[kind])
     return [
-        _warning(f"the {kind} cache", name, attributes)
+        _format_warning(f"the {kind} cache", name, attributes)
         for name in names
         if (name, attributes[name]) != ("mode", "min")
     ]
 
 
-def _without_effect(attributes: Mapping[str, str], honoured: frozenset[str]) -> Iterator[str]:
-    """Yield the names that are not honoured, except flags that ask for the default."""
+def _unsupported_names(attributes: Mapping[str, str], supported: frozenset[str]) -> Iterator[str]:
+    """Yield the unsupported attributes, except flags that are set to their default."""
     for name in sorted(attributes):
         is_default = name in _FLAGS and parse_bool_attribute(attributes, name) == (
             name in _ON_BY_DEFAULT
         )
-        if name not in honoured and not is_default:
+        if name not in supported and not is_default:
             yield name
 
 
-def _is_honoured_annotation(name: str) -> bool:
+def _is_supported_annotation(name: str) -> bool:
     match = _ANNOTATION.fullmatch(name)
     return match is not None and match[1] in {None, "manifest", "index"}
 
@@ -164,7 +171,7 @@ def _is_platform(text: str, platform: Platform) -> bool:
     return normalized(parse_platform(text, platform)) == normalized(platform)
 
 
-def _warning(subject: str, name: str, attributes: Mapping[str, str]) -> str:
+def _format_warning(subject: str, name: str, attributes: Mapping[str, str]) -> str:
     # Values of unknown attributes may be credentials.
     value = f"={attributes[name][:64]}" if name in _FLAGS or name == "compression" else ""
     return f"option {name[:100]}{value} of {subject} is not supported and has no effect"

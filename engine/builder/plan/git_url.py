@@ -1,4 +1,4 @@
-"""Addresses of git repositories: `URL#ref:folder`, or `URL?branch=…&subdir=…`.
+"""Parse Git URLs: `URL#ref:subdir`, or `URL?branch=…&subdir=…`.
 
 Source:  the Dockerfile reference, `ADD`; the manual of `docker build`, "Git repositories".
 """
@@ -15,158 +15,160 @@ from urllib.parse import parse_qsl, urlsplit, urlunsplit
 from api.errors import InvalidArgument
 from api.url_credentials import redact_credentials
 
-_SHORT = re.compile(r"(?P<user>[\w.-]+)@(?P<host>[\w.-]+):(?P<path>[^?#]+)(?P<rest>.*)", re.DOTALL)
+_SCP_STYLE = re.compile(
+    r"(?P<user>[\w.-]+)@(?P<host>[\w.-]+):(?P<path>[^?#]+)(?P<rest>.*)", re.DOTALL
+)
 _SCHEMES = frozenset({"http", "https", "ssh", "git"})
 _COMMIT = re.compile(r"[0-9a-f]{40}([0-9a-f]{24})?")
-_PART_OF_COMMIT = re.compile(r"[0-9a-f]{7,64}")
-# What git itself never allows in the name of a branch or tag, and a dash at its beginning.
+_COMMIT_PREFIX = re.compile(r"[0-9a-f]{7,64}")
+# Characters that Git forbids in ref names, and a leading dash, which would parse as an option.
 _BAD_REF = re.compile(r"-|.*([\x00-\x20\x7f~^:?*\[\\]|\.\.|@\{)", re.DOTALL)
-_FLAGS = {"1": True, "t": True, "true": True, "": True, "0": False, "f": False, "false": False}
+_BOOLEANS = {"1": True, "t": True, "true": True, "": True, "0": False, "f": False, "false": False}
 
-_REPOSITORY = re.compile(r"(?:git|ssh)://|git@|https?://[^?#]*\.git/?(?:[?#]|$)")
+_GIT_URL = re.compile(r"(?:git|ssh)://|git@|https?://[^?#]*\.git/?(?:[?#]|$)")
 
 
 class InvalidGitUrl(InvalidArgument):
-    """An address of a repository says something that cannot be."""
+    """A Git URL is malformed or contradicts itself."""
 
-    def __init__(self, address: str, why: str) -> None:
-        super().__init__(f"invalid git address {redact_credentials(address)[:200]}: {why}")
+    def __init__(self, url: str, reason: str) -> None:
+        super().__init__(f"invalid git address {redact_credentials(url)[:200]}: {reason}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GitUrl:
-    """Where a repository is, and what of it is wanted.
+    """A parsed Git URL: the repository, and the part of it to check out.
 
-    `ref` is a branch, a tag, a commit or "" for the default branch; `folder` "" the whole tree;
-    `checksum` the commit, or its beginning, that `ref` must be.
+    `ref` is a branch, a tag, a commit, or "" for the default branch. `subdir` is "" for the whole
+    tree. `checksum` is the commit, or a prefix of it, that `ref` must resolve to.
     """
 
     remote: str
     ref: str = ""
-    folder: str = ""
+    subdir: str = ""
     checksum: str = ""
     keeps_git_dir: bool = False
     has_submodules: bool = True
 
     @property
     def commit(self) -> str:
-        """The commit that is asked for in full, "" if it is not."""
-        return next((each for each in (self.ref, self.checksum) if _COMMIT.fullmatch(each)), "")
+        """The full commit hash if the URL pins one, else ""."""
+        return next((name for name in (self.ref, self.checksum) if _COMMIT.fullmatch(name)), "")
 
 
-def is_git_url(address: str) -> bool:
-    """Return whether an address is that of a git repository: another http address is a download."""
-    return _REPOSITORY.match(address) is not None
+def is_git_url(url: str) -> bool:
+    """Return whether a URL names a Git repository. Other HTTP URLs are downloads."""
+    return _GIT_URL.match(url) is not None
 
 
-def is_http_url(address: str) -> bool:
-    """Return whether an address is that of a file to download."""
-    return address.startswith(("http://", "https://")) and not is_git_url(address)
+def is_http_url(url: str) -> bool:
+    """Return whether a URL names a file to download."""
+    return url.startswith(("http://", "https://")) and not is_git_url(url)
 
 
-def parse_git_url(address: str, *, keeps_git_dir: bool = False, checksum: str = "") -> GitUrl:
-    """Return what an address means, with what the instruction says beside it.
+def parse_git_url(url: str, *, keeps_git_dir: bool = False, checksum: str = "") -> GitUrl:
+    """Parse a Git URL, and merge in the `--keep-git-dir` and `--checksum` flags.
 
     Errors:  InvalidGitUrl.
     """
-    remote, query, fragment = _split(address)
-    ref, _, folder = fragment.partition(":")
-    found = GitUrl(
-        remote=remote, ref=ref, folder=folder, checksum=checksum, keeps_git_dir=keeps_git_dir
+    remote, query, fragment = _split_url(url)
+    ref, _, subdir = fragment.partition(":")
+    parsed = GitUrl(
+        remote=remote, ref=ref, subdir=subdir, checksum=checksum, keeps_git_dir=keeps_git_dir
     )
-    found = _with_query(address, found, query)
-    if found.checksum and not _PART_OF_COMMIT.fullmatch(found.checksum):
-        raise InvalidGitUrl(address, f"checksum {found.checksum[:80]!r} is no commit")
-    found = replace(found, ref=found.ref or found.checksum, folder=_clean(found.folder))
-    if found.ref and _BAD_REF.match(found.ref):
-        raise InvalidGitUrl(address, f"{found.ref[:80]!r} cannot be the name of a branch or tag")
-    return found
+    parsed = _apply_query(url, parsed, query)
+    if parsed.checksum and not _COMMIT_PREFIX.fullmatch(parsed.checksum):
+        raise InvalidGitUrl(url, f"checksum {parsed.checksum[:80]!r} is no commit")
+    parsed = replace(parsed, ref=parsed.ref or parsed.checksum, subdir=_clean_subdir(parsed.subdir))
+    if parsed.ref and _BAD_REF.match(parsed.ref):
+        raise InvalidGitUrl(url, f"{parsed.ref[:80]!r} cannot be the name of a branch or tag")
+    return parsed
 
 
-def choose_ref(ref: str, listed: Mapping[str, str]) -> str:
-    """Return the full name of a ref among those of a repository (name -> object), "" for none.
+def resolve_ref(ref: str, refs: Mapping[str, str]) -> str:
+    """Return the full name of a ref among a repository's `refs` (name -> object), "" if absent.
 
-    A branch goes before a tag of the same name, as for `git checkout`.
+    As in `git checkout`, a branch takes precedence over a tag of the same name.
     """
     names = [ref or "HEAD", f"refs/{ref}", f"refs/heads/{ref}", f"refs/tags/{ref}"]
-    return next((name for name in names if name in listed), "")
+    return next((name for name in names if name in refs), "")
 
 
-def choose_commit(ref: str, listed: Mapping[str, str]) -> str:
-    """Return the commit of the ref that `choose_ref` finds, "" for none."""
-    name = choose_ref(ref, listed)
-    return listed.get(f"{name}^{{}}") or listed.get(name, "")
+def resolve_commit(ref: str, refs: Mapping[str, str]) -> str:
+    """Return the commit of the ref that `resolve_ref` finds, "" if absent."""
+    name = resolve_ref(ref, refs)
+    return refs.get(f"{name}^{{}}") or refs.get(name, "")
 
 
-def is_part_of_commit(ref: str) -> bool:
-    """Return whether a ref may be the beginning of a commit."""
-    return _PART_OF_COMMIT.fullmatch(ref) is not None
+def is_commit_prefix(ref: str) -> bool:
+    """Return whether a ref may be an abbreviated commit hash."""
+    return _COMMIT_PREFIX.fullmatch(ref) is not None
 
 
-def url_cache_key(address: str) -> str:
-    """Return a cache key that tells credentials apart without containing them."""
-    public = redact_credentials(address)
-    if public == address:
-        return address
-    return f"{public} {hashlib.sha256(address.encode(errors='replace')).hexdigest()}"
+def url_cache_key(url: str) -> str:
+    """Return a cache key that distinguishes credentials without containing them."""
+    public = redact_credentials(url)
+    if public == url:
+        return url
+    return f"{public} {hashlib.sha256(url.encode(errors='replace')).hexdigest()}"
 
 
-def _split(address: str) -> tuple[str, str, str]:
-    """Return the repository's own address, the query and the fragment."""
-    short = _SHORT.fullmatch(address)
-    if short and "://" not in address:
-        rest = urlsplit(short["rest"])
-        return address[: short.end("path")], rest.query, rest.fragment
-    if address.startswith("github.com/"):
-        address = f"https://{address}"
+def _split_url(url: str) -> tuple[str, str, str]:
+    """Split a URL into the remote, the query and the fragment."""
+    scp_style = _SCP_STYLE.fullmatch(url)
+    if scp_style and "://" not in url:
+        rest = urlsplit(scp_style["rest"])
+        return url[: scp_style.end("path")], rest.query, rest.fragment
+    if url.startswith("github.com/"):
+        url = f"https://{url}"
     try:
-        parts = urlsplit(address)
+        parts = urlsplit(url)
         host = parts.hostname
     except ValueError as error:
-        raise InvalidGitUrl(address, str(error)) from None
+        raise InvalidGitUrl(url, str(error)) from None
     if parts.scheme not in _SCHEMES or not host or host.startswith("-"):
-        raise InvalidGitUrl(address, "it must begin with https://, http://, ssh://, git:// or git@")
+        raise InvalidGitUrl(url, "it must begin with https://, http://, ssh://, git:// or git@")
     return urlunsplit(parts._replace(query="", fragment="")), parts.query, parts.fragment
 
 
-def _with_query(address: str, found: GitUrl, query: str) -> GitUrl:
+def _apply_query(url: str, parsed: GitUrl, query: str) -> GitUrl:
     seen: set[str] = set()
     for name, value in parse_qsl(query, keep_blank_values=True):
         if name in seen:
-            raise InvalidGitUrl(address, f"query {name!r} has multiple values")
+            raise InvalidGitUrl(url, f"query {name!r} has multiple values")
         seen.add(name)
         match name:
             case "ref" | "branch" | "tag":
                 prefix = {"ref": "", "branch": "refs/heads/", "tag": "refs/tags/"}[name]
                 ref = prefix + value.removeprefix(prefix)
-                found = replace(found, ref=_agreed(address, name, found.ref, ref))
+                parsed = replace(parsed, ref=_merge_value(url, name, parsed.ref, ref))
             case "subdir":
-                found = replace(found, folder=_agreed(address, name, found.folder, value))
+                parsed = replace(parsed, subdir=_merge_value(url, name, parsed.subdir, value))
             case "checksum" | "commit":
-                found = replace(found, checksum=_agreed(address, name, found.checksum, value))
+                parsed = replace(parsed, checksum=_merge_value(url, name, parsed.checksum, value))
             case "keep-git-dir":
-                found = replace(found, keeps_git_dir=_flag(address, name, value))
+                parsed = replace(parsed, keeps_git_dir=_parse_bool(url, name, value))
             case "submodules":
-                found = replace(found, has_submodules=_flag(address, name, value))
+                parsed = replace(parsed, has_submodules=_parse_bool(url, name, value))
             case _:
-                raise InvalidGitUrl(address, f"unexpected query {name!r}")
-    return found
+                raise InvalidGitUrl(url, f"unexpected query {name!r}")
+    return parsed
 
 
-def _agreed(address: str, name: str, before: str, value: str) -> str:
-    """Return a value that may be said twice, but not differently."""
+def _merge_value(url: str, name: str, current: str, value: str) -> str:
+    """Return a value that may be given twice, but must not conflict."""
     if not value:
-        raise InvalidGitUrl(address, f"query {name!r} has no value")
-    if before and before != value:
-        raise InvalidGitUrl(address, f"{name} conflicts: {before!r} vs {value!r}")
+        raise InvalidGitUrl(url, f"query {name!r} has no value")
+    if current and current != value:
+        raise InvalidGitUrl(url, f"{name} conflicts: {current!r} vs {value!r}")
     return value
 
 
-def _flag(address: str, name: str, value: str) -> bool:
-    if value.lower() not in _FLAGS:
-        raise InvalidGitUrl(address, f"invalid {name} value: {value!r}")
-    return _FLAGS[value.lower()]
+def _parse_bool(url: str, name: str, value: str) -> bool:
+    if value.lower() not in _BOOLEANS:
+        raise InvalidGitUrl(url, f"invalid {name} value: {value!r}")
+    return _BOOLEANS[value.lower()]
 
 
-def _clean(folder: str) -> str:
-    return posixpath.normpath(f"/{folder}").strip("/")
+def _clean_subdir(subdir: str) -> str:
+    return posixpath.normpath(f"/{subdir}").strip("/")

@@ -1,25 +1,25 @@
-"""What a plan reads of the client's folders, so that no more is sent."""
+"""The paths that a plan reads from local contexts, so that the client sends only those."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from engine.builder.plan.paths import absolute
+from engine.builder.plan.paths import to_absolute
 from engine.builder.plan.steps import BuildStep, CopyFiles, LocalFiles, RunCommand, Source
 
 
-def paths_read(steps: Iterable[BuildStep]) -> dict[str, tuple[str, ...]]:
-    """Return the paths read of each local folder, wildcards as written; () means all of it."""
-    found: dict[str, set[str]] = {}
+def collect_local_paths(steps: Iterable[BuildStep]) -> dict[str, tuple[str, ...]]:
+    """Return the paths read from each local context, with wildcards; () means everything."""
+    by_context: dict[str, set[str]] = {}
     for step in steps:
-        for source, paths in _reads(step):
+        for source, paths in _sources_of(step):
             if isinstance(source, LocalFiles):
-                names = {absolute("/", path)[1:] for path in paths}
-                found.setdefault(source.name, set()).update(names)
-    return {name: () if "" in paths else tuple(sorted(paths)) for name, paths in found.items()}
+                names = {to_absolute("/", path)[1:] for path in paths}
+                by_context.setdefault(source.name, set()).update(names)
+    return {name: () if "" in paths else tuple(sorted(paths)) for name, paths in by_context.items()}
 
 
-def _reads(step: BuildStep) -> list[tuple[Source | None, tuple[str, ...]]]:
+def _sources_of(step: BuildStep) -> list[tuple[Source | None, tuple[str, ...]]]:
     match step.action:
         case CopyFiles(parts=parts):
             return [(part.source, part.paths) for part in parts]

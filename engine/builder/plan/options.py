@@ -1,4 +1,4 @@
-"""What a client asks of a build, whichever way it asks."""
+"""Build options, shared by the classic builder API and BuildKit's."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from enum import Enum, auto
 from engine.builder.plan.git_url import is_http_url
 from engine.core.images.manifest import Platform
 
-CONTEXT = "context"  # the name of the client's own context among the local ones
+CONTEXT = "context"  # the name of the main build context among the local contexts
 CPU_PERIOD_US = 100_000  # the kernel's default
 
 
 class ContextKind(Enum):
-    """The origin of a build's main context, which decides what the build takes from it."""
+    """The origin of the main build context, which determines ignore rules and file owners."""
 
     LOCAL = auto()
-    """A client's folder: the ignore file applies, and root owns all files."""
+    """A client's directory: the ignore file applies, and root owns all files."""
     GIT = auto()
     """A git repository: no ignore file applies."""
     ARCHIVE = auto()
@@ -27,11 +27,11 @@ class ContextKind(Enum):
     itself and the Dockerfile, which clients have to send."""
 
 
-def remote_context_kind(address: str) -> ContextKind:
-    """Return the kind of a context that BuildKit gets by its address; "" is the client's folder."""
-    if not address:
+def remote_context_kind(url: str) -> ContextKind:
+    """Return the kind of a BuildKit context from its URL; "" is a local context."""
+    if not url:
         return ContextKind.LOCAL
-    return ContextKind.ARCHIVE if is_http_url(address) else ContextKind.GIT
+    return ContextKind.ARCHIVE if is_http_url(url) else ContextKind.GIT
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,7 +53,7 @@ class StepLimits:
     ulimits: tuple[tuple[str, int, int], ...] = ()
 
     def capped_at(self, memory_bytes: int, cpus: float) -> StepLimits:
-        """Return these limits, lowered to the operator's; 0 is no limit, and swap counts."""
+        """Return these limits capped at the operator's. 0 is unlimited; memory includes swap."""
         limits = self
         if memory_bytes:
             lower = min(self.memory_bytes or memory_bytes, memory_bytes)

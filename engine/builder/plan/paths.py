@@ -1,17 +1,17 @@
-"""Paths in a tree, as instructions write them."""
+"""Resolve the paths of instructions against the working directory."""
 
 from __future__ import annotations
 
 import posixpath
 
 
-def absolute(directory: str, path: str) -> str:
-    """Return a path from the root on, a relative one seen from a directory, without `..`."""
+def to_absolute(directory: str, path: str) -> str:
+    """Return a normalized absolute path; a relative path starts at `directory`."""
     return "/" + posixpath.normpath(posixpath.join("/", directory, path)).lstrip("/")
 
 
-def destination(directory: str, path: str) -> str:
-    """Return where COPY puts files: with a slash at its end it is a directory."""
-    found = absolute(directory, path)
+def resolve_destination(directory: str, path: str) -> str:
+    """Return the absolute destination of a COPY; a trailing slash marks a directory."""
+    resolved = to_absolute(directory, path)
     is_directory = path in {"", "."} or path.endswith(("/", "/."))
-    return f"{found}/" if is_directory and found != "/" else found
+    return f"{resolved}/" if is_directory and resolved != "/" else resolved

@@ -1,4 +1,4 @@
-"""A build's plan: a Dockerfile and what the client chose, as steps."""
+"""Convert a Dockerfile and build options to a plan."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from msgspec import structs
 from engine.builder.dockerfile.image_config import with_labels
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.linter.warnings import Linter
-from engine.builder.plan.local_sources import paths_read
+from engine.builder.plan.local_sources import collect_local_paths
 from engine.builder.plan.options import BuildOptions
-from engine.builder.plan.sbom_scan import generator_wanted, scan
-from engine.builder.plan.scope import Scope, scopes_of
+from engine.builder.plan.sbom_scan import generator_request, plan_sbom_scan
+from engine.builder.plan.scope import PlatformScope, create_scopes
 from engine.builder.plan.state import StageState
 from engine.builder.plan.steps import (
     BaseImage,
@@ -23,7 +23,7 @@ from engine.builder.plan.steps import (
     ImageRequest,
     MissingImages,
 )
-from engine.builder.plan.walk_stages import finish
+from engine.builder.plan.walk_stages import plan_stages
 from engine.core.images.image_config import ImageConfigFile
 from engine.core.images.manifest import Platform
 
@@ -32,56 +32,59 @@ def plan_build(
     dockerfile: Dockerfile,
     options: BuildOptions,
     images: Mapping[ImageRequest, BaseImage],
-    machine: Platform,
+    build_platform: Platform,
     linter: Linter | None = None,
     ignored: Container[str] = (),
 ) -> BuildPlan | MissingImages:
-    """Return the steps that a build needs, or the images without which they cannot be told.
+    """Return the steps of a build, or the images that must be resolved first.
 
-    Asked again with these, it may want more: what an image brings by ONBUILD can name others.
-    `findings` hears what is doubtful; `ignored` has the paths that the client's context leaves out.
+    A second call may request more images, because ONBUILD triggers can name others. `linter`
+    collects warnings. `ignored` holds the paths that the ignore file excludes from the context.
     Errors:  DockerfileError with the lines.
     """
     steps: list[BuildStep] = []
     targets: list[BuildTarget] = []
     stages: list[BuildTarget] = []
     missing: dict[ImageRequest, None] = {}
-    generator = _generator(options, images, machine)
+    generator = _find_sbom_generator(options, images, build_platform)
     if isinstance(generator, ImageRequest):
         missing[generator] = None
-    for scope in scopes_of(dockerfile, options, images, machine):
-        finished = finish(replace(scope, linter=linter or scope.linter, ignored=ignored))
-        if isinstance(finished, MissingImages):
-            missing |= dict.fromkeys(finished.requests)
+    for scope in create_scopes(dockerfile, options, images, build_platform):
+        planned = plan_stages(replace(scope, linter=linter or scope.linter, ignored=ignored))
+        if isinstance(planned, MissingImages):
+            missing |= dict.fromkeys(planned.requests)
         else:
-            steps += [step for stage in finished.stages for step in stage.steps]
-            target = _target(scope, finished.target)
+            steps += [step for stage in planned.stages for step in stage.steps]
+            target = _build_target(scope, planned.target)
             if isinstance(generator, BaseImage):
-                steps += (scanning := scan(scope, finished, generator))
-                target = replace(target, sbom_step=scanning[-1].id)
+                steps += (sbom_steps := plan_sbom_scan(scope, planned, generator))
+                target = replace(target, sbom_step=sbom_steps[-1].id)
             targets.append(target)
             if options.exports_stages:
                 unlabelled = replace(scope, options=replace(options, labels={}))
-                stages += [_target(unlabelled, stage) for stage in finished.stages[:-1]]
+                stages += [_build_target(unlabelled, stage) for stage in planned.stages[:-1]]
     if missing:
         return MissingImages(tuple(missing))
-    merged = _merged(steps)
+    merged = _deduplicate(steps)
     return BuildPlan(
-        steps=merged, targets=tuple(targets), stages=tuple(stages), local_paths=paths_read(merged)
+        steps=merged,
+        targets=tuple(targets),
+        stages=tuple(stages),
+        local_paths=collect_local_paths(merged),
     )
 
 
-def _generator(
-    options: BuildOptions, images: Mapping[ImageRequest, BaseImage], machine: Platform
+def _find_sbom_generator(
+    options: BuildOptions, images: Mapping[ImageRequest, BaseImage], build_platform: Platform
 ) -> BaseImage | ImageRequest | None:
     if not options.sbom_generator:
         return None
-    wanted = generator_wanted(options, machine)
-    return images.get(wanted, wanted)
+    request = generator_request(options, build_platform)
+    return images.get(request, request)
 
 
-def _merged(steps: Iterable[BuildStep]) -> tuple[BuildStep, ...]:
-    """Return each step once, under the name that it has first."""
+def _deduplicate(steps: Iterable[BuildStep]) -> tuple[BuildStep, ...]:
+    """Merge steps with the same id, keeping the first name."""
     merged: dict[str, BuildStep] = {}
     for step in steps:
         first = merged.setdefault(step.id, step)
@@ -90,22 +93,22 @@ def _merged(steps: Iterable[BuildStep]) -> tuple[BuildStep, ...]:
     return tuple(merged.values())
 
 
-def _target(scope: Scope, state: StageState) -> BuildTarget:
+def _build_target(scope: PlatformScope, state: StageState) -> BuildTarget:
     image = state.image
     if scope.options.labels:
         image = structs.replace(image, config=with_labels(image.config, scope.options.labels))
     return BuildTarget(
         platform=scope.platform,
-        rootfs_step=state.tree,
-        config=_for_platform(image, scope.platform) if scope.options.platforms else image,
+        rootfs_step=state.rootfs_step,
+        config=_with_platform(image, scope.platform) if scope.options.platforms else image,
         layers=state.layers,
         base_digest=state.base_digest,
         epoch_s=scope.epoch_s,
     )
 
 
-def _for_platform(image: ImageConfigFile, platform: Platform) -> ImageConfigFile:
-    """Return a configuration that says the platform which was asked for."""
+def _with_platform(image: ImageConfigFile, platform: Platform) -> ImageConfigFile:
+    """Return the config with its platform set to the requested one."""
     return structs.replace(
         image,
         os=platform.os,

@@ -1,4 +1,4 @@
-"""Where a name in FROM, `--from` or a mount leads: a stage, an image, or files."""
+"""Resolve a name in FROM, `--from` or a mount to an image or a named context."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ from engine.core.images.platform import format_platform
 
 SCRATCH = "scratch"
 
-# The number of a stage, an image, files, or None for the empty tree.
+# A stage index, an image, the files of a named context, or None for `scratch`.
 Origin = int | ImageRequest | Source | None
 
 
-def outside(options: BuildOptions, name: str, platform: Platform) -> Origin:
-    """Return what a name means that no stage has: a named context, else an image.
+def resolve_external_name(options: BuildOptions, name: str, platform: Platform) -> Origin:
+    """Resolve a name that is not a stage: to a named context, else to an image.
 
     Errors:  InvalidArgument.
     """
     if name == SCRATCH:
         return None
-    address = context_address(options, name, platform)
-    if address:
-        return _at_address(name, address, platform)
-    return _image(name, platform)
+    url = find_named_context(options, name, platform)
+    if url:
+        return _resolve_context_url(name, url, platform)
+    return _image_request(name, platform)
 
 
-def context_address(options: BuildOptions, name: str, platform: Platform) -> str:
-    """Return the address of the named context that replaces a stage or an image, "" for none."""
+def find_named_context(options: BuildOptions, name: str, platform: Platform) -> str:
+    """Return the URL of the named context that replaces a stage or an image, "" for none."""
     if name.lower() in {SCRATCH, CONTEXT} or not options.named_contexts:
         return ""
     try:
@@ -48,7 +48,7 @@ def context_address(options: BuildOptions, name: str, platform: Platform) -> str
     return contexts.get(f"{name}::{format_platform(platform)}") or contexts.get(name, "")
 
 
-def _image(name: str, platform: Platform) -> ImageRequest:
+def _image_request(name: str, platform: Platform) -> ImageRequest:
     try:
         reference = parse_normalized(name).with_default_tag()
     except InvalidArgument as error:
@@ -56,22 +56,22 @@ def _image(name: str, platform: Platform) -> ImageRequest:
     return ImageRequest(str(reference), format_platform(platform))
 
 
-def _at_address(name: str, address: str, platform: Platform) -> Origin:
-    kind, colon, rest = address.partition(":")
+def _resolve_context_url(name: str, url: str, platform: Platform) -> Origin:
+    kind, colon, rest = url.partition(":")
     if not colon:
         raise InvalidArgument(
-            f"invalid context specifier {redact_credentials(address)[:200]} for {name}"
+            f"invalid context specifier {redact_credentials(url)[:200]} for {name}"
         )
-    if is_git_url(address):
-        return GitFiles(address)
+    if is_git_url(url):
+        return GitFiles(url)
     match kind:
         case "docker-image":
             reference = rest.removeprefix("//")
-            return None if reference == SCRATCH else _image(reference, platform)
+            return None if reference == SCRATCH else _image_request(reference, platform)
         case "local":
             return LocalFiles(rest)
         case "http" | "https":
-            return RemoteFile(address)
+            return RemoteFile(url)
         case "input" | "oci-layout":
-            return ImageRequest(address, format_platform(platform))
+            return ImageRequest(url, format_platform(platform))
     raise InvalidArgument(f"unsupported context source {kind[:64]} for {name}")

@@ -1,4 +1,4 @@
-"""RUN: its command with all that it finds around it."""
+"""Plan the step of a RUN: its command, environment and mounts."""
 
 from __future__ import annotations
 
@@ -7,65 +7,65 @@ from itertools import chain
 
 from engine.builder.dockerfile.heredocs import script_heredoc, shell_text
 from engine.builder.dockerfile.instructions import CommandSpec, Run
-from engine.builder.plan.bases import source_named
+from engine.builder.plan.bases import resolve_from_source
 from engine.builder.plan.builtin_args import CACHE_MOUNT_NS
-from engine.builder.plan.configure import command_words
-from engine.builder.plan.mount_flags import MountFlag, read_mounts
+from engine.builder.plan.configure import command_args
+from engine.builder.plan.mount_flags import MountFlag, parse_mounts
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.state import StageState
 from engine.builder.plan.steps import InlineFiles, LocalFiles, Mount, RunCommand
 
-_SCRIPTS = "/dev/pipes"
-_PROXIES = ("http_proxy", "https_proxy", "ftp_proxy", "no_proxy", "all_proxy")
-_HIDDEN = "****"
+_SCRIPT_DIR = "/dev/pipes"
+_PROXY_ARGS = ("http_proxy", "https_proxy", "ftp_proxy", "no_proxy", "all_proxy")
+_REDACTED = "****"
 
 
-def run(state: StageState, instruction: Run) -> StageState:
-    """Return the stage after a command."""
+def apply_run(state: StageState, instruction: Run) -> StageState:
+    """Apply RUN, and return the new state."""
     command = instruction.command
     if command.shell_text is not None:
         command = CommandSpec(shell_text=shell_text(instruction))
     mounts: list[Mount] = []
-    document = script_heredoc(instruction)
-    if document is not None and document.content.startswith("#!"):
-        state.scope.budget.spend_on([document.content])
-        command = CommandSpec(shell_text=f"{_SCRIPTS}/{document.name}")
-        mounts.append(_script_mount(document.name, document.content))
-    words = command_words(state, command)
-    for flag in read_mounts(instruction.mounts, state.directory, state.fill):
-        state, mount = _mount(state, flag)
+    heredoc = script_heredoc(instruction)
+    if heredoc is not None and heredoc.content.startswith("#!"):
+        state.scope.budget.spend_on([heredoc.content])
+        command = CommandSpec(shell_text=f"{_SCRIPT_DIR}/{heredoc.name}")
+        mounts.append(_script_mount(heredoc.name, heredoc.content))
+    args = command_args(state, command)
+    for flag in parse_mounts(instruction.mounts, state.directory, state.expand_word):
+        state, mount = _resolve_mount(state, flag)
         mounts.append(mount)
-    # Before the copies are made: in the step, in the text of its id, and in the history.
-    state.scope.budget.spend_on(chain(words * 3, state.variables, state.variables.values()))
+    # Charge for three copies before they are made: in the step, in its id, and in the history.
+    state.scope.budget.spend_on(chain(args * 3, state.variables, state.variables.values()))
     action = RunCommand(
-        arguments=tuple(words),
+        arguments=tuple(args),
         environment=tuple(f"{name}={value}" for name, value in state.variables.items()),
-        proxies=_proxies(state),
+        proxies=_proxy_variables(state),
         directory=state.directory,
         user=state.config.User,
         mounts=tuple(mounts),
         network=instruction.network,
         is_privileged=instruction.security == "insecure",
     )
-    state.scope.budget.spend_on([state.directory, action.user, *(each.target for each in mounts)])
-    secret = {mount.variable: _HIDDEN for mount in mounts if mount.variable}
-    text = " ".join(["RUN", *_arguments(state), *words, "# buildkit"])
-    return state.stepped(action, instruction, secret).recorded(text, has_layer=True)
+    state.scope.budget.spend_on([state.directory, action.user, *(mount.target for mount in mounts)])
+    redacted = {mount.variable: _REDACTED for mount in mounts if mount.variable}
+    text = " ".join(["RUN", *_history_build_args(state), *args, "# buildkit"])
+    return state.with_layer_step(action, instruction, redacted).with_history(text, has_layer=True)
 
 
-def _arguments(state: StageState) -> list[str]:
-    """Return the arguments that a command may read, as the history has them: `|1 NAME=value`."""
+def _history_build_args(state: StageState) -> list[str]:
+    """Format the stage's ARGs as the image history records them: `|1 NAME=value`."""
     pairs = [f"{name}={state.variables.get(name, '')}" for name in state.arguments]
     return [f"|{len(pairs)}", *pairs] if pairs else []
 
 
-def _mount(state: StageState, flag: MountFlag) -> tuple[StageState, Mount]:
-    """Return a mount with its source; a new cache may be filled from one, a bind always is."""
+def _resolve_mount(state: StageState, flag: MountFlag) -> tuple[StageState, Mount]:
+    """Resolve a mount's source. A bind mount always has one; a cache may be seeded from one."""
     namespace = state.scope.options.build_args.get(CACHE_MOUNT_NS)
     if namespace and flag.mount.kind == "cache":
         flag = replace(flag, mount=replace(flag.mount, id=f"{namespace}/{flag.mount.id}"))
     if flag.from_:
-        state, source = source_named(state, flag.from_)
+        state, source = resolve_from_source(state, flag.from_)
         return state, replace(flag.mount, source=source)
     if flag.mount.kind == "bind":
         return state, replace(flag.mount, source=LocalFiles(CONTEXT))
@@ -74,18 +74,18 @@ def _mount(state: StageState, flag: MountFlag) -> tuple[StageState, Mount]:
 
 def _script_mount(name: str, content: str) -> Mount:
     source = InlineFiles(((name, content.encode()),), mode=0o755)
-    return Mount(kind="bind", target=_SCRIPTS, source=source, read_only=True)
+    return Mount(kind="bind", target=_SCRIPT_DIR, source=source, read_only=True)
 
 
-def _proxies(state: StageState) -> tuple[str, ...]:
-    """Return the client's proxies in both spellings, which no ARG needs to name."""
-    given = {
+def _proxy_variables(state: StageState) -> tuple[str, ...]:
+    """Return the proxy build arguments in upper and lower case; they need no ARG."""
+    proxies = {
         name.lower(): value
         for name, value in state.scope.options.build_args.items()
-        if value and name.lower() in _PROXIES
+        if value and name.lower() in _PROXY_ARGS
     }
     return tuple(
         f"{spelling}={value}"
-        for name, value in sorted(given.items())
+        for name, value in sorted(proxies.items())
         for spelling in (name.upper(), name)
     )

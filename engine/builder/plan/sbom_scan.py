@@ -1,4 +1,4 @@
-"""The step that lists the packages of a result: a generator's image runs over its files.
+"""Plan the steps that generate an SBOM by running a scanner image over the build result.
 
 Source:  BuildKit's SBOM scanning protocol, and its build arguments BUILDKIT_SBOM_SCAN_*.
 """
@@ -13,8 +13,8 @@ from api.references import parse_normalized
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.image_config import variables_of
 from engine.builder.plan.options import CONTEXT, BuildOptions
-from engine.builder.plan.paths import absolute
-from engine.builder.plan.scope import Scope
+from engine.builder.plan.paths import to_absolute
+from engine.builder.plan.scope import PlatformScope
 from engine.builder.plan.state import StageState, step_id
 from engine.builder.plan.steps import (
     Action,
@@ -30,93 +30,99 @@ from engine.builder.plan.steps import (
     StepFiles,
     UseImage,
 )
-from engine.builder.plan.walk_stages import Finished
+from engine.builder.plan.walk_stages import PlannedStages
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import format_platform
 
-LISTS = "/run/out"  # the directory that a generator writes to
-MAIN_LIST = "sbom"
+SBOM_OUTPUT_DIR = "/run/out"
+MAIN_SBOM_NAME = "sbom"
 
 _CORE, _EXTRAS = "/run/src/core", "/run/src/extras"
 _SCAN_STAGE, _SCAN_CONTEXT = "BUILDKIT_SBOM_SCAN_STAGE", "BUILDKIT_SBOM_SCAN_CONTEXT"
 
 
-def generator_wanted(options: BuildOptions, machine: Platform) -> ImageRequest:
-    """Return the generator's image, which runs on this machine. Errors: DockerfileError."""
+def generator_request(options: BuildOptions, build_platform: Platform) -> ImageRequest:
+    """Return the request for the scanner image, which runs natively. Errors: DockerfileError."""
     try:
         reference = parse_normalized(options.sbom_generator).with_default_tag()
     except InvalidArgument as error:
         raise DockerfileError(
             f"invalid SBOM generator {options.sbom_generator[:200]!r}: {error.message}"
         ) from None
-    return ImageRequest(str(reference), format_platform(machine))
+    return ImageRequest(str(reference), format_platform(build_platform))
 
 
-def scan(scope: Scope, finished: Finished, generator: BaseImage) -> tuple[BuildStep, ...]:
-    """Return the steps that list the packages of a target; the last one's tree has the lists.
+def plan_sbom_scan(
+    scope: PlatformScope, planned: PlannedStages, generator: BaseImage
+) -> tuple[BuildStep, ...]:
+    """Return the steps that scan a target; the result of the last step contains the SBOMs.
 
     Errors:  DockerfileError (the image has no command).
     """
-    config, target = generator.config.config, finished.target
-    words = (*(config.Entrypoint or ()), *(config.Cmd or ()))
-    if not words:
+    config, target = generator.config.config, planned.target
+    args = (*(config.Entrypoint or ()), *(config.Cmd or ()))
+    if not args:
         raise DockerfileError(f"SBOM generator {generator.reference} has no command")
-    extras = _extras(finished)
+    extras = _extra_scan_sources(planned)
     variables = {
         **variables_of(config),
-        "BUILDKIT_SCAN_DESTINATION": LISTS,
-        "BUILDKIT_SCAN_SOURCE": f"{_CORE}/{MAIN_LIST}",
+        "BUILDKIT_SCAN_DESTINATION": SBOM_OUTPUT_DIR,
+        "BUILDKIT_SCAN_SOURCE": f"{_CORE}/{MAIN_SBOM_NAME}",
         **({"BUILDKIT_SCAN_SOURCE_EXTRAS": _EXTRAS} if extras else {}),
     }
-    tree: Source = StepFiles(target.tree) if target.tree else InlineFiles(())
-    shown = {f"{_CORE}/{MAIN_LIST}": tree}
-    shown |= {f"{_EXTRAS}/{MAIN_LIST}-{name}": source for name, source in extras.items()}
+    rootfs: Source = StepFiles(target.rootfs_step) if target.rootfs_step else InlineFiles(())
+    bind_mounts = {f"{_CORE}/{MAIN_SBOM_NAME}": rootfs}
+    bind_mounts |= {f"{_EXTRAS}/{MAIN_SBOM_NAME}-{name}": source for name, source in extras.items()}
     command = RunCommand(
-        arguments=words,
+        arguments=args,
         environment=tuple(f"{name}={value}" for name, value in variables.items()),
-        directory=absolute("/", config.WorkingDir),
+        directory=to_absolute("/", config.WorkingDir),
         mounts=(
             Mount(kind="tmpfs", target="/tmp"),  # noqa: S108 the container's own
             *(
-                Mount(kind="bind", target=place, source=source, read_only=True)
-                for place, source in shown.items()
+                Mount(kind="bind", target=path, source=source, read_only=True)
+                for path, source in bind_mounts.items()
             ),
         ),
     )
     platform = format_platform(scope.platform)
     title = f"[{platform}] generating sbom using {generator.reference}"
     use = UseImage(reference=generator.reference, chain_ids=generator.chain_ids)
-    steps = [_step(use, f"docker-image://{generator.reference}", None)]
-    place = MakeDirectory(path=LISTS)
-    steps.append(_step(place, f"[{platform}] making room for the sbom", steps[-1]))
-    steps.append(_step(command, title, steps[-1], ignores_cache=scope.options.no_cache == ()))
+    steps = [_create_step(use, f"docker-image://{generator.reference}", None)]
+    mkdir = MakeDirectory(path=SBOM_OUTPUT_DIR)
+    steps.append(_create_step(mkdir, f"[{platform}] making room for the sbom", steps[-1]))
+    steps.append(
+        _create_step(command, title, steps[-1], ignores_cache=scope.options.no_cache == ())
+    )
     return tuple(steps)
 
 
-def _step(
-    action: Action, name: str, below: BuildStep | None, *, ignores_cache: bool = False
+def _create_step(
+    action: Action, name: str, parent: BuildStep | None, *, ignores_cache: bool = False
 ) -> BuildStep:
-    base = below.id if below else None
+    base = parent.id if parent else None
     return BuildStep(
         id=step_id(action, base), name=name, action=action, base=base, ignores_cache=ignores_cache
     )
 
 
-def _extras(finished: Finished) -> dict[str, Source]:
-    """Return what else the Dockerfile wants scanned: stages before the target, the context."""
-    found: dict[str, Source] = {}
-    for state in finished.stages:
-        name = state.placed.stage.alias or str(state.placed.number)
-        if read_bool(_argument(state, _SCAN_CONTEXT)):
-            found[CONTEXT] = LocalFiles(CONTEXT)
-        if state is not finished.target and state.tree:
-            wanted = _argument(state, _SCAN_STAGE)
-            if read_bool(wanted) or name in wanted.split(","):
-                found[name] = StepFiles(state.tree)
-    return found
+def _extra_scan_sources(planned: PlannedStages) -> dict[str, Source]:
+    """Return the other sources that the Dockerfile asks to scan: earlier stages, the context."""
+    sources: dict[str, Source] = {}
+    for state in planned.stages:
+        name = state.resolved.stage.alias or str(state.resolved.number)
+        if read_bool(_get_build_arg(state, _SCAN_CONTEXT)):
+            sources[CONTEXT] = LocalFiles(CONTEXT)
+        if state is not planned.target and state.rootfs_step:
+            stage_filter = _get_build_arg(state, _SCAN_STAGE)
+            if read_bool(stage_filter) or name in stage_filter.split(","):
+                sources[name] = StepFiles(state.rootfs_step)
+    return sources
 
 
-def _argument(state: StageState, name: str) -> str:
-    """Return what an ARG of the stage says, else a global one; ENV does not count."""
-    own: Mapping[str, str] = state.variables if name in state.arguments else state.scope.arguments
-    return own.get(name, "")
+def _get_build_arg(state: StageState, name: str) -> str:
+    """Return the value of the stage's ARG, else of the global ARG. ENV is not consulted."""
+    values: Mapping[str, str] = (
+        state.variables if name in state.arguments else state.scope.arguments
+    )
+    return values.get(name, "")

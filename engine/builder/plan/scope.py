@@ -1,4 +1,4 @@
-"""What all stages of a plan share, and the global arguments."""
+"""State shared by all stages of a plan, including the global ARGs."""
 
 from __future__ import annotations
 
@@ -21,11 +21,12 @@ _EPOCH = "SOURCE_DATE_EPOCH"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Scope:
-    """A build for one platform. `arguments` are the global ones: a stage names those it wants.
+class PlatformScope:
+    """The inputs for planning one target platform.
 
-    `findings` hears of what is doubtful; `ignored` has the paths that the client does not send.
-    The platforms of a build share one `budget`.
+    `arguments` are the global ARGs, which a stage must redeclare to use. `linter` collects
+    warnings. `ignored` holds the paths that the client does not send. All platforms of a build
+    share one `budget`.
     """
 
     dockerfile: Dockerfile
@@ -39,29 +40,29 @@ class Scope:
 
     @property
     def epoch_s(self) -> int | None:
-        """The time that SOURCE_DATE_EPOCH says. Errors: InvalidArgument."""
+        """The value of SOURCE_DATE_EPOCH. Errors: InvalidArgument."""
         text = self.options.build_args.get(_EPOCH) or self.arguments.get(_EPOCH)
         return parse_epoch_s(text or "", _EPOCH)
 
 
-def scopes_of(
+def create_scopes(
     dockerfile: Dockerfile,
     options: BuildOptions,
     images: Mapping[ImageRequest, BaseImage],
-    machine: Platform,
-) -> list[Scope]:
-    """Return what a build asks for, once for each platform. Errors: DockerfileError."""
-    machine, budget = normalized(machine), ExpansionBudget()
+    build_platform: Platform,
+) -> list[PlatformScope]:
+    """Return a scope for each target platform. Errors: DockerfileError."""
+    build_platform, budget = normalized(build_platform), ExpansionBudget()
     return [
-        Scope(
+        PlatformScope(
             dockerfile=dockerfile,
             options=options,
             images=images,
             platform=platform,
-            arguments=_global_arguments(dockerfile, options, platform, machine, budget),
+            arguments=_global_arguments(dockerfile, options, platform, build_platform, budget),
             budget=budget,
         )
-        for platform in map(normalized, options.platforms or (machine,))
+        for platform in map(normalized, options.platforms or (build_platform,))
     ]
 
 
@@ -69,34 +70,34 @@ def _global_arguments(
     dockerfile: Dockerfile,
     options: BuildOptions,
     platform: Platform,
-    machine: Platform,
+    build_platform: Platform,
     budget: ExpansionBudget,
 ) -> dict[str, str]:
-    """Return the arguments that FROM lines see: of the platforms, and those before the first FROM.
+    """Return the ARGs visible to FROM: the platform ARGs, and those before the first FROM.
 
     Errors:  DockerfileError.
     """
-    last = dockerfile.stages[-1].alias
-    known = {
-        **_platform_arguments("BUILD", machine),
+    last_alias = dockerfile.stages[-1].alias
+    values = {
+        **_platform_arguments("BUILD", build_platform),
         **_platform_arguments("TARGET", platform),
-        "TARGETSTAGE": options.target or last or "default",
+        "TARGETSTAGE": options.target or last_alias or "default",
     }
-    given = options.build_args
-    known = {name: given.get(name) or value for name, value in known.items()}
+    build_args = options.build_args
+    values = {name: build_args.get(name) or value for name, value in values.items()}
     for argument in dockerfile.arguments:
         for name, default in argument.variables:
-            value = given.get(name, default)
+            value = build_args.get(name, default)
             if value is None:
                 continue
-            if name not in given:
+            if name not in build_args:
                 try:
-                    value = expand(value, known, dockerfile.escape, budget=budget)
+                    value = expand(value, values, dockerfile.escape, budget=budget)
                 except InvalidArgument as error:
                     raise DockerfileError(error.message, lines=[argument.lines]) from None
             budget.spend(ITEM_BYTES)
-            known[name] = value
-    return known
+            values[name] = value
+    return values
 
 
 def _platform_arguments(prefix: str, platform: Platform) -> dict[str, str]:

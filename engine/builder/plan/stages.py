@@ -1,4 +1,4 @@
-"""Stages with their FROM lines filled in."""
+"""Resolve the base and platform of each stage from its FROM."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.instructions import Copy, Dockerfile, Instruction, Run, Stage
 from engine.builder.dockerfile.suggest import suggest
-from engine.builder.plan.resolve_name import Origin, context_address, outside
-from engine.builder.plan.scope import Scope
+from engine.builder.plan.resolve_name import Origin, find_named_context, resolve_external_name
+from engine.builder.plan.scope import PlatformScope
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import parse_platform
 
@@ -20,11 +20,11 @@ _STAGE_BYTES = 512
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PlacedStage:
-    """A stage and what it stands on.
+class ResolvedStage:
+    """A stage with its base resolved.
 
-    `label` is its name in the names of steps. Nothing that a stage says happens once a named
-    context replaces it: what it stands on is then that context.
+    `label` is its name in step names. If a named context replaces the stage, that context is its
+    base and its instructions are dropped.
     """
 
     number: int
@@ -36,58 +36,60 @@ class PlacedStage:
     is_replaced: bool = False
 
 
-def place_stages(scope: Scope) -> tuple[PlacedStage, ...]:
+def resolve_stages(scope: PlatformScope) -> tuple[ResolvedStage, ...]:
     """Return the stages in order, each with its base. Errors: DockerfileError."""
-    placed: list[PlacedStage] = []
-    by_alias: dict[str, PlacedStage] = {}
+    resolved: list[ResolvedStage] = []
+    by_alias: dict[str, ResolvedStage] = {}
     for number, stage in enumerate(scope.dockerfile.stages):
         try:
-            placed.append(_placed(scope, by_alias, number, stage))
-            by_alias[stage.alias] = placed[-1]
+            resolved.append(_resolve_stage(scope, by_alias, number, stage))
+            by_alias[stage.alias] = resolved[-1]
         except InvalidArgument as error:
             raise DockerfileError(error.message, lines=[stage.lines]) from None
-    return tuple(placed)
+    return tuple(resolved)
 
 
-def find_stage(stages: Sequence[PlacedStage], name: str) -> int | None:
-    """Return the number of the last stage with a name, in any letter case, or with that number."""
+def find_stage(stages: Sequence[ResolvedStage], name: str) -> int | None:
+    """Return the index of the last stage with this name (case-insensitive) or this index."""
     alias = name.lower()
-    for each in reversed(stages):
-        if each.stage.alias == alias:
-            return each.number
+    for candidate in reversed(stages):
+        if candidate.stage.alias == alias:
+            return candidate.number
     if name.isascii() and name.isdecimal() and int(name[:9]) < len(stages):
         return int(name)
     return None
 
 
-def find_target(stages: Sequence[PlacedStage], name: str) -> PlacedStage:
-    """Return the stage to build: the one named, else the last. Errors: DockerfileError."""
+def find_target(stages: Sequence[ResolvedStage], name: str) -> ResolvedStage:
+    """Return the target stage; the default is the last stage. Errors: DockerfileError."""
     if not name:
         return stages[-1]
     number = find_stage(stages, name)
     if number is None:
-        near = suggest(name, [each.stage.alias for each in stages if each.stage.alias])
-        raise DockerfileError(f'target stage "{name[:64]}" could not be found{near}')
+        hint = suggest(
+            name, [candidate.stage.alias for candidate in stages if candidate.stage.alias]
+        )
+        raise DockerfileError(f'target stage "{name[:64]}" could not be found{hint}')
     return stages[number]
 
 
-def _placed(
-    scope: Scope, before: Mapping[str, PlacedStage], number: int, stage: Stage
-) -> PlacedStage:
+def _resolve_stage(
+    scope: PlatformScope, earlier_stages: Mapping[str, ResolvedStage], number: int, stage: Stage
+) -> ResolvedStage:
     image = expand(stage.image, scope.arguments, scope.dockerfile.escape, budget=scope.budget)
     if not image:
         raise InvalidArgument(f"base name ({stage.image[:200]}) should not be blank")
     scope.budget.spend(_STAGE_BYTES)
-    platform = _platform(scope, stage)
-    parent = before.get(image.lower())
-    is_replaced = bool(stage.alias and context_address(scope.options, stage.alias, platform))
+    platform = _resolve_platform(scope, stage)
+    parent = earlier_stages.get(image.lower())
+    is_replaced = bool(stage.alias and find_named_context(scope.options, stage.alias, platform))
     if is_replaced:
-        base = outside(scope.options, stage.alias, platform)
+        base = resolve_external_name(scope.options, stage.alias, platform)
     elif parent is not None:
         base, platform = parent.number, parent.platform
     else:
-        base = outside(scope.options, image, platform)
-    return PlacedStage(
+        base = resolve_external_name(scope.options, image, platform)
+    return ResolvedStage(
         number=number,
         stage=stage,
         label=(stage.alias or f"stage-{number}") if _has_labels(scope.dockerfile) else "",
@@ -99,18 +101,18 @@ def _placed(
 
 
 def _has_labels(dockerfile: Dockerfile) -> bool:
-    """Return whether names of steps name their stage: always but in a stage that reads no other.
+    """Return whether step names include the stage. Only a single self-contained stage omits it.
 
-    To BuildKit images and caches that are mounted are stages, too.
+    BuildKit also counts mounted images and caches as stages.
     """
     return len(dockerfile.stages) > 1 or any(
-        (isinstance(each, Copy) and each.from_)
-        or (isinstance(each, Run) and re.search(r"\b(?:from=|type=cache)", " ".join(each.mounts)))
-        for each in dockerfile.stages[0].instructions
+        (isinstance(item, Copy) and item.from_)
+        or (isinstance(item, Run) and re.search(r"\b(?:from=|type=cache)", " ".join(item.mounts)))
+        for item in dockerfile.stages[0].instructions
     )
 
 
-def _platform(scope: Scope, stage: Stage) -> Platform:
+def _resolve_platform(scope: PlatformScope, stage: Stage) -> Platform:
     if not stage.platform:
         return scope.platform
     text = expand(stage.platform, scope.arguments, scope.dockerfile.escape, budget=scope.budget)

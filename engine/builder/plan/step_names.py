@@ -1,4 +1,4 @@
-"""Names of steps, as people know them from BuildKit: `[build 2/4] RUN make`."""
+"""Step names in BuildKit's format: `[build 2/4] RUN make`."""
 
 from __future__ import annotations
 
@@ -14,45 +14,45 @@ from engine.builder.dockerfile.instructions import Instruction, Run
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import format_platform
 
-# Single quotes and the escape letter keep variables from being filled in.
+# Single quotes and the escape character prevent expansion.
 _VARIABLE = re.compile(r"'[^']*'|\\.|\$(?:(\w+)|\{(\w+)\})", re.DOTALL)
 
 
-def step_name(
-    shown: str,
+def format_step_name(
+    text: str,
     *,
     label: str,
     number: int,
-    total: int,
+    total_steps: int,
     is_trigger: bool = False,
     platforms: str = "",
 ) -> str:
-    """Return an instruction's text behind its stage and its number, padded to the total's width."""
-    place = f"{number:{len(str(total))}}/{total}"
-    words = " ".join(word for word in (platforms, label, place) if word)
-    return f"[{words}] {'ONBUILD ' if is_trigger else ''}{redact_credentials(shown)}"
+    """Prefix an instruction with its stage and its number, padded to the total's width."""
+    position = f"{number:{len(str(total_steps))}}/{total_steps}"
+    prefix = " ".join(part for part in (platforms, label, position) if part)
+    return f"[{prefix}] {'ONBUILD ' if is_trigger else ''}{redact_credentials(text)}"
 
 
-def shown_platforms(platform: Platform, variables: Mapping[str, str]) -> str:
-    """Return a stage's platform, and behind an arrow the one that it compiles for."""
+def format_platforms(platform: Platform, variables: Mapping[str, str]) -> str:
+    """Return a stage's platform, followed by `->target` if it cross-compiles."""
     text = format_platform(platform)
-    wanted = variables.get("TARGETPLATFORM", text)
-    if wanted == text:
+    target = variables.get("TARGETPLATFORM", text)
+    if target == text:
         return text
-    return f"{text}->{wanted.removeprefix(f'{platform.os}/')}"
+    return f"{text}->{target.removeprefix(f'{platform.os}/')}"
 
 
-def shown_text(
+def format_instruction(
     instruction: Instruction, variables: Mapping[str, str], escape: str, budget: ExpansionBudget
 ) -> str:
-    """Return an instruction in one line, with variables filled in where that is possible.
+    """Return an instruction as one line, with variables expanded where possible.
 
     Errors:  BudgetExceeded.
     """
     budget.spend_on([instruction.text])
     name, _, rest = instruction.text.partition(" ")
     if isinstance(instruction, Run):
-        return f"{name.upper()} {_shown_command(instruction, rest, variables, budget)}"
+        return f"{name.upper()} {_format_run_command(instruction, rest, variables, budget)}"
     try:
         return f"{name.upper()} {expand(rest, variables, escape, budget=budget)}"
     except BudgetExceeded:
@@ -61,18 +61,18 @@ def shown_text(
         return f"{name.upper()} {rest}"
 
 
-def _shown_command(
+def _format_run_command(
     run: Run, text: str, variables: Mapping[str, str], budget: ExpansionBudget
 ) -> str:
-    """Return a command with the variables that the build knows; the shell's own stay."""
+    """Expand the build's variables in a command, and leave the others to the shell."""
 
-    def value(found: re.Match[str]) -> str:
-        shown = variables.get(found[1] or found[2] or "", found[0])
-        budget.spend_on([shown])
-        return shown
+    def substitute(match: re.Match[str]) -> str:
+        value = variables.get(match[1] or match[2] or "", match[0])
+        budget.spend_on([value])
+        return value
 
-    document = script_heredoc(run)
-    if document is not None:
-        first, more, _ = document.content.strip().partition("\n")
+    heredoc = script_heredoc(run)
+    if heredoc is not None:
+        first, more, _ = heredoc.content.strip().partition("\n")
         text = f"{text} ({first.rstrip()}{'...' if more else ''})"
-    return _VARIABLE.sub(value, text)
+    return _VARIABLE.sub(substitute, text)

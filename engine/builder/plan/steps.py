@@ -1,7 +1,10 @@
-"""A plan: the steps of a build as a graph, and what each result's image shall say.
+"""A build plan: the graph of steps (BuildKit's LLB), and the config of each resulting image.
 
-Everything is filled in here: variables, working directories, users, names. A step that works on
-files makes a new tree on top of the tree of its `base`; the executor decides whether it must run.
+Variables, working directories, users and names are already resolved. A step creates a snapshot on
+top of the snapshot of its `base`; the solver decides whether it runs or is cached.
+
+The class names and field names of sources, actions and `Mount` are hashed into cache keys and
+vertex digests. Renaming them invalidates every build cache.
 """
 
 from __future__ import annotations
@@ -16,9 +19,9 @@ from engine.core.images.manifest import Platform
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BaseImage:
-    """An image that FROM, COPY --from or a mount stands on, found and unpacked.
+    """A resolved and unpacked image that FROM, `COPY --from` or a mount uses.
 
-    `reference` is as the Dockerfile means it, in full; `digest` of its manifest or configuration.
+    `reference` is fully qualified. `digest` is the digest of its manifest, or else of its config.
     """
 
     reference: str
@@ -29,10 +32,10 @@ class BaseImage:
 
 @dataclass(frozen=True, slots=True)
 class ImageRequest:
-    """A reference in full, and the platform it is wanted for, written `linux/arm/v7`.
+    """An image to resolve: a fully qualified reference, and a platform such as `linux/arm/v7`.
 
-    A named context that is no image of a registry is wanted by its own address: `input:KEY`,
-    `oci-layout://…`. `lines` are those of the instruction that names it first.
+    A named context that is not a registry image uses its URL as the reference: `input:KEY`,
+    `oci-layout://…`. `lines` locate the first instruction that names the image.
     """
 
     reference: str
@@ -42,31 +45,31 @@ class ImageRequest:
 
 @dataclass(frozen=True, slots=True)
 class MissingImages:
-    """What must be found before a plan can be made; then ask again with these."""
+    """The images that the caller must resolve before it calls the planner again."""
 
     requests: tuple[ImageRequest, ...]
 
 
-# Where files come from.
+# Sources of files.
 
 
 @dataclass(frozen=True, slots=True)
 class StepFiles:
-    """The tree that a step made."""
+    """The snapshot that a step produced."""
 
     step: str
 
 
 @dataclass(frozen=True, slots=True)
 class LocalFiles:
-    """A folder of the client by its name among the local ones ("context", "dockerfile", …)."""
+    """A local context of the client, by name ("context", "dockerfile", …)."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class InlineFiles:
-    """Here-documents: names and contents, variables filled in. `mode` is that of each file."""
+    """Here-documents: names and expanded contents. `mode` applies to every file."""
 
     files: tuple[tuple[str, bytes], ...]
     mode: int = 0o644
@@ -74,7 +77,7 @@ class InlineFiles:
 
 @dataclass(frozen=True, slots=True)
 class RemoteFile:
-    """A file behind an http address, its name there, and its checksum if the user gave one."""
+    """A file at an HTTP URL, with the checksum that the user specified, if any."""
 
     url: str
     checksum: str = ""
@@ -82,7 +85,7 @@ class RemoteFile:
 
 @dataclass(frozen=True, slots=True)
 class GitFiles:
-    """A repository's tree: `url` with its fragment (`#ref:folder`)."""
+    """A Git checkout. `url` includes the fragment (`#ref:subdir`)."""
 
     url: str
     keep_git_dir: bool = False
@@ -92,12 +95,12 @@ class GitFiles:
 Source = StepFiles | LocalFiles | InlineFiles | RemoteFile | GitFiles
 
 
-# What a step does.
+# Actions of steps.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UseImage:
-    """Stand on the layers of an image, base first; () is the empty tree of `scratch`."""
+    """Start from the layers of an image, lowest first; () is `scratch`."""
 
     reference: str
     chain_ids: tuple[str, ...]
@@ -105,11 +108,11 @@ class UseImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mount:
-    """A `--mount` of a RUN, defaults filled in.
+    """A `--mount` of a RUN, with defaults applied.
 
-    `kind` is bind, cache, tmpfs, secret or ssh. `source` and `source_path` say what a bind shows or
-    a new cache is filled with. `id` names caches, secrets and ssh agents. `variable` is the
-    environment variable that gets a secret instead of a file (`target` may be "" then).
+    `kind` is bind, cache, tmpfs, secret or ssh. `source` and `source_path` are the content of a
+    bind mount, or the initial content of a cache. `id` names a cache, secret or SSH agent.
+    `variable` is the environment variable that receives a secret; `target` may then be "".
     """
 
     kind: str
@@ -129,11 +132,10 @@ class Mount:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunCommand:
-    """Run a command in the tree; its here-documents are part of what the shell reads.
+    """Run a command (BuildKit's ExecOp). Here-documents are part of the shell script.
 
-    `network` is "" (the build's default), "none" or "host"; `environment` are `NAME=value`.
-    `proxies` are variables too, but none that the cache looks at: those of the client's proxies
-    that no ARG names.
+    `network` is "" (the build's default), "none" or "host". `environment` holds `NAME=value`.
+    `proxies` are the proxy variables from build arguments, which are not part of the cache key.
     """
 
     arguments: tuple[str, ...]
@@ -148,7 +150,7 @@ class RunCommand:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CopyPart:
-    """Files of one source: paths with wildcards, as the user wrote them."""
+    """Files to copy from one source. The paths may contain wildcards."""
 
     source: Source
     paths: tuple[str, ...] = ("/",)
@@ -156,14 +158,17 @@ class CopyPart:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CopyFiles:
-    """Put files into the tree.
+    """Copy files into the snapshot (BuildKit's FileOp).
 
-    `destination` is absolute; with a slash at its end it is a directory. `owner` is the text of
-    `--chown`, to be looked up in the tree: all that is copied gets it, and directories made for it.
-    With "" copied entries keep their owners (0:0 in a client's folder) and new directories are 0:0.
-    A copied directory gives its content, not its own mode. `mode` is the text of `--chmod`.
-    `unpack` True unpacks archives, None only local ones. `is_link`: the layer stands alone,
-    whatever is below it, and no link in the destination is followed.
+    `destination` is absolute; a trailing slash marks a directory. Copying a directory copies its
+    contents, but not its own mode. `mode` is the value of `--chmod`.
+
+    `owner` is the value of `--chown`, looked up in the base snapshot. It applies to all copied
+    entries and new directories. If it is "", copied entries keep their owners (0:0 in a local
+    context) and new directories get 0:0.
+
+    `unpack` is True to unpack all archives, None to unpack only local ones. With `is_link` the
+    layer is independent of the lower layers, and symlinks in the destination are not followed.
     """
 
     parts: tuple[CopyPart, ...]
@@ -179,7 +184,7 @@ class CopyFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MakeDirectory:
-    """WORKDIR: make a directory, owned by the stage's user, if it is not there."""
+    """Create the directory of a WORKDIR if it is missing, owned by the stage's user."""
 
     path: str
     user: str = ""
@@ -190,11 +195,11 @@ Action = UseImage | RunCommand | CopyFiles | MakeDirectory
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildStep:
-    """One node of the graph.
+    """A vertex of the build graph.
 
-    `id` is `sha256:<64 hex>` of the definition, the same in the next build of an unchanged file;
-    `name` is what clients show (`[build 2/4] RUN make`); `base` the step whose tree it changes.
-    `stage` is the alias or number of its stage.
+    `id` is the `sha256:` digest of its definition, stable across builds of an unchanged Dockerfile.
+    `name` is shown by clients (`[build 2/4] RUN make`). `base` is the step whose snapshot it
+    extends. `stage` is the alias or index of its stage.
     """
 
     id: str
@@ -227,10 +232,10 @@ class BuildTarget:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildPlan:
-    """Steps in an order in which they may run, each after those it needs.
+    """The steps of a build in topological order, and the images to create.
 
-    `local_paths` says which paths of each local folder are read; () means all of it. `stages` are
-    the stages before the target, if the options ask for their images.
+    `local_paths` lists the paths read from each local context; () means everything. `stages` are
+    the stages before the target, if the options request images for them.
     """
 
     steps: tuple[BuildStep, ...]

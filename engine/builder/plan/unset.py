@@ -1,4 +1,4 @@
-"""What a stage drops of the configuration that it inherits: `--unset` and `FROM --reset`.
+"""Remove inherited settings from a stage: `--unset` and `FROM --reset`.
 
 Source:  the Dockerfile reference, syntax 1-labs.
 """
@@ -17,7 +17,7 @@ from engine.builder.dockerfile.image_config import variables_of
 from engine.builder.dockerfile.instructions import Unset
 from engine.builder.plan.state import StageState
 
-# By the words of `FROM --reset`.
+# Maps the values of `FROM --reset` to config fields.
 _FIELDS = {
     "cmd": "Cmd",
     "entrypoint": "Entrypoint",
@@ -32,57 +32,61 @@ _FIELDS = {
     "volume": "Volumes",
     "workdir": "WorkingDir",
 }
-_FRESH = ContainerConfig()
+_EMPTY_CONFIG = ContainerConfig()
 
 
-def unset(state: StageState, instruction: Unset) -> StageState:
-    """ENV, LABEL and VOLUME with `--unset`; what is not there is passed over."""
-    names, config = [state.fill(each) for each in instruction.names], state.config
-    shown = " ".join(names)
+def apply_unset(state: StageState, instruction: Unset) -> StageState:
+    """Apply ENV, LABEL or VOLUME with `--unset`. Unknown names are ignored."""
+    names, config = [state.expand_word(word) for word in instruction.names], state.config
+    history_text = " ".join(names)
     if not all(names):
         if instruction.name == "VOLUME":
             raise InvalidArgument("VOLUME specified can not be an empty string")
         raise InvalidArgument(f"{instruction.name} --unset names can not be blank")
-    unwanted = set(names)
+    removed = set(names)
     state.scope.budget.spend(
-        4 * sum(len(each or ()) for each in (config.Env, config.Labels, config.Volumes))
+        4 * sum(len(items or ()) for items in (config.Env, config.Labels, config.Volumes))
     )
     match instruction.name:
         case "ENV":
-            state = _without_variables(state, names)
+            state = _remove_variables(state, names)
         case "LABEL":
-            kept = {
-                name: each for name, each in (config.Labels or {}).items() if name not in unwanted
+            labels = {
+                name: value for name, value in (config.Labels or {}).items() if name not in removed
             }
-            state = state.configured(structs.replace(config, Labels=kept))
+            state = state.with_config(structs.replace(config, Labels=labels))
         case "VOLUME":
-            gone = set(map(posixpath.normpath, names))
+            removed_paths = set(map(posixpath.normpath, names))
             volumes = config.Volumes or {}
-            left = {path: volumes[path] for path in volumes if posixpath.normpath(path) not in gone}
-            state = state.configured(structs.replace(config, Volumes=left))
-            shown = f"[{shown}]"
+            remaining = {
+                path: volumes[path]
+                for path in volumes
+                if posixpath.normpath(path) not in removed_paths
+            }
+            state = state.with_config(structs.replace(config, Volumes=remaining))
+            history_text = f"[{history_text}]"
         case name:
             raise AssertionError(name)
-    return state.recorded(f"{instruction.name} --unset {shown}")
+    return state.with_history(f"{instruction.name} --unset {history_text}")
 
 
-def reset(state: StageState, words: Collection[str]) -> StageState:
-    """Return the state without those parts of its configuration that a FROM resets."""
-    fields = list(_FIELDS) if "all" in words else words
+def apply_reset(state: StageState, values: Collection[str]) -> StageState:
+    """Return the state without the config fields that `FROM --reset` names."""
+    fields = list(_FIELDS) if "all" in values else values
     if "env" in fields:
-        state = _without_variables(state, list(variables_of(state.config)))
-    changes = {name: getattr(_FRESH, name) for name in map(_FIELDS.__getitem__, fields)}
-    has_directory = state.has_directory or "workdir" in fields
-    state = state.configured(structs.replace(state.config, **changes))
-    return replace(state, has_directory=has_directory)
+        state = _remove_variables(state, list(variables_of(state.config)))
+    changes = {name: getattr(_EMPTY_CONFIG, name) for name in map(_FIELDS.__getitem__, fields)}
+    has_directory = state.has_workdir or "workdir" in fields
+    state = state.with_config(structs.replace(state.config, **changes))
+    return replace(state, has_workdir=has_directory)
 
 
-def _without_variables(state: StageState, names: Sequence[str]) -> StageState:
+def _remove_variables(state: StageState, names: Sequence[str]) -> StageState:
     """Drop variables, whether they come from ENV or from ARG."""
     for name in names:
         state.variables.pop(name, None)
         state.arguments.pop(name, None)
         state.environment.pop(name, None)
-    config, unwanted = state.config, set(names)
-    kept = [each for each in config.Env or [] if each.partition("=")[0] not in unwanted]
-    return state.configured(structs.replace(config, Env=kept))
+    config, removed = state.config, set(names)
+    environment = [entry for entry in config.Env or [] if entry.partition("=")[0] not in removed]
+    return state.with_config(structs.replace(config, Env=environment))

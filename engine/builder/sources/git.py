@@ -28,9 +28,9 @@ from engine.adapters.worker_launcher import (
 )
 from engine.builder.plan.git_url import (
     GitUrl,
-    choose_commit,
-    choose_ref,
-    is_part_of_commit,
+    is_commit_prefix,
+    resolve_commit,
+    resolve_ref,
     url_cache_key,
 )
 from engine.builder.sources.provider import GitCredentials, SourceLease
@@ -109,7 +109,7 @@ class Repositories:
                 await self._check_out(key, revision, address, access)
         lent = self._kept.lend(key)
         try:
-            folder = await asyncio.to_thread(_folder, lent.tree.root, address.folder)
+            folder = await asyncio.to_thread(_folder, lent.tree.root, address.subdir)
             return replace(self._kept.lend(key, folder), digest=f"sha1:{commit}")
         finally:
             lent.release()
@@ -158,8 +158,8 @@ class _Git:
                 listed[name] = target
             elif name == "HEAD":
                 head = target.removeprefix("ref: ")
-        name, commit = choose_ref(address.ref, listed), choose_commit(address.ref, listed)
-        if not commit and is_part_of_commit(address.ref):
+        name, commit = resolve_ref(address.ref, listed), resolve_commit(address.ref, listed)
+        if not commit and is_commit_prefix(address.ref):
             commit = self._find_part()
         if not commit:
             raise NotFound(

@@ -13,7 +13,7 @@ from msgspec import Struct, field
 
 from api.errors import InvalidArgument
 from engine.builder.attestations.core.materials import digest_set
-from engine.builder.plan.sbom_scan import MAIN_LIST
+from engine.builder.plan.sbom_scan import MAIN_SBOM_NAME
 
 SPDX = "https://spdx.dev/Document"
 
@@ -75,7 +75,7 @@ def read_lists(files: dict[str, bytes]) -> list[Attestation]:
     found = [_read(name, content) for name, content in files.items() if name.endswith(_ENDING)]
     if not found:
         raise InvalidArgument("the SBOM generator wrote no list of packages")
-    return sorted(found, key=lambda each: (each.name.split(".")[0] != MAIN_LIST, each.name))
+    return sorted(found, key=lambda each: (each.name.split(".")[0] != MAIN_SBOM_NAME, each.name))
 
 
 def _read(name: str, content: bytes) -> Attestation:

@@ -22,7 +22,7 @@ from engine.core.images.push_plan import build_manifest, encode_manifest
 from engine.images.upload import PushTarget
 from engine.ports.registry import BlobSource
 from tests.fakes.clock import FakeClock
-from tests.unit.engine.builder.plan.plans import MACHINE, planned_on
+from tests.unit.engine.builder.plan.plans import MACHINE, make_plan_with_images
 
 NAME = parse_normalized("host:5000/a:1")
 BLOB = "sha256:" + "1" * 64, 1
@@ -56,7 +56,7 @@ class Shelf:
 async def pushed(shelf: Shelf, attestations: AttestationOptions) -> tuple[bytes, str]:
     """Push the attestations of an image; return what its tag is to name."""
     file = parse_dockerfile(b"FROM alpine\n")
-    plan, images = planned_on("FROM alpine\n")
+    plan, images = make_plan_with_images("FROM alpine\n")
     capture = ProvenanceCapture(
         ref="r", frontend="dockerfile.v0", attributes={}, dockerfile=file, steps=plan.steps,
         images=images, machine=MACHINE,

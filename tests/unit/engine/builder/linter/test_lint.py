@@ -23,11 +23,13 @@ from engine.builder.linter.plan_checks import (
 from engine.builder.linter.warnings import Linter, encode_lint_report, to_vertex_warning
 
 
-def check(text: str, setting: str | None = None, built: list[int] | None = None) -> list[str]:
+def check(
+    text: str, setting: str | None = None, built_stages: list[int] | None = None
+) -> list[str]:
     """Lint a Dockerfile and return the one-line text of each warning."""
     dockerfile = parse_dockerfile(text.encode())
     linter = create_linter(dockerfile, setting)
-    check_dockerfile(dockerfile, linter, built)
+    check_dockerfile(dockerfile, linter, built_stages)
     return [lint_warning.short for lint_warning in linter.warnings]
 
 
@@ -181,7 +183,7 @@ def test_rules_are_skipped_by_directive_build_arg_or_comment(
 
 
 def test_instructions_of_stages_that_are_not_built_are_not_checked() -> None:
-    assert [] == check("FROM a\nENV a b\nFROM a", built=[1])
+    assert [] == check("FROM a\nENV a b\nFROM a", built_stages=[1])
 
 
 def test_warnings_fail_the_build_with_error_true() -> None:

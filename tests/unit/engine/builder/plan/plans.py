@@ -1,4 +1,4 @@
-"""Plans of Dockerfiles on images that need no store."""
+"""Helpers that plan Dockerfiles against fake base images."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from engine.core.images.manifest import Platform
 MACHINE = Platform(os="linux", architecture="amd64")
 
 
-def image(**config: Any) -> ImageConfigFile:
+def image_config(**config: Any) -> ImageConfigFile:
     """Return the configuration of an image with one layer."""
     return ImageConfigFile(
         created="2026-01-01T00:00:00Z",
@@ -27,48 +27,48 @@ def image(**config: Any) -> ImageConfigFile:
     )
 
 
-def planned(
+def make_plan(
     text: str, images: Mapping[str, ImageConfigFile] | None = None, **options: Any
 ) -> BuildPlan:
-    """Return the plan of a file; images have the configuration given for their short names."""
-    return planned_on(text, images, **options)[0]
+    """Plan a Dockerfile; `images` maps short image names to their configs."""
+    return make_plan_with_images(text, images, **options)[0]
 
 
-def planned_on(
+def make_plan_with_images(
     text: str, images: Mapping[str, ImageConfigFile] | None = None, **options: Any
 ) -> tuple[BuildPlan, dict[ImageRequest, BaseImage]]:
-    """Return the plan of a file, and the images that it stands on."""
+    """Plan a Dockerfile, and also return the base images that it resolved."""
     file = parse_dockerfile(text.encode())
-    found: dict[ImageRequest, BaseImage] = {}
-    known = images or {}
+    resolved: dict[ImageRequest, BaseImage] = {}
+    configs = images or {}
     while True:
-        plan = plan_build(file, BuildOptions(**options), found, MACHINE)
+        plan = plan_build(file, BuildOptions(**options), resolved, MACHINE)
         if not isinstance(plan, MissingImages):
-            return plan, found
-        assert not set(plan.requests) & set(found)
-        for wanted in plan.requests:
-            name = wanted.reference.removeprefix("docker.io/library/").removesuffix(":latest")
-            found[wanted] = BaseImage(
-                reference=wanted.reference,
+            return plan, resolved
+        assert not set(plan.requests) & set(resolved)
+        for request in plan.requests:
+            name = request.reference.removeprefix("docker.io/library/").removesuffix(":latest")
+            resolved[request] = BaseImage(
+                reference=request.reference,
                 digest=f"digest of {name}",
-                chain_ids=(f"{name} for {wanted.platform}",),
-                config=known.get(name, image()),
+                chain_ids=(f"{name} for {request.platform}",),
+                config=configs.get(name, image_config()),
             )
 
 
-def target(
+def plan_target(
     text: str, images: Mapping[str, ImageConfigFile] | None = None, **options: Any
 ) -> BuildTarget:
-    """Return the only image that a file describes."""
-    (found,) = planned(text, images, **options).targets
-    return found
+    """Plan a Dockerfile and return its only target."""
+    (target,) = make_plan(text, images, **options).targets
+    return target
 
 
-def names(plan: BuildPlan) -> list[str]:
+def step_names(plan: BuildPlan) -> list[str]:
     """Return the names of a plan's steps."""
     return [step.name for step in plan.steps]
 
 
-def history(found: BuildTarget) -> list[str]:
-    """Return what the image's own instructions are called in its history."""
-    return [entry.created_by for entry in found.config.history if entry.comment]
+def history(target: BuildTarget) -> list[str]:
+    """Return the history entries that the Dockerfile added to the base image's."""
+    return [entry.created_by for entry in target.config.history if entry.comment]

@@ -1,4 +1,4 @@
-"""Every option of an exporter, a cache or the builder is honoured, refused or warned of."""
+"""Every exporter, cache and builder option is supported, rejected or named in a warning."""
 
 from __future__ import annotations
 
@@ -7,14 +7,20 @@ import pytest
 from api.errors import InvalidArgument, Unsupported
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.parse import parse_dockerfile
-from engine.builder.plan.builtin_args import check_arguments
+from engine.builder.plan.builtin_args import check_build_args
 from engine.builder.plan.export_options import (
     check_cache,
     check_exporter,
     manifest_annotations,
     parse_bool_attribute,
 )
-from tests.unit.engine.builder.plan.plans import MACHINE, history, names, planned, target
+from tests.unit.engine.builder.plan.plans import (
+    MACHINE,
+    history,
+    make_plan,
+    plan_target,
+    step_names,
+)
 
 
 @pytest.mark.parametrize("text", ["", "1", "t", "true", "True", "TRUE"])
@@ -55,13 +61,13 @@ def test_invalid_exporter_is_refused(
         ("tar", "misspelt", ""),
     ],
 )
-def test_option_without_effect_is_named(kind: str, name: str, value: str) -> None:
+def test_unsupported_option_causes_a_warning(kind: str, name: str, value: str) -> None:
     [warning] = check_exporter(kind, {name: value})
 
     assert name in warning
 
 
-def test_honoured_options_and_defaults_get_no_warning() -> None:
+def test_supported_options_and_defaults_cause_no_warning() -> None:
     attributes = {"push": "1", "compression": "gzip", "annotation.k": "v", "store": "true"}
 
     assert check_exporter("image", attributes) == []
@@ -80,13 +86,13 @@ def test_annotation_for_a_platform_overrides_the_general_one() -> None:
     assert manifest_annotations(attributes, MACHINE) == {"k": "own"}
 
 
-def test_unused_builtin_argument_is_named() -> None:
+def test_unsupported_builtin_build_arg_causes_a_warning() -> None:
     dockerfile = parse_dockerfile(b"FROM a\nARG BUILDKIT_VERSION")
     arguments = {"BUILDKIT_VERSION": "1", "BUILDKIT_GIT_ADVICE": "1", "BUILDKIT_INLINE_CACHE": "on"}
 
-    warnings = check_arguments(arguments, dockerfile)
+    warnings = check_build_args(arguments, dockerfile)
 
-    assert [each.split()[2] for each in warnings] == [
+    assert [warning.split()[2] for warning in warnings] == [
         "BUILDKIT_GIT_ADVICE",
         "BUILDKIT_INLINE_CACHE",
     ]
@@ -101,13 +107,13 @@ def test_syntax_argument_overrides_the_directive() -> None:
 def test_cache_mount_namespace_separates_caches() -> None:
     text = "FROM a\nRUN --mount=type=cache,target=/c x"
 
-    plan = planned(text, build_args={"BUILDKIT_CACHE_MOUNT_NS": "team"})
+    plan = make_plan(text, build_args={"BUILDKIT_CACHE_MOUNT_NS": "team"})
 
     assert [mount.id for mount in plan.steps[-1].action.mounts] == ["team//c"]
 
 
-def test_password_of_a_source_is_in_no_step_name_or_history() -> None:
+def test_url_password_is_redacted_in_step_name_and_history() -> None:
     text = "FROM a\nADD https://ci:s3cret@host/r.git /src"
 
-    assert names(planned(text))[-1] == "[2/2] ADD https://xxxxx@host/r.git /src"
-    assert history(target(text)) == ["ADD https://xxxxx@host/r.git /src # buildkit"]
+    assert step_names(make_plan(text))[-1] == "[2/2] ADD https://xxxxx@host/r.git /src"
+    assert history(plan_target(text)) == ["ADD https://xxxxx@host/r.git /src # buildkit"]

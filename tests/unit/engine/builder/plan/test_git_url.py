@@ -1,38 +1,38 @@
-"""Addresses of git repositories, as `ADD` and `docker build` take them."""
+"""Git URLs, as `ADD` and `docker build` accept them."""
 
 from __future__ import annotations
 
 import pytest
 
-from engine.builder.plan.git_url import GitUrl, InvalidGitUrl, choose_commit, parse_git_url
+from engine.builder.plan.git_url import GitUrl, InvalidGitUrl, parse_git_url, resolve_commit
 
 REPO = "https://host.test/repo.git"
 COMMIT = "a" * 40
 
 
 @pytest.mark.parametrize(
-    ("address", "expected"),
+    ("url", "expected"),
     [
         (REPO, GitUrl(remote=REPO)),
         (f"{REPO}#v1", GitUrl(remote=REPO, ref="v1")),
-        (f"{REPO}#a/b:docs/", GitUrl(remote=REPO, ref="a/b", folder="docs")),
-        (f"{REPO}#:../docs", GitUrl(remote=REPO, folder="docs")),
-        (f"{REPO}?branch=b&subdir=d", GitUrl(remote=REPO, ref="refs/heads/b", folder="d")),
+        (f"{REPO}#a/b:docs/", GitUrl(remote=REPO, ref="a/b", subdir="docs")),
+        (f"{REPO}#:../docs", GitUrl(remote=REPO, subdir="docs")),
+        (f"{REPO}?branch=b&subdir=d", GitUrl(remote=REPO, ref="refs/heads/b", subdir="d")),
         (f"{REPO}?tag=refs/tags/t", GitUrl(remote=REPO, ref="refs/tags/t")),
         (f"{REPO}?commit={COMMIT}", GitUrl(remote=REPO, ref=COMMIT, checksum=COMMIT)),
         (f"{REPO}?ref=v1&submodules=0", GitUrl(remote=REPO, ref="v1", has_submodules=False)),
         (f"{REPO}?keep-git-dir", GitUrl(remote=REPO, keeps_git_dir=True)),
-        ("git@h.test:b.git#v1:d", GitUrl(remote="git@h.test:b.git", ref="v1", folder="d")),
+        ("git@h.test:b.git#v1:d", GitUrl(remote="git@h.test:b.git", ref="v1", subdir="d")),
         ("ssh://git@host.test:22/b", GitUrl(remote="ssh://git@host.test:22/b")),
         ("github.com/a/b", GitUrl(remote="https://github.com/a/b")),
     ],
 )  # fmt: skip
-def test_address_says_where_and_what(address: str, expected: GitUrl) -> None:
-    assert expected == parse_git_url(address)
+def test_git_url_is_parsed_into_remote_ref_and_subdir(url: str, expected: GitUrl) -> None:
+    assert expected == parse_git_url(url)
 
 
 @pytest.mark.parametrize(
-    ("address", "why"),
+    ("url", "reason"),
     [
         ("file:///etc", "must begin with"),
         ("/etc", "must begin with"),
@@ -48,12 +48,12 @@ def test_address_says_where_and_what(address: str, expected: GitUrl) -> None:
         (f"{REPO}?checksum=nope", "is no commit"),
     ],
 )
-def test_nonsense_is_refused(address: str, why: str) -> None:
-    with pytest.raises(InvalidGitUrl, match=why):
-        parse_git_url(address)
+def test_invalid_git_url_is_rejected(url: str, reason: str) -> None:
+    with pytest.raises(InvalidGitUrl, match=reason):
+        parse_git_url(url)
 
 
-def test_instruction_and_address_must_agree() -> None:
+def test_checksum_flag_must_match_the_url() -> None:
     assert COMMIT == parse_git_url(REPO, checksum=COMMIT).commit
     with pytest.raises(InvalidGitUrl, match="checksum conflicts"):
         parse_git_url(f"{REPO}?checksum={'b' * 40}", checksum=COMMIT)
@@ -66,9 +66,9 @@ def test_instruction_and_address_must_agree() -> None:
         ("refs/pull/1/head", "5"), ("nope", ""),
     ],
 )  # fmt: skip
-def test_branch_goes_before_a_tag(ref: str, commit: str) -> None:
-    listed = {
+def test_branch_takes_precedence_over_tag(ref: str, commit: str) -> None:
+    refs = {
         "HEAD": "0", "refs/heads/both": "1", "refs/tags/both": "2", "refs/tags/tag": "3",
         "refs/tags/tag^{}": "4", "refs/pull/1/head": "5", "refs/heads/x/nope": "6",
     }  # fmt: skip
-    assert commit == choose_commit(ref, listed)
+    assert commit == resolve_commit(ref, refs)

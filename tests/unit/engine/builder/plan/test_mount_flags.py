@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api.errors import InvalidArgument
-from engine.builder.plan.mount_flags import MountFlag, read_mounts
+from engine.builder.plan.mount_flags import MountFlag, parse_mounts
 from engine.builder.plan.steps import Mount
 
 
@@ -79,14 +79,14 @@ from engine.builder.plan.steps import Mount
         ),
     ],
 )
-def test_keys_and_defaults_of_each_kind(text: str, expected: MountFlag) -> None:
-    assert (expected,) == read_mounts([text], "/w")
+def test_keys_and_defaults_of_each_mount_type(text: str, expected: MountFlag) -> None:
+    assert (expected,) == parse_mounts([text], "/w")
 
 
-def test_agents_get_a_socket_each() -> None:
-    found = read_mounts(["type=ssh", "type=tmpfs,target=/t", "type=ssh,id=b", "type=ssh,dst=/s"])
+def test_each_ssh_mount_gets_its_own_socket() -> None:
+    flags = parse_mounts(["type=ssh", "type=tmpfs,target=/t", "type=ssh,id=b", "type=ssh,dst=/s"])
 
-    sockets = [(each.mount.id, each.mount.target) for each in found if each.mount.kind == "ssh"]
+    sockets = [(flag.mount.id, flag.mount.target) for flag in flags if flag.mount.kind == "ssh"]
     assert [
         ("default", "/run/buildkit/ssh_agent.0"),
         ("b", "/run/buildkit/ssh_agent.1"),
@@ -94,11 +94,13 @@ def test_agents_get_a_socket_each() -> None:
     ] == sockets
 
 
-def test_variables_are_put_into_values_only() -> None:
-    """A comma in a value must not begin another key."""
-    (found,) = read_mounts(["type=cache,target=$T"], fill=lambda value: value.replace("$T", "/a,b"))
+def test_variables_are_expanded_in_values_only() -> None:
+    """A comma in an expanded value must not start another key."""
+    (flag,) = parse_mounts(
+        ["type=cache,target=$T"], expand_word=lambda value: value.replace("$T", "/a,b")
+    )
 
-    assert "/a,b" == found.mount.target
+    assert "/a,b" == flag.mount.target
 
 
 @pytest.mark.parametrize(
@@ -127,9 +129,9 @@ def test_variables_are_put_into_values_only() -> None:
         ),
     ],
 )
-def test_mistakes_are_named(text: str, message: str) -> None:
+def test_invalid_mount_has_buildkit_error_message(text: str, message: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
-        read_mounts([text])
+        parse_mounts([text])
 
     assert message == caught.value.message
 
@@ -152,7 +154,7 @@ KEYS = [
 
 
 @given(st.lists(st.sampled_from(KEYS), max_size=12).map("".join) | st.text(max_size=40))
-def test_any_text_is_a_mount_or_refused(text: str) -> None:
+def test_any_text_is_parsed_or_rejected(text: str) -> None:
     with contextlib.suppress(InvalidArgument):
-        for found in read_mounts([text], "/w"):
-            assert found.mount.target.startswith("/") or found.mount.variable
+        for flag in parse_mounts([text], "/w"):
+            assert flag.mount.target.startswith("/") or flag.mount.variable

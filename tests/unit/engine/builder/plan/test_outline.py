@@ -1,4 +1,4 @@
-"""`docker build --call`: the answers are those that BuildKit gives for the same file."""
+"""`docker build --call`: the results match BuildKit's for the same Dockerfile."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ ARG Z
 
 
 def test_targets_are_listed_with_their_comments():
-    answer = list_targets(parse_dockerfile(FILE))
+    result = list_targets(parse_dockerfile(FILE))
 
-    assert answer.text == (
+    assert result.text == (
         "TARGET          DESCRIPTION\nbuild           compiles it\nfinal (default) is the end\n"
     )
-    first, last = msgspec.json.decode(answer.json)["targets"]
+    first, last = msgspec.json.decode(result.json)["targets"]
     assert first == {
         "name": "build",
         "description": "compiles it",
@@ -44,13 +44,13 @@ def test_targets_are_listed_with_their_comments():
     assert (last["default"], last["platform"]) == (True, "linux/$U")
 
 
-def test_outline_lists_what_a_target_takes():
+def test_outline_lists_build_args_secrets_and_ssh_agents():
     options = BuildOptions(build_args={"U": "arm64"})
 
-    answer = build_outline(parse_dockerfile(FILE), options, {}, MACHINE)
+    result = build_outline(parse_dockerfile(FILE), options, {}, MACHINE)
 
-    assert not isinstance(answer, MissingImages)
-    assert answer.text.splitlines() == [
+    assert not isinstance(result, MissingImages)
+    assert result.text.splitlines() == [
         "TARGET:      final",
         "DESCRIPTION: is the end",
         "",
@@ -67,22 +67,22 @@ def test_outline_lists_what_a_target_takes():
         "SSH       REQUIRED",
         "default   ",
     ]
-    found = msgspec.json.decode(answer.json)
-    assert found["secrets"][0]["required"] is True
-    assert found["args"][0]["location"]["ranges"][0]["start"] == {"line": 2}
+    document = msgspec.json.decode(result.json)
+    assert document["secrets"][0]["required"] is True
+    assert document["args"][0]["location"]["ranges"][0]["start"] == {"line": 2}
 
 
 def test_outline_needs_the_images_of_the_target():
-    answer = build_outline(parse_dockerfile(b"FROM base\n"), BuildOptions(), {}, MACHINE)
+    result = build_outline(parse_dockerfile(b"FROM base\n"), BuildOptions(), {}, MACHINE)
 
-    assert isinstance(answer, MissingImages)
-    assert [each.reference for each in answer.requests] == ["docker.io/library/base:latest"]
+    assert isinstance(result, MissingImages)
+    assert [request.reference for request in result.requests] == ["docker.io/library/base:latest"]
 
 
 @pytest.mark.parametrize("text", [b"FROM scratch\n", b"ARG X=$Y\nFROM scratch\n"])
 def test_a_file_without_parameters_has_an_empty_outline(text: bytes):
-    answer = build_outline(parse_dockerfile(text), BuildOptions(), {}, MACHINE)
+    result = build_outline(parse_dockerfile(text), BuildOptions(), {}, MACHINE)
 
-    assert not isinstance(answer, MissingImages)
-    assert answer.text == ""
-    assert list(msgspec.json.decode(answer.json)) == ["sources"]
+    assert not isinstance(result, MissingImages)
+    assert result.text == ""
+    assert list(msgspec.json.decode(result.json)) == ["sources"]

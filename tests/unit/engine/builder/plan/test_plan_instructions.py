@@ -1,4 +1,4 @@
-"""What single instructions mean for the steps and the image's configuration."""
+"""The effect of each instruction on the steps and the image configuration."""
 
 from __future__ import annotations
 
@@ -23,23 +23,29 @@ from engine.builder.plan.steps import (
     RemoteFile,
     RunCommand,
 )
-from tests.unit.engine.builder.plan.plans import MACHINE, history, image, planned, target
+from tests.unit.engine.builder.plan.plans import (
+    MACHINE,
+    history,
+    image_config,
+    make_plan,
+    plan_target,
+)
 
 
-def action(text: str, **options: Any) -> Any:
-    """Return what the last instruction of a stage does."""
-    return planned(f"FROM base\n{text}\n", **options).steps[-1].action
+def last_action(text: str, **options: Any) -> Any:
+    """Return the action of a stage's last step."""
+    return make_plan(f"FROM base\n{text}\n", **options).steps[-1].action
 
 
-def variables(text: str, **arguments: str | None) -> dict[str, str]:
-    """Return what a command finds in its environment behind some instructions."""
-    run = action(f"{text}\nRUN env", build_args=arguments)
+def run_environment(text: str, **arguments: str | None) -> dict[str, str]:
+    """Return the environment of a RUN that follows the instructions."""
+    run = last_action(f"{text}\nRUN env", build_args=arguments)
     assert isinstance(run, RunCommand)
-    return dict(each.split("=", 1) for each in run.environment)
+    return dict(entry.split("=", 1) for entry in run.environment)
 
 
 @pytest.mark.parametrize(
-    ("text", "given", "found"),
+    ("text", "build_args", "expected"),
     [
         ("ARG A=1", {}, "1"),
         ("ARG A=1", {"A": "2"}, "2"),
@@ -55,14 +61,16 @@ def variables(text: str, **arguments: str | None) -> dict[str, str]:
         ("ENV A=$TARGETARCH", {}, ""),
     ],
 )
-def test_arguments_and_variables(text: str, given: dict[str, str | None], found: str | None):
-    assert variables(text, **given).get("A") == found
+def test_precedence_of_build_args_arg_and_env(
+    text: str, build_args: dict[str, str | None], expected: str | None
+):
+    assert run_environment(text, **build_args).get("A") == expected
 
 
-def test_global_arguments_are_seen_once_named():
+def test_global_arg_is_visible_after_redeclaration():
     text = "ARG V=1\nARG W=$V.2\nFROM base:$W\nRUN a\nARG W\nRUN b\n"
 
-    plan = planned(text, build_args={"V": "7"})
+    plan = make_plan(text, build_args={"V": "7"})
 
     first, second = (step.action for step in plan.steps[1:])
     assert plan.steps[0].name == "[1/3] FROM docker.io/library/base:7.2"
@@ -72,47 +80,50 @@ def test_global_arguments_are_seen_once_named():
     assert second.environment == ("PATH=/bin", "W=7.2")
 
 
-def test_proxies_of_the_client_reach_commands_but_no_image():
+def test_proxy_build_args_reach_run_but_not_the_image():
     text = "FROM base\nRUN a\n"
 
-    plan = planned(text, build_args={"HTTP_PROXY": "http://p", "no_proxy": "x"})
+    plan = make_plan(text, build_args={"HTTP_PROXY": "http://p", "no_proxy": "x"})
 
     run = plan.steps[1].action
     assert isinstance(run, RunCommand)
     assert run.proxies == (
         "HTTP_PROXY=http://p", "http_proxy=http://p", "NO_PROXY=x", "no_proxy=x"
     )  # fmt: skip
-    assert plan.steps[1].id == planned(text).steps[1].id
+    assert plan.steps[1].id == make_plan(text).steps[1].id
     assert "http://p" not in str(plan.targets)
 
 
-def test_entrypoint_drops_a_command_of_the_base():
-    base = {"base": image(Cmd=["old"])}
+def test_entrypoint_clears_inherited_cmd():
+    base = {"base": image_config(Cmd=["old"])}
 
-    alone = target('FROM base\nENTRYPOINT ["e"]\n', base)
-    both = target('FROM base\nCMD ["new"]\nENTRYPOINT e $X\n', base)
+    entrypoint_only = plan_target('FROM base\nENTRYPOINT ["e"]\n', base)
+    both = plan_target('FROM base\nCMD ["new"]\nENTRYPOINT e $X\n', base)
 
-    assert (alone.config.config.Entrypoint, alone.config.config.Cmd) == (["e"], None)
+    assert (entrypoint_only.config.config.Entrypoint, entrypoint_only.config.config.Cmd) == (
+        ["e"],
+        None,
+    )
     assert both.config.config.Entrypoint == ["/bin/sh", "-c", "e $X"]
     assert both.config.config.Cmd == ["new"]
 
 
-def test_settings_are_written_into_the_configuration_and_its_history():
-    found = target(
+def test_config_instructions_update_config_and_history():
+    target = plan_target(
         'FROM base\nSHELL ["/bin/sh", "-ec"]\nEXPOSE 80 90-91/udp\nVOLUME /a /b\nUSER u\n'
         "STOPSIGNAL SIGINT\nMAINTAINER me\nLABEL a=b\n"
         'HEALTHCHECK --interval=90s --retries=3 CMD echo "x"\nCMD go\n'
     )
 
-    config = found.config.config
+    config = target.config.config
     assert config.ExposedPorts == {"80/tcp": {}, "90/udp": {}, "91/udp": {}}
     assert config.Volumes == {"/a": {}, "/b": {}}
-    assert (config.User, config.StopSignal, found.config.author) == ("u", "SIGINT", "me")
+    assert (config.User, config.StopSignal, target.config.author) == ("u", "SIGINT", "me")
     assert config.Cmd == ["/bin/sh", "-ec", "go"]
     assert config.Healthcheck == HealthConfig(
         ["CMD-SHELL", 'echo "x"'], Interval=90_000_000_000, Retries=3
     )
-    assert history(found) == [
+    assert history(target) == [
         "SHELL [/bin/sh -ec]",
         "EXPOSE [80/tcp 90/udp 91/udp]",
         "VOLUME [/a /b]",
@@ -136,9 +147,9 @@ def test_settings_are_written_into_the_configuration_and_its_history():
     ],
 )
 def test_an_absolute_working_directory_stays_as_written(text: str, written: str, directory: str):
-    assert target(f"FROM base\n{text}\n").config.config.WorkingDir == written
-    assert history(target(f"FROM base\n{text}\n"))[-1] == f"WORKDIR {written}"
-    assert action(text) == MakeDirectory(path=directory)
+    assert plan_target(f"FROM base\n{text}\n").config.config.WorkingDir == written
+    assert history(plan_target(f"FROM base\n{text}\n"))[-1] == f"WORKDIR {written}"
+    assert last_action(text) == MakeDirectory(path=directory)
 
 
 @pytest.mark.parametrize(
@@ -154,11 +165,11 @@ def test_an_absolute_working_directory_stays_as_written(text: str, written: str,
     ],
 )
 def test_destinations_start_at_the_working_directory(text: str, destination: str):
-    assert action(f"WORKDIR /w\n{text}").destination == destination
+    assert last_action(f"WORKDIR /w\n{text}").destination == destination
 
 
-def test_add_takes_files_archives_addresses_and_documents():
-    copy = action(
+def test_add_accepts_files_urls_git_and_here_documents():
+    copy = last_action(
         "ENV D=1\nADD --keep-git-dir=true a b https://x/f https://x/r.git#v1 <<A <<'B' c /d/\n"
         "$D '$D'\nA\n$D\nB"
     )
@@ -178,12 +189,12 @@ def test_add_takes_files_archives_addresses_and_documents():
 @pytest.mark.parametrize(
     ("owner", "is_link"), [("", True), ("1", True), ("1:2", True), ("app", False), ("1:app", False)]
 )
-def test_a_linked_copy_stands_alone_unless_names_must_be_looked_up(owner: str, is_link: bool):
-    assert action(f"COPY --link --chown={owner} a /").is_link is is_link
+def test_copy_link_applies_only_with_numeric_owner(owner: str, is_link: bool):
+    assert last_action(f"COPY --link --chown={owner} a /").is_link is is_link
 
 
-def test_a_script_with_an_interpreter_is_run_as_a_file():
-    run = action("RUN <<EOF\n#!/usr/bin/python3\nprint()\nEOF")
+def test_heredoc_with_shebang_runs_as_a_file():
+    run = last_action("RUN <<EOF\n#!/usr/bin/python3\nprint()\nEOF")
 
     assert isinstance(run, RunCommand)
     assert run.arguments == ("/bin/sh", "-c", "/dev/pipes/EOF")
@@ -198,15 +209,15 @@ def test_a_script_with_an_interpreter_is_run_as_a_file():
     )
 
 
-def test_a_document_for_another_command_goes_through_the_shell():
-    run = action("RUN python3 <<EOF\nprint()\nEOF")
+def test_heredoc_as_command_input_goes_through_the_shell():
+    run = last_action("RUN python3 <<EOF\nprint()\nEOF")
 
     assert isinstance(run, RunCommand)
     assert run.arguments == ("/bin/sh", "-c", "python3 <<EOF\nprint()\nEOF")
 
 
-def test_secrets_do_not_show_in_names():
-    plan = planned(
+def test_secret_env_is_redacted_in_step_name():
+    plan = make_plan(
         "FROM base\nENV T=old\nRUN --mount=type=secret,id=t,env=T curl $T '$T' \\$T ${T} $OTHER\n"
     )
 
@@ -226,20 +237,20 @@ def test_secrets_do_not_show_in_names():
         ("RUN --mount=type=bind,target=/ true", "invalid mount target"),
     ],
 )
-def test_what_cannot_be_is_refused(text: str, message: str):
+def test_invalid_instruction_is_rejected(text: str, message: str):
     with pytest.raises(DockerfileError, match=message) as caught:
-        planned(f"FROM base\n{text}\n")
+        make_plan(f"FROM base\n{text}\n")
 
     assert caught.value.lines[0].first == 2
 
 
-@pytest.mark.parametrize(("given", "epoch_s"), [("0", 0), ("1700000000", 1700000000), ("", None)])
-def test_source_date_epoch_is_the_time_of_the_image(given: str, epoch_s: int | None):
-    assert target("FROM base", build_args={"SOURCE_DATE_EPOCH": given}).epoch_s == epoch_s
-    assert target(f"ARG SOURCE_DATE_EPOCH={given}\nFROM base").epoch_s == epoch_s
+@pytest.mark.parametrize(("value", "epoch_s"), [("0", 0), ("1700000000", 1700000000), ("", None)])
+def test_source_date_epoch_sets_the_image_time(value: str, epoch_s: int | None):
+    assert plan_target("FROM base", build_args={"SOURCE_DATE_EPOCH": value}).epoch_s == epoch_s
+    assert plan_target(f"ARG SOURCE_DATE_EPOCH={value}\nFROM base").epoch_s == epoch_s
 
 
-def test_checks_hear_of_what_is_doubtful():
+def test_planner_reports_lint_warnings():
     linter = Linter()
     file = parse_dockerfile(
         b"FROM scratch AS a\nARG KNOWN\nWORKDIR rel\nLABEL a=$KNOWN b=$UNKNOWN c=${X:-1}\n"
@@ -248,7 +259,7 @@ def test_checks_hear_of_what_is_doubtful():
 
     plan_build(file, BuildOptions(), {}, MACHINE, linter, ignored={"gone"})
 
-    assert [(found.rule.name, found.lines.first) for found in linter.warnings] == [
+    assert [(warning.rule.name, warning.lines.first) for warning in linter.warnings] == [
         ("WorkdirRelativePath", 3),
         ("UndefinedVar", 4),
         ("UndefinedVar", 4),

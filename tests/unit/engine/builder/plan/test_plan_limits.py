@@ -1,4 +1,4 @@
-"""No Dockerfile or ignore file crashes the builder or takes much memory; refusals name limits."""
+"""No Dockerfile or ignore file crashes the builder or exhausts memory; errors name the limit."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ EXPANDS = "expands to more than 40 MiB"
 
 
 def peak_bytes(work: Callable[[], object]) -> int:
-    """Return the most memory that a function has allocated at a time."""
+    """Return the peak memory that a function allocates."""
     tracemalloc.start()
     try:
         work()
@@ -51,11 +51,11 @@ def peak_bytes(work: Callable[[], object]) -> int:
 def test_dockerfile_past_a_limit_is_refused_within_the_memory_bound(
     source: bytes, message: str
 ) -> None:
-    def refused() -> None:
+    def expect_rejection() -> None:
         with pytest.raises(InvalidArgument, match=message):
             plan_dockerfile(source)
 
-    assert peak_bytes(refused) < BOUND_BYTES
+    assert peak_bytes(expect_rejection) < BOUND_BYTES
 
 
 def test_largest_here_document_is_planned_within_the_memory_bound() -> None:

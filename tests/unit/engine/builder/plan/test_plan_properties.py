@@ -1,4 +1,4 @@
-"""What holds for the plan of any Dockerfile."""
+"""Properties of the plan of any Dockerfile."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from engine.builder.cache.core.keys import inputs_of
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.plan.steps import BuildPlan, StepFiles
 from tests.examples import scaled
-from tests.unit.engine.builder.plan.plans import image, planned
+from tests.unit.engine.builder.plan.plans import image_config, make_plan
 
 WORD = st.sampled_from(
     [
@@ -29,14 +29,14 @@ WORD = st.sampled_from(
     ]
 )
 BASE = st.sampled_from(["base", "scratch", "one", "two", "$A", "trigger", "folder"])
-PLACE = st.sampled_from(["one", "two", "0", "1", "9", "other", "scratch", "folder"])
+FROM_NAME = st.sampled_from(["one", "two", "0", "1", "9", "other", "scratch", "folder"])
 INSTRUCTION = st.one_of(
     st.builds("RUN {} {}".format, WORD, WORD),
-    st.builds("RUN --mount=from={},target=/m{} x".format, PLACE, WORD),
+    st.builds("RUN --mount=from={},target=/m{} x".format, FROM_NAME, WORD),
     st.builds("RUN --mount=type=cache,target={} x".format, WORD),
     st.builds("RUN <<E {}\n{}\nE".format, WORD, WORD),
     st.builds("COPY {} {}".format, WORD, WORD),
-    st.builds("COPY --from={} {} {}".format, PLACE, WORD, WORD),
+    st.builds("COPY --from={} {} {}".format, FROM_NAME, WORD, WORD),
     st.builds("COPY --link --chown={} <<E {}\n{}\nE".format, WORD, WORD, WORD),
     st.builds("ADD https://x/{} {}".format, WORD, WORD),
     st.builds("{} {}={}".format, st.sampled_from(["ENV", "ARG", "LABEL"]), WORD, WORD),
@@ -57,21 +57,21 @@ STAGE = st.builds(
     st.lists(INSTRUCTION, max_size=6),
 )
 FILE = st.builds("ARG A=base\n{}\n".format, st.lists(STAGE, min_size=1, max_size=4).map("\n".join))
-IMAGES = {"trigger": image(OnBuild=["COPY --from=one / /", "RUN $A"], WorkingDir="/w")}
+IMAGES = {"trigger": image_config(OnBuild=["COPY --from=one / /", "RUN $A"], WorkingDir="/w")}
 
 
-def attempt(text: str) -> BuildPlan | None:
-    """Return the plan of a file, None for one that is refused."""
+def try_plan(text: str) -> BuildPlan | None:
+    """Return the plan of a Dockerfile, None if it is rejected."""
     try:
-        return planned(text, IMAGES, named_contexts={"folder": "local:folder"})
+        return make_plan(text, IMAGES, named_contexts={"folder": "local:folder"})
     except DockerfileError:
         return None
 
 
 @settings(max_examples=scaled(300))
 @given(FILE)
-def test_steps_stand_on_steps_before_them(text: str):
-    plan = attempt(text)
+def test_steps_are_in_topological_order(text: str):
+    plan = try_plan(text)
 
     seen: set[str] = set()
     for step in plan.steps if plan else ():
@@ -88,7 +88,7 @@ def test_steps_stand_on_steps_before_them(text: str):
 @settings(max_examples=scaled(300))
 @given(FILE)
 def test_each_layer_has_an_entry_in_the_history(text: str):
-    plan = attempt(text)
+    plan = try_plan(text)
 
     for target in plan.targets if plan else ():
         layered = [entry for entry in target.config.history if not entry.empty_layer]
@@ -98,5 +98,5 @@ def test_each_layer_has_an_entry_in_the_history(text: str):
 
 @settings(max_examples=scaled(100))
 @given(FILE)
-def test_a_file_has_one_plan(text: str):
-    assert attempt(text) == attempt(text)
+def test_planning_is_deterministic(text: str):
+    assert try_plan(text) == try_plan(text)

@@ -1,4 +1,4 @@
-"""What stages stand on: images, one another, named contexts; and what images leave to them."""
+"""Bases of stages (images, stages, named contexts), and the settings that stages inherit."""
 
 from __future__ import annotations
 
@@ -19,32 +19,39 @@ from engine.builder.plan.steps import (
     StepFiles,
     UseImage,
 )
-from tests.unit.engine.builder.plan.plans import MACHINE, history, image, names, planned, target
+from tests.unit.engine.builder.plan.plans import (
+    MACHINE,
+    history,
+    image_config,
+    make_plan,
+    plan_target,
+    step_names,
+)
 
 
-def used(name: str) -> UseImage:
-    """Return the step that brings an image."""
+def use_image(name: str) -> UseImage:
+    """Return the action that uses an image."""
     return UseImage(reference=f"docker.io/library/{name}", chain_ids=(f"{name} for linux/amd64",))
 
 
-def test_a_stage_inherits_from_the_stage_below():
-    found = target(
+def test_stage_inherits_from_its_parent_stage():
+    target = plan_target(
         'FROM base AS a\nARG X=1\nENV Y=2\nWORKDIR /w\nCMD ["a"]\nONBUILD RUN b\n'
         "FROM a\nWORKDIR x\nRUN c\n"
     )
 
-    config = found.config.config
+    config = target.config.config
     assert (config.Env, config.WorkingDir, config.Cmd) == (["PATH=/bin", "Y=2"], "/w/x", ["a"])
     assert not config.OnBuild
-    assert history(found)[-1] == "RUN |1 X=1 /bin/sh -c c # buildkit"
+    assert history(target)[-1] == "RUN |1 X=1 /bin/sh -c c # buildkit"
 
 
-def test_triggers_of_an_image_run_first_and_may_need_more():
-    base = image(OnBuild=["COPY --from=tools /t /t", "RUN t $A"])
+def test_onbuild_triggers_run_first_and_add_dependencies():
+    base = image_config(OnBuild=["COPY --from=tools /t /t", "RUN t $A"])
 
-    plan = planned("FROM other AS tools\nFROM base\nRUN own\n", {"base": base})
+    plan = make_plan("FROM other AS tools\nFROM base\nRUN own\n", {"base": base})
 
-    assert names(plan) == [
+    assert step_names(plan) == [
         "[tools 1/1] FROM docker.io/library/other:latest",
         "[stage-1 1/4] FROM docker.io/library/base:latest",
         "[stage-1 2/4] ONBUILD COPY --from=tools /t /t",
@@ -54,9 +61,9 @@ def test_triggers_of_an_image_run_first_and_may_need_more():
     assert not plan.targets[0].config.config.OnBuild
 
 
-def test_a_bad_trigger_is_told_at_the_from():
+def test_invalid_trigger_is_reported_at_the_from_line():
     with pytest.raises(DockerfileError, match="unknown instruction: NO") as caught:
-        planned("# one\nFROM base\n", {"base": image(OnBuild=["NO way"])})
+        make_plan("# one\nFROM base\n", {"base": image_config(OnBuild=["NO way"])})
 
     assert caught.value.lines == (LineRange(2, 2),)
 
@@ -69,13 +76,13 @@ def test_a_bad_trigger_is_told_at_the_from():
         ("folder", LocalFiles("folder")),
         ("repo", GitFiles("https://example.com/r.git#main")),
         ("file", RemoteFile("https://example.com/f")),
-        ("other", used("real:2")),
-        ("image:3", used("image:3")),
+        ("other", use_image("real:2")),
+        ("image:3", use_image("image:3")),
         ("scratch", UseImage(reference="scratch", chain_ids=())),
     ],
 )  # fmt: skip
 def test_copy_reads_stages_contexts_and_images(name: str, action):
-    plan = planned(
+    plan = make_plan(
         f"FROM base AS a\nRUN a\nFROM base\nCOPY --from={name} /x /\n",
         named_contexts={
             "folder": "local:folder",
@@ -89,43 +96,45 @@ def test_copy_reads_stages_contexts_and_images(name: str, action):
     assert isinstance(copy, CopyFiles)
     source = copy.parts[0].source
     if isinstance(source, StepFiles):
-        read = next(step for step in plan.steps if step.id == source.step)
-        assert action in {"StepFiles", read.action}
+        source_step = next(step for step in plan.steps if step.id == source.step)
+        assert action in {"StepFiles", source_step.action}
     else:
         assert source == action
 
 
 def test_a_named_context_replaces_a_whole_stage():
-    plan = planned(
+    plan = make_plan(
         "FROM base AS a\nRUN a\nFROM a\nRUN b\n", named_contexts={"a": "docker-image://other"}
     )
 
-    assert names(plan) == [
+    assert step_names(plan) == [
         "[a 1/1] FROM docker.io/library/other:latest",
         "[stage-1 1/1] RUN b",
     ]
 
 
-def test_a_named_context_for_one_platform_comes_first():
-    plan = planned(
+def test_platform_specific_named_context_takes_precedence():
+    plan = make_plan(
         "FROM base\n",
         named_contexts={"base": "docker-image://any", "base::linux/amd64": "docker-image://own"},
     )
 
-    assert names(plan) == ["[1/1] FROM docker.io/library/own:latest"]
+    assert step_names(plan) == ["[1/1] FROM docker.io/library/own:latest"]
 
 
-def test_a_folder_can_be_a_base():
-    plan = planned("FROM rootfs\nRUN a\n", named_contexts={"rootfs": "local:rootfs"})
+def test_local_context_can_be_a_base():
+    plan = make_plan("FROM rootfs\nRUN a\n", named_contexts={"rootfs": "local:rootfs"})
 
-    (made,) = plan.targets
+    (target,) = plan.targets
     assert plan.steps[0].action == CopyFiles(parts=plan.steps[0].action.parts, destination="/")
-    assert len(made.layers) == len([each for each in made.config.history if not each.empty_layer])
+    assert len(target.layers) == len(
+        [entry for entry in target.config.history if not entry.empty_layer]
+    )
     assert plan.local_paths == {"rootfs": ()}
 
 
-def test_a_linked_result_is_asked_for_by_its_key():
-    plan = planned("FROM base\n", named_contexts={"base": "input:0-a"})
+def test_input_context_is_requested_by_its_key():
+    plan = make_plan("FROM base\n", named_contexts={"base": "input:0-a"})
 
     assert plan.steps[0].action == UseImage(
         reference="input:0-a", chain_ids=("input:0-a for linux/amd64",)
@@ -150,24 +159,24 @@ def test_a_linked_result_is_asked_for_by_its_key():
 )
 def test_bad_references_are_refused(text: str, message: str):
     with pytest.raises(DockerfileError, match=message):
-        planned(text)
+        make_plan(text)
 
 
-def test_a_missing_image_is_wanted_with_the_lines_that_name_it():
+def test_missing_image_is_requested_with_its_lines():
     file = parse_dockerfile(b"FROM a AS a\nFROM b\nCOPY --from=c \\\n  / /\nCOPY --from=a / /\n")
 
     plan = plan_build(file, BuildOptions(), {}, MACHINE)
 
     assert isinstance(plan, MissingImages)
-    assert [(each.reference[18:], each.lines) for each in plan.requests] == [
+    assert [(request.reference[18:], request.lines) for request in plan.requests] == [
         ("b:latest", LineRange(2, 2)),
         ("c:latest", LineRange(3, 4)),
         ("a:latest", LineRange(1, 1)),
     ]
 
 
-def test_a_mount_brings_its_stage_along():
-    plan = planned(
+def test_mount_from_stage_adds_a_dependency():
+    plan = make_plan(
         "FROM base AS tools\nRUN t\nFROM base\nRUN --mount=from=tools,target=/t,source=x \\\n"
         "  --mount=type=cache,target=/c make\n"
     )

@@ -1,4 +1,4 @@
-"""Plans with a step that lists packages."""
+"""Plans that generate an SBOM."""
 
 from __future__ import annotations
 
@@ -6,34 +6,34 @@ import pytest
 
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.plan.steps import BuildPlan, LocalFiles, RunCommand, StepFiles
-from tests.unit.engine.builder.plan.plans import image, planned
+from tests.unit.engine.builder.plan.plans import image_config, make_plan
 
 STAGES = "FROM a AS one\nRUN 1\nFROM b AS two\nRUN 2\nFROM scratch\nCOPY --from=one / /1\n"
 
 
-def scanned(text: str, **options: object) -> tuple[BuildPlan, RunCommand]:
+def plan_with_sbom(text: str, **options: object) -> tuple[BuildPlan, RunCommand]:
     """Return a plan, and the command that scans its result."""
-    scanner = image(Entrypoint=["scan"], Cmd=["all"])
-    plan = planned(text, {"scanner": scanner}, sbom_generator="scanner", **options)
+    scanner = image_config(Entrypoint=["scan"], Cmd=["all"])
+    plan = make_plan(text, {"scanner": scanner}, sbom_generator="scanner", **options)
     [last] = [step for step in plan.steps if step.id == plan.targets[0].sbom_step]
     assert isinstance(last.action, RunCommand)
     return plan, last.action
 
 
-def shown(command: RunCommand) -> dict[str, object]:
-    """Return the trees that a generator is shown, by place."""
-    return {each.target: each.source for each in command.mounts if each.kind == "bind"}
+def bind_mounts(command: RunCommand) -> dict[str, object]:
+    """Return the sources of the scanner's bind mounts, by target."""
+    return {mount.target: mount.source for mount in command.mounts if mount.kind == "bind"}
 
 
-def test_generator_reads_the_result_and_cannot_change_it() -> None:
+def test_generator_mounts_the_result_read_only() -> None:
     """Source: BuildKit's SBOM scanning protocol."""
-    plan, command = scanned("FROM busybox\nRUN make\n")
+    plan, command = plan_with_sbom("FROM busybox\nRUN make\n")
 
-    tree = plan.targets[0].rootfs_step
-    assert tree is not None
+    rootfs_step = plan.targets[0].rootfs_step
+    assert rootfs_step is not None
     assert ("scan", "all") == command.arguments
-    assert {"/run/src/core/sbom": StepFiles(tree)} == shown(command)
-    assert all(each.read_only for each in command.mounts if each.kind == "bind")
+    assert {"/run/src/core/sbom": StepFiles(rootfs_step)} == bind_mounts(command)
+    assert all(mount.read_only for mount in command.mounts if mount.kind == "bind")
     assert {
         "BUILDKIT_SCAN_DESTINATION=/run/out",
         "BUILDKIT_SCAN_SOURCE=/run/src/core/sbom",
@@ -41,7 +41,7 @@ def test_generator_reads_the_result_and_cannot_change_it() -> None:
 
 
 @pytest.mark.parametrize(
-    ("argument", "given", "expected"),
+    ("argument", "build_args", "expected"),
     [
         ("BUILDKIT_SBOM_SCAN_STAGE", {}, set()),
         ("BUILDKIT_SBOM_SCAN_STAGE=true", {}, {"sbom-one"}),
@@ -51,30 +51,30 @@ def test_generator_reads_the_result_and_cannot_change_it() -> None:
         ("BUILDKIT_SBOM_SCAN_CONTEXT=true", {}, {"sbom-context"}),
     ],
 )
-def test_dockerfile_says_what_else_is_scanned(
-    argument: str, given: dict[str, str], expected: set[str]
+def test_scan_args_add_stages_and_context(
+    argument: str, build_args: dict[str, str], expected: set[str]
 ) -> None:
     """Source: docker's documentation of SBOM attestations, "Arguments"."""
-    _, command = scanned(f"ARG {argument}\n{STAGES}", build_args=given)
+    _, command = plan_with_sbom(f"ARG {argument}\n{STAGES}", build_args=build_args)
 
-    extras = {place: source for place, source in shown(command).items() if "/extras/" in place}
+    extras = {path: source for path, source in bind_mounts(command).items() if "/extras/" in path}
     assert {f"/run/src/extras/{name}" for name in expected} == set(extras)
     if "sbom-context" in expected:
         assert [LocalFiles("context")] == list(extras.values())
 
 
-def test_argument_of_one_stage_is_for_that_stage() -> None:
+def test_stage_arg_scans_only_that_stage() -> None:
     text = "FROM a AS one\nFROM one AS two\nARG BUILDKIT_SBOM_SCAN_STAGE=1\nRUN 2\nFROM two\n"
 
-    _, command = scanned(text)
+    _, command = plan_with_sbom(text)
 
-    assert ["/run/src/core/sbom", "/run/src/extras/sbom-two"] == list(shown(command))
+    assert ["/run/src/core/sbom", "/run/src/extras/sbom-two"] == list(bind_mounts(command))
 
 
-def test_image_without_a_command_is_no_generator() -> None:
+def test_generator_without_a_command_is_rejected() -> None:
     with pytest.raises(DockerfileError, match="scanner:latest has no command"):
-        planned("FROM busybox\n", {"scanner": image()}, sbom_generator="scanner")
+        make_plan("FROM busybox\n", {"scanner": image_config()}, sbom_generator="scanner")
 
 
-def test_without_a_wish_nothing_is_scanned() -> None:
-    assert planned("FROM busybox\nRUN make\n").targets[0].sbom_step is None
+def test_no_sbom_step_by_default() -> None:
+    assert make_plan("FROM busybox\nRUN make\n").targets[0].sbom_step is None

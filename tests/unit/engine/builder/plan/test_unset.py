@@ -1,4 +1,4 @@
-"""What images do not inherit: `--unset` and `FROM --reset` (Dockerfile reference, 1-labs)."""
+"""`--unset` and `FROM --reset`. Source: the Dockerfile reference, 1-labs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from api.types.containers import ContainerConfig, HealthConfig
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.plan.steps import RunCommand
-from tests.unit.engine.builder.plan.plans import history, image, planned, target
+from tests.unit.engine.builder.plan.plans import history, image_config, make_plan, plan_target
 
 FULL: dict[str, Any] = {
     "Env": ["PATH=/base", "A=a"],
@@ -29,30 +29,34 @@ PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def config(text: str) -> ContainerConfig:
-    """Return the configuration of a file's image, on a base with everything."""
-    return target(text, {"full": image(**FULL)}).config.config
+    """Return the resulting config, for a base image that sets every field."""
+    return plan_target(text, {"full": image_config(**FULL)}).config.config
 
 
 def environment(text: str) -> list[str]:
-    """Return what the last command finds in its environment."""
-    command = planned(text, {"full": image(**FULL)}).steps[-1].action
+    """Return the environment of the last RUN."""
+    command = make_plan(text, {"full": image_config(**FULL)}).steps[-1].action
     assert isinstance(command, RunCommand)
     return sorted(command.environment)
 
 
-def test_everything_can_be_reset() -> None:
+def test_reset_all_clears_every_field() -> None:
     assert ContainerConfig(Env=[PATH]) == config("FROM --reset=all full")
 
 
 def test_single_fields_are_reset() -> None:
-    left = config("FROM --reset=label --reset=volume,onbuild,label full")
+    remaining = config("FROM --reset=label --reset=volume,onbuild,label full")
 
-    assert not left.Labels
-    assert not left.Volumes
-    assert (["PATH=/base", "A=a"], "/work", "1000") == (left.Env, left.WorkingDir, left.User)
+    assert not remaining.Labels
+    assert not remaining.Volumes
+    assert (["PATH=/base", "A=a"], "/work", "1000") == (
+        remaining.Env,
+        remaining.WorkingDir,
+        remaining.User,
+    )
 
 
-def test_arguments_outlive_a_reset_of_the_environment_of_a_stage() -> None:
+def test_args_survive_reset_env() -> None:
     base = "FROM full AS one\nENV B=b\nARG C=c\nFROM --reset=env,onbuild one\nRUN env"
 
     assert ["C=c", PATH] == environment(base.replace("FROM full", "FROM --reset=onbuild full"))
@@ -64,12 +68,12 @@ def test_variables_labels_and_volumes_are_unset() -> None:
         "ENV X=${A:-none}\n"
         "LABEL --unset $N\nVOLUME --unset /v /x\nRUN env\n"
     )
-    made = target(text, {"full": image(**FULL)})
+    target = plan_target(text, {"full": image_config(**FULL)})
 
     assert ["N=l", "PATH=/base", "X=none"] == environment(text)
-    assert ["PATH=/base", "X=none"] == made.config.config.Env
-    assert ({}, {"/w": {}}) == (made.config.config.Labels, made.config.config.Volumes)
-    assert {"ENV --unset A B c", "LABEL --unset l", "VOLUME --unset [/v /x]"} < {*history(made)}
+    assert ["PATH=/base", "X=none"] == target.config.config.Env
+    assert ({}, {"/w": {}}) == (target.config.config.Labels, target.config.config.Volumes)
+    assert {"ENV --unset A B c", "LABEL --unset l", "VOLUME --unset [/v /x]"} < {*history(target)}
 
 
 @pytest.mark.parametrize(
@@ -80,6 +84,6 @@ def test_variables_labels_and_volumes_are_unset() -> None:
         ("VOLUME", "VOLUME specified can not be an empty string"),
     ],
 )
-def test_names_that_turn_out_empty_are_refused(instruction: str, message: str) -> None:
+def test_names_that_expand_to_nothing_are_rejected(instruction: str, message: str) -> None:
     with pytest.raises(DockerfileError, match=message):
-        planned(f"FROM scratch\nARG EMPTY\n{instruction} --unset ${{EMPTY}}\n")
+        make_plan(f"FROM scratch\nARG EMPTY\n{instruction} --unset ${{EMPTY}}\n")

@@ -106,7 +106,7 @@ async def test_remote_context_is_a_repository_or_a_file(bed: Bed) -> None:
     await bed.sources.context("https://host.test/context.tar", "Dockerfile")
 
     repository, file = bed.port.asked
-    assert GitUrl(remote=REPO, ref="main", folder="docs") == repository
+    assert GitUrl(remote=REPO, ref="main", subdir="docs") == repository
     assert ("https://host.test/context.tar", "Dockerfile") == file
     assert "[internal] load remote build context" in bed.names()
 

@@ -32,7 +32,7 @@ def test_options_are_read() -> None:
 
 @pytest.mark.parametrize("text", ["", "disabled=false"])
 def test_list_of_packages_has_a_generator_without_a_word(text: str) -> None:
-    assert DEFAULT_GENERATOR == parse_attestations({"attest:sbom": text}).generator
+    assert DEFAULT_GENERATOR == parse_attestations({"attest:sbom": text}).sbom_generator
 
 
 def test_disabled_ones_are_none() -> None:

@@ -15,7 +15,7 @@ from engine.builder.attestations.core.provenance import build_provenance
 from engine.builder.dockerfile.parse import parse_dockerfile
 from engine.builder.plan.steps import BuildTarget
 from engine.core.images.manifest import Descriptor
-from tests.unit.engine.builder.plan.plans import MACHINE, planned_on
+from tests.unit.engine.builder.plan.plans import MACHINE, make_plan_with_images
 
 DATA = Path(__file__).parents[5] / "data" / "provenance"
 SECOND_NS = 10**9
@@ -47,7 +47,7 @@ def made(
     text: str, attributes: Mapping[str, str] | None = None, **fields: Any
 ) -> ProvenanceCapture:
     """Return the recipe of a Dockerfile that began a second after 1970."""
-    plan, images = planned_on(text, build_args={"VERSION": "7"})
+    plan, images = make_plan_with_images(text, build_args={"VERSION": "7"})
     fields.setdefault("attributes", attributes or {})
     return ProvenanceCapture(
         ref="build7", frontend="dockerfile.v0", dockerfile=parse_dockerfile(text.encode()),
@@ -57,7 +57,7 @@ def made(
 
 def target(text: str) -> BuildTarget:
     """Return the only image of a Dockerfile."""
-    [found] = planned_on(text, build_args={"VERSION": "7"})[0].targets
+    [found] = make_plan_with_images(text, build_args={"VERSION": "7"})[0].targets
     return found
 
 
@@ -116,7 +116,7 @@ def test_repository_is_the_source_of_all_and_complete() -> None:
 def test_materials_of_another_build_are_those_of_this_one() -> None:
     base = made("FROM alpine\nRUN --network=none true\n")
     text = "FROM base\n"
-    plan, images = planned_on(text, named_contexts={"base": "input:0"})
+    plan, images = make_plan_with_images(text, named_contexts={"base": "input:0"})
     capture = made(text, inputs={"0": (base, target("FROM alpine\nRUN --network=none true\n"))})
     capture = ProvenanceCapture(**{**fields_of(capture), "steps": plan.steps, "images": images})
 
