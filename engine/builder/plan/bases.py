@@ -27,9 +27,8 @@ from engine.builder.plan.steps import (
     StepFiles,
     UseImage,
 )
-from engine.core.images.image_config import ConfigRootFS
-from engine.core.images.image_config import ImageConfigFile
 from engine.builder.plan.unset import apply_reset
+from engine.core.images.image_config import ConfigRootFS, ImageConfigFile
 from engine.core.images.manifest import Platform
 from engine.core.images.platform import normalized
 

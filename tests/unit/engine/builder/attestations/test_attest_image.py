@@ -63,9 +63,7 @@ async def pushed(shelf: Shelf, attestations: AttestationOptions) -> tuple[bytes,
     )  # fmt: skip
     image = BuiltImage(target=plan.targets[0], layers=(), capture=capture)
     built = BuildResult(dockerfile=file, images=(image,), attestations=attestations)
-    env = SimpleNamespace(
-        containers=SimpleNamespace(images=SimpleNamespace(registry=shelf), clock=FakeClock())
-    )
+    env = SimpleNamespace(images=SimpleNamespace(registry=shelf), clock=FakeClock())
     attester = Attester(cast("Any", env), built, image, [NAME])
     return await attester.push(PushTarget(NAME, None), IMAGE, DOCKER_MANIFEST)
 

@@ -36,8 +36,9 @@ class Bed:
         self.client = FakeBuildClient()
         self.journal = ProgressJournal()
         self.pins = FakePinnedPaths()
-        containers = SimpleNamespace(clock=FakeClock(), volumes=SimpleNamespace(pins=self.pins))
-        env: Any = SimpleNamespace(sources=self.port, mounts=self, containers=containers)
+        env: Any = SimpleNamespace(
+            sources=self.port, mounts=self, clock=FakeClock(), pins=self.pins
+        )
         self.sources = SourceFetcher(env, self.client, self.journal)
 
     @asynccontextmanager
