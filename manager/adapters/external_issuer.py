@@ -154,7 +154,7 @@ def _certificate_of(status: int, content: bytes) -> bytes:
     except msgspec.MsgspecError:
         raise _Refused(f"HTTP {status}, without an answer in cfssl's form") from None
     if answer.errors:
-        said = ", ".join(f"{each.message} (code {each.code})" for each in answer.errors)
+        said = ", ".join(f"{error.message} (code {error.code})" for error in answer.errors)
         raise _Refused(said[:_REASON_LIMIT])
     if not answer.success or answer.result is None or not answer.result.certificate:
         raise _Refused(f"HTTP {status}, without a certificate")

@@ -58,7 +58,7 @@ class ManagerClient:
                 answer = await ControlStub(channel).Forward(_to_wire(request))
             except grpc.aio.AioRpcError as error:
                 raise _failure(address, error) from error
-        headers = tuple((each.name.encode(), each.value.encode()) for each in answer.headers)
+        headers = tuple((header.name.encode(), header.value.encode()) for header in answer.headers)
         return ApiResponse(answer.status, headers, answer.body)
 
     async def status(self, address: str) -> LocalStatus:
@@ -88,7 +88,7 @@ class ManagerClient:
                 found = await MembershipStub(channel).List(ListRequest(), timeout=STATUS_LIMIT_S)
             except grpc.aio.AioRpcError as error:
                 raise Unreachable(address) from error
-        return [from_wire(each) for each in found.members]
+        return [from_wire(member) for member in found.members]
 
     async def reset(self) -> None:
         """Replace all channels, so that new calls use the present certificates.

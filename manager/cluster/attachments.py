@@ -101,31 +101,34 @@ async def prune_attachments(store: Store, node_id: str, kept: Collection[Attachm
             spec = task.spec.NetworkAttachmentSpec
             if task.service_id or spec is None:
                 continue
-            if not {(spec.ContainerID, each.network_id) for each in task.networks} & set(kept):
+            if not {
+                (spec.ContainerID, attachment.network_id) for attachment in task.networks
+            } & set(kept):
                 tx.tasks.remove(task.id)
 
-    if any(not each.service_id for each in store.view().tasks.by(node=node_id)):
+    if any(not task.service_id for task in store.view().tasks.by(node=node_id)):
         await store.update(change)
 
 
 def _check_addresses(network: Network, addresses: Sequence[str]) -> None:
     """Refuse addresses outside the network's ranges. Errors: AddressOutside, InvalidArgument."""
     configs = network.ipam.Configs if network.ipam is not None else []
-    subnets = [Subnet(each.Subnet) for each in configs]
+    subnets = [Subnet(pool.Subnet) for pool in configs]
     for address in addresses:
-        own = [each for each in subnets if version_of(address) == each.version]
-        if not any(each.may_hold(address) for each in own):
-            raise AddressOutside(address, ", ".join(str(each.network) for each in subnets))
+        own = [subnet for subnet in subnets if version_of(address) == subnet.version]
+        if not any(subnet.may_hold(address) for subnet in own):
+            raise AddressOutside(address, ", ".join(str(subnet.network) for subnet in subnets))
 
 
 def _rename(tx: Transaction, task: Task, names: list[str]) -> None:
     """Give an attachment other DNS names; it keeps its addresses."""
-    if all(each.Aliases == names for each in task.spec.Networks):
+    if all(attachment.Aliases == names for attachment in task.spec.Networks):
         return
     spec = replace(
-        task.spec, Networks=[replace(each, Aliases=names) for each in task.spec.Networks]
+        task.spec,
+        Networks=[replace(attachment, Aliases=names) for attachment in task.spec.Networks],
     )
-    networks = [replace(each, aliases=names) for each in task.networks]
+    networks = [replace(attachment, aliases=names) for attachment in task.networks]
     tx.tasks.update(replace(task, spec=spec, networks=networks))
 
 
@@ -138,7 +141,7 @@ def _find(tasks: Rows[Task], node_id: str, wanted: AttachmentKey) -> Task | None
     for task in tasks.by(node=node_id):
         spec = task.spec.NetworkAttachmentSpec
         is_for_it = spec is not None and spec.ContainerID == wanted[0]
-        if is_for_it and any(each.Target == wanted[1] for each in task.spec.Networks):
+        if is_for_it and any(attachment.Target == wanted[1] for attachment in task.spec.Networks):
             return task
     return None
 

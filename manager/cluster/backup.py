@@ -21,7 +21,7 @@ async def back_up(env: ManagerEnv, known_key: str = "") -> tuple[str, AsyncItera
     view = env.store.view()
     pieces = env.store.snapshot()
     about = BackupHeader(
-        ClusterID=next((each.id for each in view.clusters), ""),
+        ClusterID=next((cluster.id for cluster in view.clusters), ""),
         Index=view.version,
         CreatedAt=datetime.now(UTC).isoformat(timespec="seconds"),
     )

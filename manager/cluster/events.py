@@ -53,8 +53,8 @@ async def _catch_up(env: ManagerEnv) -> None:
 
 
 def _encode(env: ManagerEnv, events: list[StoreEvent]) -> bytes:
-    told = filter(None, (_told(env, each) for each in events))
-    return b"".join(msgspec.json.encode(each) + b"\n" for each in told)
+    told = filter(None, (_told(env, event) for event in events))
+    return b"".join(msgspec.json.encode(event) + b"\n" for event in told)
 
 
 def _told(env: ManagerEnv, event: StoreEvent) -> ObjectEvent | None:

@@ -59,14 +59,14 @@ async def cluster_status(env: ManagerEnv) -> ClusterStatus:
     newest = max(
         (each.commit_index for each in answers if isinstance(each, LocalStatus)), default=0
     )
-    leader = next((each.node_id for each in members if each.raft_id == own.leader), "")
+    leader = next((member.node_id for member in members if member.raft_id == own.leader), "")
     voters = [
         isinstance(answer, LocalStatus)
         for member, answer in zip(members, answers, strict=True)
         if not member.is_learner
     ]
     return ClusterStatus(
-        ClusterID=next((each.id for each in env.store.view().clusters), ""),
+        ClusterID=next((cluster.id for cluster in env.store.view().clusters), ""),
         NodeID=own.node_id,
         LeaderID=leader,
         Term=own.term,

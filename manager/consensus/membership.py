@@ -211,8 +211,8 @@ class MembershipManager:
         voters = self._raft.status().conf.voters
         if raft_id not in voters:
             return True
-        staying = [each for each in voters if each != raft_id]
-        alive = sum(self._is_reachable(each) for each in staying)
+        staying = [voter for voter in voters if voter != raft_id]
+        alive = sum(self._is_reachable(voter) for voter in staying)
         return bool(staying) and alive >= len(staying) // 2 + 1
 
     def _reachable(self, raft_id: int) -> bool | None:

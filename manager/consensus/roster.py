@@ -39,7 +39,7 @@ class Roster(msgspec.Struct, frozen=True, array_like=True):
     def after(self, change: ConfChange) -> Roster:
         """Return the roster after a change of membership."""
         seats = {**self.members, **decode_members(change.context)}
-        gone = {each.id for each in change.changes if each.kind is ChangeKind.REMOVE}
+        gone = {single.id for single in change.changes if single.kind is ChangeKind.REMOVE}
         left = {raft_id: seat for raft_id, seat in seats.items() if raft_id not in gone}
         return Roster(members=left, removed=self.removed | gone)
 

@@ -87,7 +87,7 @@ class AcmeClient:
         authorization = messages.Authorization.from_json(self._post(url).json())
         offered = [c for c in authorization.challenges if isinstance(c.chall, challenges.HTTP01)]
         if order.status != messages.STATUS_PENDING:
-            error = next((each.error for each in offered if each.error), order.error)
+            error = next((challenge.error for challenge in offered if challenge.error), order.error)
             reason = _describe(error) if error else "the authority has ended the order"
             raise AcmeError(reason, is_refusal=True)
         if authorization.status == messages.STATUS_PENDING:

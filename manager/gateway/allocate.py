@@ -86,7 +86,7 @@ class GatewayAllocator:
     def _attachments(self, view: View, node: Node, *, is_quiet: bool) -> Iterator[TaskNetwork]:
         members = (task for task in view.tasks.by(node=node.id) if is_member(task))
         needed = set(self._networks.of_node(node, members))
-        present = {each.network_id for each in node.gateway_networks}
+        present = {attachment.network_id for attachment in node.gateway_networks}
         if lingering := (present & self._linger_until_s.keys()) - needed:
             self._waiting.add(node.id)
         for network_id in sorted(needed | lingering):

@@ -81,7 +81,7 @@ class CertificateLoop:
 
     def resync(self, view: View) -> None:
         """Examine all host names again."""
-        self._due_ns = dict.fromkeys((each.host for each in view.certificates), 0)
+        self._due_ns = dict.fromkeys((certificate.host for certificate in view.certificates), 0)
         for service in view.services.by(label=CERTIFICATE):
             self._note(service)
 

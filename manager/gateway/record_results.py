@@ -36,7 +36,11 @@ class ResultLoop:
 
     def resync(self, view: View) -> None:
         """Find the rollouts in progress."""
-        self._open |= {(each.id, each.canary): each for each in view.rollouts if not each.is_over}
+        self._open |= {
+            (rollout.id, rollout.canary): rollout
+            for rollout in view.rollouts
+            if not rollout.is_over
+        }
 
     def on_event(self, event: StoreEvent) -> None:
         """Keep a rollout's last state: a replacement overwrites it in the store."""
@@ -62,5 +66,5 @@ class ResultLoop:
                 log.exception("rollout.recording_failed", service_id=rollout.id)
             del self._open[key]
             self._monitor.forget(rollout)
-            self._monitor.board.keep_only({each.id for each in self._store.view().rollouts})
+            self._monitor.board.keep_only({rollout.id for rollout in self._store.view().rollouts})
         return NEVER

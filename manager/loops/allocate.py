@@ -62,8 +62,8 @@ class AllocateLoop:
         self._given = Allocation(view)
         self._gateways = GatewayAllocator(view, self._given, self._clock)
         self._look_at_services(view)
-        self._tasks = {each.id: None for each in view.tasks if _is_new(each)}
-        self._nodes = {each.id: None for each in view.nodes}
+        self._tasks = {task.id: None for task in view.tasks if _is_new(task)}
+        self._nodes = {node.id: None for node in view.nodes}
         self._refused = {}
         self._refused_nodes = {}
 
@@ -84,7 +84,7 @@ class AllocateLoop:
                 if network.spec.Ingress:
                     view = self._store.view()
                     self._look_at_services(view)
-                    self._nodes.update((each.id, None) for each in view.nodes)
+                    self._nodes.update((node.id, None) for node in view.nodes)
             case Node() as node:
                 self._given.note_node(node, is_gone=is_gone)
                 if is_gone:
@@ -105,7 +105,7 @@ class AllocateLoop:
             await self._store.batch(gateways)
         if self._tasks:
             tasks, self._tasks = [*self._tasks], {}
-            await self._store.batch(self._task_change(each) for each in _chunks(tasks))
+            await self._store.batch(self._task_change(chunk) for chunk in _chunks(tasks))
         return _GATEWAY_RETRY_S if self._gateways.is_waiting else NEVER
 
     def _look_at_services(self, view: View) -> None:
@@ -132,7 +132,7 @@ class AllocateLoop:
 
     def _wake_tasks(self, service_id: str) -> None:
         waiting = self._store.view().tasks.by(service=service_id)
-        self._tasks.update((each.id, None) for each in waiting if _is_new(each))
+        self._tasks.update((task.id, None) for task in waiting if _is_new(task))
 
     def _service_changes(self, ids: Iterable[str]) -> Iterator[Callable[[Transaction], None]]:
         """Yield allocations of services' ports; those without free ports wait, with a reason."""

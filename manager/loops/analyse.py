@@ -75,12 +75,12 @@ class AnalysisLoop:
     def resync(self, view: View) -> None:
         """Find the rollouts that are analysed now; a new step is checked at once."""
         watched = [
-            each.id
-            for each in view.rollouts
-            if each.analysis is not None
-            and each.analysis.is_required
+            rollout.id
+            for rollout in view.rollouts
+            if rollout.analysis is not None
+            and rollout.analysis.is_required
             # A global service's share grows while a step starts, which can take long.
-            and (may_fail(each) if each.is_global else is_watched(each))
+            and (may_fail(rollout) if rollout.is_global else is_watched(rollout))
         ]
         self._due_s = {each: self._due_s.get(each, 0.0) for each in watched}
 

@@ -56,12 +56,16 @@ class ConnectionAnalysisLoop:
     def resync(self, view: View) -> None:
         """Find the services whose connections count; a new state of a rollout is a new trial."""
         counted = [
-            each
-            for each in view.rollouts
-            if not each.is_over and each.analysis is not None and each.analysis.connections
+            rollout
+            for rollout in view.rollouts
+            if not rollout.is_over and rollout.analysis is not None and rollout.analysis.connections
         ]
-        self._reports.services = tuple(each.id for each in counted)
-        judged = {each.id: each.since_ns for each in counted if is_watched(each) and each.share}
+        self._reports.services = tuple(rollout.id for rollout in counted)
+        judged = {
+            rollout.id: rollout.since_ns
+            for rollout in counted
+            if is_watched(rollout) and rollout.share
+        }
         for service_id, trial in [*self._trials.items()]:
             if judged.get(service_id) != trial.since_ns:
                 del self._trials[service_id]
@@ -110,9 +114,9 @@ class ConnectionAnalysisLoop:
 def _sides(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> TaskSides:
     new, old = split_sides(view, view.services.need(rollout.id))
     grown_ns = now_ns - analysis.interval_ns
-    grown = frozenset(each.id for each in new if 0 < each.running_ns <= grown_ns)
+    grown = frozenset(task.id for task in new if 0 < task.running_ns <= grown_ns)
     return TaskSides(
         new=grown,
-        young=frozenset(each.id for each in new) - grown,
-        old=frozenset(each.id for each in old),
+        young=frozenset(task.id for task in new) - grown,
+        old=frozenset(task.id for task in old),
     )

@@ -88,4 +88,4 @@ def _left_s(cluster: Cluster, now_ns: int, *, is_needed: bool, is_worn: bool = F
 
 
 def _is_needed(state: View | Transaction) -> bool:
-    return any(is_encrypted(each) for each in state.networks)
+    return any(is_encrypted(network) for network in state.networks)

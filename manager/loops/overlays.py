@@ -65,11 +65,13 @@ class OverlayLoop:
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
         kinds = TASKS, SERVICES, NETWORKS, NODES, CLUSTERS, SECRETS, CERTIFICATES, ACME_ACCOUNTS
-        await run_controller(self, self._store, self._clock, *(WatchFilter(each) for each in kinds))
+        await run_controller(
+            self, self._store, self._clock, *(WatchFilter(table) for table in kinds)
+        )
 
     def resync(self, view: View) -> None:
         """Send everything to all nodes again: changes may have been missed."""
-        ingress = [each.id for each in view.networks if each.spec.Ingress]
+        ingress = [network.id for network in view.networks if network.spec.Ingress]
         self._ingress_id = ingress[0] if ingress else ""
         for outbox in self._outboxes.values():
             outbox.send_everything()
@@ -99,7 +101,9 @@ class OverlayLoop:
                 self._take_node(None if is_gone else event.old, node)
             case Cluster() as cluster if keys_of(cluster) != keys_of(event.old):
                 networks = self._store.view().networks
-                self._note({each.id: DirtySet() for each in networks if is_encrypted(each)})
+                self._note(
+                    {network.id: DirtySet() for network in networks if is_encrypted(network)}
+                )
 
     async def reconcile(self) -> float:
         """Let the streams with updates send."""
@@ -140,7 +144,7 @@ class OverlayLoop:
         # By now committed changes are queued, or will be in the next turns of the loop.
         await self._clock.sleep(_TAKEN_IN_S)
         nodes = [node.id for node in self._store.view().nodes]
-        await asyncio.gather(*(self._until_it_knows(each) for each in nodes))
+        await asyncio.gather(*(self._until_it_knows(node) for node in nodes))
 
     async def _until_it_knows(self, node_id: str) -> None:
         # Nodes register with a new leader one by one, and send traffic to the task until they have

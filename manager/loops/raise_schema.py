@@ -56,7 +56,7 @@ class SchemaLoop:
     async def _readable(self, written: int) -> int:
         """Return the newest schema that all managers read, as far as they can be asked."""
         members = self._members.list_local()
-        schemas = await asyncio.gather(*(self._schema_of(each, written) for each in members))
+        schemas = await asyncio.gather(*(self._schema_of(member, written) for member in members))
         behind = tuple(
             member.node_id
             for member, schema in zip(members, schemas, strict=True)

@@ -92,7 +92,7 @@ class RoleLoop:
         await self._store.update(change)
 
     async def _rewrite(self, node_id: str) -> None:
-        members = {each.node_id: each for each in self._members.list_local()}
+        members = {member.node_id: member for member in self._members.list_local()}
 
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)
@@ -105,7 +105,7 @@ class RoleLoop:
 def _candidates(view: View, members: Iterable[RaftMember]) -> list[Node]:
     """Return the nodes that are managers, should be, or are raft members; others need no step."""
     managers = NodeRole.MANAGER.value
-    known = (view.nodes.get(each.node_id) for each in members)
+    known = (view.nodes.get(member.node_id) for member in members)
     found = (
         *view.nodes.by(role=managers),
         *view.nodes.by(wanted_role=managers),

@@ -59,7 +59,7 @@ class RolloutLoop:
 
     def resync(self, view: View) -> None:
         """Schedule the rollouts in progress."""
-        self._active = {each.id: None for each in view.rollouts if not each.is_over}
+        self._active = {rollout.id: None for rollout in view.rollouts if not rollout.is_over}
 
     def on_event(self, event: StoreEvent) -> None:
         """Record a rollout that began or ended."""

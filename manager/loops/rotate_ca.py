@@ -54,7 +54,7 @@ class RootRotationLoop:
                 async for events in news:
                     await asyncio.sleep(_PAUSE_S)
                     more = (event for some in iter(news.poll, []) for event in some)
-                    changed = {each.object.id for each in (*events, *more) if _may_matter(each)}
+                    changed = {event.object.id for event in (*events, *more) if _may_matter(event)}
                     if changed:
                         await self.reconcile(changed)
 

@@ -65,7 +65,7 @@ def _write_of(request: Request, body: bytes, view: View) -> WriteRequest:
     path: str = request.scope["path"]
     if path == "/swarm/update" and body:
         return WriteRequest(
-            path, _DECODE_SWARM(body), next((each.spec for each in view.clusters), None)
+            path, _DECODE_SWARM(body), next((cluster.spec for cluster in view.clusters), None)
         )
     match = _SENDS_SPEC.fullmatch(path)
     # A rollback ignores the spec that it sends.

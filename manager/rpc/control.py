@@ -62,5 +62,5 @@ class ManagerControlService(ControlServicer):
 
 
 def _pairs(headers: Iterable[Header]) -> Iterable[tuple[bytes, bytes]]:
-    for each in headers:
-        yield each.name.encode("latin-1", "replace"), each.value.encode("latin-1", "replace")
+    for header in headers:
+        yield header.name.encode("latin-1", "replace"), header.value.encode("latin-1", "replace")

@@ -133,7 +133,7 @@ class DispatcherService(DispatcherServicer):
 
         Errors:  NoSession, NotLeader; NotSeen, ForeignTask.
         """
-        reports = [(each.task_id, status_from_wire(each.status)) for each in request.updates]
+        reports = [(update.task_id, status_from_wire(update.status)) for update in request.updates]
         await self._led().report(caller().node_id, request.session_id, reports)
         return UpdateTaskStatusResponse()
 

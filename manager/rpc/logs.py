@@ -84,15 +84,15 @@ def _to_wire(order: SubscriptionMessage) -> LogsOrder:
 
 
 async def _pieces(requests: AsyncIterator[LogsPublishRequest]) -> AsyncIterator[PublishedLogs]:
-    async for each in requests:
+    async for request in requests:
         position = None
-        if each.HasField("position"):
-            position = LogPosition(each.position.moment_ns, each.position.count)
+        if request.HasField("position"):
+            position = LogPosition(request.position.moment_ns, request.position.count)
         yield PublishedLogs(
-            each.reading_id,
-            each.session_id,
-            each.data,
-            each.problem,
-            each.position.task_id,
+            request.reading_id,
+            request.session_id,
+            request.data,
+            request.problem,
+            request.position.task_id,
             position,
         )

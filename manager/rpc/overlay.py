@@ -116,7 +116,9 @@ class OverlayRpcService(OverlayServicer):
         """
         # Refuse late calls of a closed session: their list is older than the present addresses.
         self._led().check(caller().node_id, request.session_id)
-        kept = {(each.container_id, each.network_id) for each in request.attachments}
+        kept = {
+            (attachment.container_id, attachment.network_id) for attachment in request.attachments
+        }
         await prune_attachments(self._store, caller().node_id, kept)
         return wire.KeepResponse()
 
@@ -175,7 +177,7 @@ def _pieces(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpdate]]:
 
 def _size(service: OverlayService) -> int:
     certificates = () if service.http is None else service.http.certificates
-    return 1 + sum(len(each.pem) for each in certificates) // _SERVICE_BYTES
+    return 1 + sum(len(certificate.pem) for certificate in certificates) // _SERVICE_BYTES
 
 
 def _cut_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:

@@ -42,7 +42,7 @@ class RaftService(RaftServicer):
             if not sender:
                 sender = self._greet(request.HasField("greeting"), request.greeting)
             elif request.messages:
-                self._inbound.receive(sender, [from_wire(each) for each in request.messages])
+                self._inbound.receive(sender, [from_wire(message) for message in request.messages])
         return StepResponse()
 
     async def SendSnapshot(

@@ -58,7 +58,7 @@ def from_wire(wire: pb.RaftMessage) -> Message:
     """Return the message. Errors: MessageRefused when its kind is none that crosses the wire."""
     try:
         kind = MessageKind(wire.kind)
-        entries = tuple(_entry(each) for each in wire.entries)
+        entries = tuple(_entry(entry) for entry in wire.entries)
     except ValueError as error:
         raise MessageRefused(f"a raft message makes no sense: {error}") from error
     if kind >= MessageKind.STORAGE_APPEND:

@@ -28,7 +28,7 @@ class RaftStatusView:
 
     def unreachable_managers(self) -> Collection[str]:
         """Return the nodes of the members that do not respond to this manager as leader."""
-        return {each.node_id for each in self.list_local() if each.is_reachable is False}
+        return {member.node_id for member in self.list_local() if member.is_reachable is False}
 
     async def list_from_leader(self) -> Sequence[RaftMember]:
         """Return the members as the leader sees them; the local list if it does not respond."""

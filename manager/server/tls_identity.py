@@ -112,7 +112,7 @@ class TlsState:
         if (pems, tokens) != self._sources:
             self._sources = (pems, tokens)
             roots = dict.fromkeys(root for pem in pems for root in load_chain(pem))
-            joins = [derive_join_ca(parse_join_token(each)) for each in tokens if each]
+            joins = [derive_join_ca(parse_join_token(token)) for token in tokens if token]
             self._made = Trust(tuple(roots), tuple(joins))
         return self._made
 
@@ -125,7 +125,7 @@ class StoreNodeLookup:
 
     def is_removed(self, node_id: str) -> bool:
         """Whether the node was removed from the cluster."""
-        return any(node_id in each.removed_nodes for each in self._store.view().clusters)
+        return any(node_id in cluster.removed_nodes for cluster in self._store.view().clusters)
 
     def is_worker(self, node_id: str) -> bool:
         """Whether the node is known to be a worker."""

@@ -48,7 +48,7 @@ async def choose_start_mode(
     Errors:  NoManagerToJoin; Conflict for a worker's token.
     """
     await asyncio.to_thread(state.clear_unfinished)
-    others = tuple(each for each in options.peers if each != options.advertise)
+    others = tuple(peer for peer in options.peers if peer != options.advertise)
     if await asyncio.to_thread(state.certificates.exist):
         if await asyncio.to_thread(state.has_force_marker):
             return replace(options, force_new_cluster=True)

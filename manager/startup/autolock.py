@@ -105,7 +105,7 @@ class AutolockWatcher:
 
     def _cluster_key(self) -> bytes | None:
         """Return the cluster's key, b"" if it has none; None before it is known."""
-        return next((each.unlock_key for each in self._store.view().clusters), None)
+        return next((cluster.unlock_key for cluster in self._store.view().clusters), None)
 
     async def _apply_key(self, key: bytes) -> None:
         """Lock with this key, or unlock permanently for b""."""

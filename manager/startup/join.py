@@ -63,7 +63,9 @@ async def join_cluster(
     async def ask(through: str) -> None:
         members = await client.list(through, _ASK_LIMIT_S)
         known.extend(
-            each.address for each in members if each.address not in (*known, local_member.address)
+            member.address
+            for member in members
+            if member.address not in (*known, local_member.address)
         )
         await client.join(_leader(members, through), raft_id, local_member.address)
         log.info("manager.joined", through=through)

@@ -147,7 +147,11 @@ class HttpsCluster:
 
     def served(self, service: str = "web") -> dict[str, bytes]:
         """Return the certificates in a service's route, by host name."""
-        return {name: each.pem for each in self.route(service).certificates for name in each.names}
+        return {
+            name: certificate.pem
+            for certificate in self.route(service).certificates
+            for name in certificate.names
+        }
 
     def stored(self, host: str) -> Certificate | None:
         """Return the record of a host name's ACME certificate."""

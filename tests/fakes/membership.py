@@ -31,7 +31,7 @@ class FakeMembership:
 
     def list_local(self) -> Sequence[RaftMember]:
         """Return what the log has: nothing of who is reachable."""
-        return [replace(each, is_reachable=None) for each in self.members]
+        return [replace(member, is_reachable=None) for member in self.members]
 
     async def list_from_leader(self) -> Sequence[RaftMember]:
         """Return all of it."""
@@ -41,7 +41,7 @@ class FakeMembership:
         """Take a member out."""
         if self.refusal is not None:
             raise self.refusal
-        self.members = [each for each in self.members if each.raft_id != raft_id]
+        self.members = [member for member in self.members if member.raft_id != raft_id]
         if self.on_removal is not None:
             await self.on_removal()
 

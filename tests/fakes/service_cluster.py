@@ -208,7 +208,10 @@ class ServiceCluster:
         seen = None
         async with asyncio.timeout(10):
             while not is_so():
-                now = [(each.state, each.step, each.share) for each in self.store.view().rollouts]
+                now = [
+                    (rollout.state, rollout.step, rollout.share)
+                    for rollout in self.store.view().rollouts
+                ]
                 if now != seen:
                     seen, self.behind_s = now, 300 - self.behind_s
                     await self.depose()

@@ -30,7 +30,7 @@ def create_root_ca(issuer: Issuer, config: CAConfig) -> RootCA:
     Errors:  InvalidSpec, also if nobody could sign for a root without a key.
     """
     config = normalise_ca_config(issuer, config)
-    named = [each.CACert for each in config.ExternalCAs if each.CACert]
+    named = [ca.CACert for ca in config.ExternalCAs if ca.CACert]
     certificate = config.SigningCACert or (named[0] if named else "")
     root = RootKeyPair(certificate, config.SigningCAKey) if certificate else issuer.new_root()
     authority = RootCA(
@@ -60,10 +60,10 @@ def normalise_ca_config(issuer: Issuer, config: CAConfig) -> CAConfig:
     Errors:  InvalidSpec.
     """
     external = [
-        replace(each, CACert=issuer.validate_root(each.CACert, "").certificate)
-        if each.CACert.strip()
-        else each
-        for each in config.ExternalCAs
+        replace(ca, CACert=issuer.validate_root(ca.CACert, "").certificate)
+        if ca.CACert.strip()
+        else ca
+        for ca in config.ExternalCAs
     ]
     if not config.SigningCACert.strip():
         return replace(config, ExternalCAs=external, SigningCACert="", SigningCAKey="")

@@ -91,8 +91,8 @@ def spec_of(wanted: NetworkCreateRequest) -> NetworkSpec:
     ipam = None
     if wanted.IPAM is not None:
         driver = Driver(Name=wanted.IPAM.Driver or "default", Options=wanted.IPAM.Options or {})
-        configs = [_pool(each) for each in wanted.IPAM.Config or []]
-        ipam = IPAMOptions(Driver=driver, Configs=[each for each in configs if each.Subnet])
+        configs = [_pool(pool) for pool in wanted.IPAM.Config or []]
+        ipam = IPAMOptions(Driver=driver, Configs=[pool for pool in configs if pool.Subnet])
     return NetworkSpec(
         Name=wanted.Name,
         Labels=wanted.Labels or {},

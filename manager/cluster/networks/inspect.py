@@ -40,7 +40,7 @@ async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Net
     """
     view = env.store.view()
     network = resolve(NETWORKS, view.networks, ref)
-    tasks = [each for each in view.tasks.by(network=network.id) if _is_there(each)]
+    tasks = [task for task in view.tasks.by(network=network.id) if _is_there(task)]
     shown = replace(to_api(network), Peers=_peers(view, tasks), Status=_status(view, network))
     if not is_verbose:
         return shown
@@ -88,11 +88,11 @@ def _status(view: View, network: StoredNetwork) -> NetworkStatus:
 
 
 def _peers(view: View, tasks: list[Task]) -> list[PeerInfo]:
-    nodes = [view.nodes.get(node_id) for node_id in sorted({each.node_id for each in tasks})]
+    nodes = [view.nodes.get(node_id) for node_id in sorted({task.node_id for task in tasks})]
     return [
-        PeerInfo(Name=each.description.Hostname or each.id, IP=each.data_path_address)
-        for each in nodes
-        if each is not None
+        PeerInfo(Name=node.description.Hostname or node.id, IP=node.data_path_address)
+        for node in nodes
+        if node is not None
     ]
 
 
@@ -105,7 +105,7 @@ def _service(
     return ServiceInfo(
         VIP=virtual[0] if virtual else "",
         Ports=[
-            f"Target: {each.TargetPort}, Publish: {each.PublishedPort}" for each in endpoint.Ports
+            f"Target: {port.TargetPort}, Publish: {port.PublishedPort}" for port in endpoint.Ports
         ],
         Tasks=[
             NetworkTaskInfo(
@@ -125,5 +125,7 @@ def _host_address(view: View, task: Task) -> str:
 
 
 def _address(task: Task, network_id: str) -> str:
-    found = [each.addresses for each in task.networks if each.network_id == network_id]
+    found = [
+        attachment.addresses for attachment in task.networks if attachment.network_id == network_id
+    ]
     return found[0][0].partition("/")[0] if found and found[0] else ""

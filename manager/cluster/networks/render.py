@@ -26,11 +26,11 @@ def to_api(network: Network) -> Shown:
             Options=(driver.Options if driver is not None else None) or None,
             Config=[
                 IPAMConfig(
-                    Subnet=each.Subnet or UNSET,
-                    IPRange=each.Range or UNSET,
-                    Gateway=each.Gateway or UNSET,
+                    Subnet=pool.Subnet or UNSET,
+                    IPRange=pool.Range or UNSET,
+                    Gateway=pool.Gateway or UNSET,
                 )
-                for each in (ipam.Configs if ipam is not None else [])
+                for pool in (ipam.Configs if ipam is not None else [])
             ],
         ),
         Internal=spec.Internal,

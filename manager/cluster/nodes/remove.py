@@ -25,7 +25,7 @@ async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:
     Errors:  NoSuchNode, AmbiguousRef; ManagerNotDemoted while it is a raft member; NodeNotDown
              while it is up, without `force`.
     """
-    members = {each.node_id for each in env.members.list_local()}
+    members = {member.node_id for member in env.members.list_local()}
 
     def change(tx: Transaction) -> None:
         node = resolve(NODES, tx.nodes, ref)

@@ -16,7 +16,7 @@ from process.times import to_api_time
 
 def by_node(members: Iterable[RaftMember]) -> dict[str, RaftMember]:
     """Return the members by node id."""
-    return {each.node_id: each for each in members}
+    return {member.node_id: member for member in members}
 
 
 def to_api(node: StoredNode, members: Mapping[str, RaftMember]) -> Node:

@@ -70,6 +70,6 @@ def _check_demotion(node: Node, tx: Transaction, members: Sequence[RaftMember]) 
     """
     if not tx.nodes.count(wanted_role=NodeRole.MANAGER):
         raise LastManager
-    member = next((each for each in members if each.node_id == node.id), None)
+    member = next((member for member in members if member.node_id == node.id), None)
     if member is not None and not can_remove_member(members, member.raft_id):
         raise QuorumLoss

@@ -58,16 +58,16 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     """
     stored = tx.services.find(name=spec.Name)
     check_named_secrets(tx, spec.Labels, {} if stored is None else stored.spec.Labels)
-    targets = [each.Target for each in (*spec.TaskTemplate.Networks, *spec.Networks)]
+    targets = [attachment.Target for attachment in (*spec.TaskTemplate.Networks, *spec.Networks)]
     if missing := [id_ for id_ in targets if find_network(tx, id_) is None]:
         raise ReferencesMissing("network", missing)
     container = spec.TaskTemplate.ContainerSpec
     if container is None:
         return
-    secrets = [(each.SecretID, each.SecretName) for each in container.Secrets]
+    secrets = [(reference.SecretID, reference.SecretName) for reference in container.Secrets]
     if missing := [name for id_, name in secrets if _name_of(tx.secrets.get(id_)) != name]:
         raise ReferencesMissing("secret", missing)
-    configs = [(each.ConfigID, each.ConfigName) for each in container.Configs]
+    configs = [(pool.ConfigID, pool.ConfigName) for pool in container.Configs]
     if missing := [name for id_, name in configs if _name_of(tx.configs.get(id_)) != name]:
         raise ReferencesMissing("config", missing)
 

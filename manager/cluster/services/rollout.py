@@ -48,7 +48,7 @@ def show_rollout(env: ClusterEnv, ref: str) -> RolloutStatus:
 def list_rollouts(env: ClusterEnv) -> list[RolloutStatus]:
     """Return the rollouts in progress."""
     view = env.store.view()
-    return [_to_api(env, view, each) for each in view.rollouts if not each.is_over]
+    return [_to_api(env, view, rollout) for rollout in view.rollouts if not rollout.is_over]
 
 
 def list_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:

@@ -186,7 +186,7 @@ def _check_change(before: ServiceSpec, after: ServiceSpec) -> None:
 
 def _kind(mode: ServiceMode) -> tuple[bool, ...]:
     modes = (mode.Replicated, mode.Global, mode.ReplicatedJob, mode.GlobalJob)
-    return tuple(each is not None for each in modes)
+    return tuple(variant is not None for variant in modes)
 
 
 def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:

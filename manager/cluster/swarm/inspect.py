@@ -27,7 +27,7 @@ async def describe_swarm(env: ClusterEnv) -> SwarmInfo:
     The agent adds its own address and state.
     """
     view = env.store.view()
-    cluster: ClusterInfo | UnsetType = next((to_info(each) for each in view.clusters), UNSET)
+    cluster: ClusterInfo | UnsetType = next((to_info(cluster) for cluster in view.clusters), UNSET)
     managers = [node for node in view.nodes.by(membership="manager") if node.manager is not None]
     return SwarmInfo(
         NodeID=env.node_id,

@@ -53,14 +53,14 @@ async def leave(env: ClusterEnv, ask: CallApi, *, force: bool) -> None:
 
 
 def _is_member(node_id: str, members: Sequence[RaftMember]) -> bool:
-    return any(each.node_id == node_id for each in members)
+    return any(member.node_id == node_id for member in members)
 
 
 def _refusal(members: Sequence[RaftMember], own_id: str) -> ManagerLeaves:
     """Return the reason why a manager should not leave, in Docker's words."""
-    if not any(each.node_id == own_id and each.is_reachable for each in members):
+    if not any(member.node_id == own_id and member.is_reachable for member in members):
         return CutOffManagerLeaves()
-    reachable = sum(bool(each.is_reachable) for each in members)
+    reachable = sum(bool(member.is_reachable) for member in members)
     unreachable = len(members) - reachable
     if reachable - 2 > unreachable:
         return ManagerLeaves()

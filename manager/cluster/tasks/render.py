@@ -33,11 +33,13 @@ def to_api(task: StoredTask, view: View) -> Task:
             NetworkAttachment(
                 Network=network_to_api(network),
                 Addresses=[
-                    address for address in each.addresses if is_address_visible(network, address)
+                    address
+                    for address in attachment.addresses
+                    if is_address_visible(network, address)
                 ],
             )
-            for each in task.networks
-            if (network := find_network(view, each.network_id)) is not None
+            for attachment in task.networks
+            if (network := find_network(view, attachment.network_id)) is not None
         ],
         GenericResources=task.generic_resources,
         JobIteration=None

@@ -55,9 +55,9 @@ def used(cluster: ServiceCluster, service_id: str) -> list[bytes]:
     """Return what the secrets of the running tasks hold."""
     secrets = cluster.store.view().secrets
     return [
-        secrets.need(each.SecretID).spec.Data
+        secrets.need(reference.SecretID).spec.Data
         for task in cluster.running(service_id)
-        for each in task.spec.ContainerSpec.Secrets
+        for reference in task.spec.ContainerSpec.Secrets
     ]
 
 

@@ -64,8 +64,8 @@ async def test_lag_is_counted_from_the_most_advanced_manager() -> None:
         shown = await _shown(cluster, Statuses(others, _status(1)))
 
         assert ("m1", True, "c1") == (shown.LeaderID, shown.HasQuorum, shown.ClusterID)
-        assert [0, 5, 0] == [each.Lag for each in shown.Members]
-        assert ["host-m1", "host-m2", "host-m3"] == [each.Hostname for each in shown.Members]
+        assert [0, 5, 0] == [member.Lag for member in shown.Members]
+        assert ["host-m1", "host-m2", "host-m3"] == [member.Hostname for member in shown.Members]
 
 
 async def test_silent_manager_is_shown_with_the_reason() -> None:
@@ -94,4 +94,4 @@ async def test_learners_count_for_no_quorum() -> None:
         shown = await _shown(cluster, Statuses({}, _status(1)))
 
         assert shown.HasQuorum
-        assert [True, False] == [each.IsVoter for each in shown.Members]
+        assert [True, False] == [member.IsVoter for member in shown.Members]

@@ -64,10 +64,12 @@ async def test_nothing_that_follows_from_a_write_is_said_before_it_is_durable() 
             await asyncio.sleep(0)
 
         place = made.members[1].status().last_index
-        assert any(place in [entry.index for entry in each.entries] for each in made.sent)
-        assert not any(acknowledges(each, place) for each in made.sent)
+        assert any(place in [entry.index for entry in message.entries] for message in made.sent)
+        assert not any(acknowledges(message, place) for message in made.sent)
         made.logs[2].release()
-        await made.until(lambda: any(acknowledges(each, place) for each in made.sent), "a copy")
+        await made.until(
+            lambda: any(acknowledges(message, place) for message in made.sent), "a copy"
+        )
         assert not proposal.done(), "one copy is no quorum"
         made.logs[3].release()
         made.logs[1].release()

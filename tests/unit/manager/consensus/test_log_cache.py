@@ -38,7 +38,7 @@ class Both:
 
     def packed(self) -> list[int]:
         """Return the indexes of packed entries."""
-        return [each.index for each in self.mirror._entries if isinstance(each, CompressedEntry)]
+        return [entry.index for entry in self.mirror._entries if isinstance(entry, CompressedEntry)]
 
 
 def test_readers_cannot_tell_packed_entries_from_others() -> None:

@@ -158,7 +158,7 @@ async def test_task_that_waits_for_its_node_moves_once_another_fits() -> None:
         )
         later_s = cluster.clock.now_s() + 5
         await cluster.settle(lambda: cluster.clock.now_s() > later_s)
-        assert [before.id] == [each.id for each in cluster.tasks(service_id)]
+        assert [before.id] == [task.id for task in cluster.tasks(service_id)]
 
         await cluster.cluster.change_node("w2", labelled)
 
@@ -229,7 +229,7 @@ async def test_published_ports_are_chosen_and_given_to_tasks() -> None:
 
         await cluster.settle(
             lambda: (
-                [each.status.Err for each in cluster.tasks(service_id)]
+                [task.status.Err for task in cluster.tasks(service_id)]
                 == [IngressMissing().message]
             )
         )

@@ -89,8 +89,10 @@ async def test_a_network_gives_all_its_addresses_whatever_was_before() -> None:
 
         service_id = await serve(cluster, network_id, 4)
 
-        places = [place for each in cluster.running(service_id) for place in each.networks]
-        given = [each.addresses[0] for each in places if each.network_id == network_id]
+        places = [place for task in cluster.running(service_id) for place in task.networks]
+        given = [
+            attachment.addresses[0] for attachment in places if attachment.network_id == network_id
+        ]
         virtual = cluster.service(service_id).endpoint.VirtualIPs
-        given += [each.Addr for each in virtual if each.NetworkID == network_id]
+        given += [vip.Addr for vip in virtual if vip.NetworkID == network_id]
         assert {f"10.9.0.{number}/29" for number in range(2, 7)} == set(given)

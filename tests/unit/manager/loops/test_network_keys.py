@@ -21,7 +21,7 @@ HOUR_S = 3600.0
 
 def clocks(cluster: ServiceCluster) -> list[int]:
     """Return the clocks of the cluster's keys."""
-    return [each.clock for each in keys_of(next(iter(cluster.store.view().clusters)))]
+    return [key.clock for key in keys_of(next(iter(cluster.store.view().clusters)))]
 
 
 @asynccontextmanager

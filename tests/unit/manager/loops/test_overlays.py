@@ -62,10 +62,10 @@ class NodeView:
         if change.network is not None:
             self.networks[change.network_id] = {}, {}
         members, services = self.networks[change.network_id]
-        members.update({each.id: each for each in change.members})
-        services.update({each.id: each for each in change.services})
-        for each in change.removed_members:
-            del members[each]
+        members.update({member.id: member for member in change.members})
+        services.update({service.id: service for service in change.services})
+        for member in change.removed_members:
+            del members[member]
         for each in change.removed_services:
             del services[each]
         for part in change.targets:
@@ -159,9 +159,9 @@ async def test_every_node_of_a_network_hears_of_all_its_tasks() -> None:
         service = it.cluster.service(service_id)
         assert services[service_id].names == (service.spec.Name, "alias")
         assert len(services[service_id].addresses) == 1
-        given = {address for each in members.values() for address in each.addresses}
+        given = {address for member in members.values() for address in member.addresses}
         assert len(given | set(services[service_id].addresses)) == 3
-        assert {each.node_id for each in members.values()} == {"w1", "w2"}
+        assert {member.node_id for member in members.values()} == {"w1", "w2"}
 
 
 def with_hostname(hostname: str) -> ServiceSpec:
@@ -304,7 +304,7 @@ async def test_all_nodes_are_on_the_ingress_network_and_hear_of_published_ports(
         members, services = it.ears["w1"].networks[network.id]
         assert {"w1", "w2"} < set(members)
         assert services[service_id].ports[0].PublishedPort == 30000
-        assert len({each.addresses for each in members.values()}) == len(members)
+        assert len({member.addresses for member in members.values()}) == len(members)
 
 
 def test_a_task_that_is_found_unhealthy_is_no_target_while_it_ends() -> None:
@@ -419,13 +419,13 @@ async def test_a_task_more_costs_a_node_one_target_however_many_there_are() -> N
 
         await it.cluster.change(service_id, replace(on_net(9), Name=it_name(it, service_id)))
         await it.cluster.settle(lambda: len(ear.targets("net", service_id)) == 9)
-        more = [part for each in ear.messages for part in each.targets]
+        more = [part for message in ear.messages for part in message.targets]
         ear.messages.clear()
         await it.cluster.change(service_id, replace(on_net(3), Name=it_name(it, service_id)))
         await it.cluster.settle(lambda: len(ear.targets("net", service_id)) == 3)
 
         assert [1] == [len(each.targets) for each in more]
-        parts = [part for each in ear.messages for part in each.targets]
+        parts = [part for message in ear.messages for part in message.targets]
         assert 6 == sum(len(each.removed) for each in parts)
         assert not any(each.targets for each in parts)
 
@@ -439,7 +439,7 @@ async def test_an_older_node_is_told_services_whole() -> None:
         await it.cluster.change(service_id, replace(on_net(3), Name=it_name(it, service_id)))
         await it.cluster.settle(lambda: len(ear.targets("net", service_id)) == 3)
 
-        assert not any(each.targets for each in ear.messages)
+        assert not any(message.targets for message in ear.messages)
 
 
 async def test_a_container_gets_a_place_and_gives_it_up() -> None:

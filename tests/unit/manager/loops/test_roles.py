@@ -33,7 +33,7 @@ async def test_demoted_manager_becomes_a_worker() -> None:
         await _loop(cluster).reconcile()
         await _loop(cluster).reconcile()
 
-        assert [1, 2] == [each.raft_id for each in cluster.members.members]
+        assert [1, 2] == [member.raft_id for member in cluster.members.members]
         node = cluster.node("m3")
         assert (NodeRole.WORKER, None) == (node.role, node.manager)
 

@@ -31,7 +31,7 @@ async def test_every_state_and_step_is_told_once() -> None:
         ("rollout_starting", "2/2", "25"),
         ("rollout_baking", "2/2", "100"),
         ("rollout_completed", "2/2", None),
-    ] == [(each.Action, each.Attributes["step"], each.Attributes.get("share")) for each in told]
+    ] == [(event.Action, event.Attributes["step"], event.Attributes.get("share")) for event in told]
     assert {("service", service_id, "web")} == {
-        (each.Type, each.ID, each.Attributes["name"]) for each in told
+        (event.Type, event.ID, event.Attributes["name"]) for event in told
     }

@@ -84,7 +84,7 @@ async def test_session_registers_the_callers_node() -> None:
             node.status.State,
         )
         assert (5000, NodeRole.NODE_ROLE_WORKER) == (message.heartbeat_period_ms, message.role)
-        assert ["10.0.0.1:2377"] == [each.address for each in message.managers]
+        assert ["10.0.0.1:2377"] == [manager.address for manager in message.managers]
         assert message.root_certificates.startswith(b"-----BEGIN CERTIFICATE-----")
 
 

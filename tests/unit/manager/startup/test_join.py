@@ -20,7 +20,7 @@ class Cluster:
     """Managers by address; fulfils what joining asks of the client."""
 
     def __init__(self, *members: RaftMember) -> None:
-        self.members = {each.address: each for each in members}
+        self.members = {member.address: member for member in members}
         self.asked: list[str] = []
         self.joined: list[str] = []
 

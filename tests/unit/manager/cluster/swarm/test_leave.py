@@ -74,7 +74,7 @@ async def test_forced_leave_makes_the_manager_a_worker_first() -> None:
         await leave(cluster.env, ask, force=True)
 
         assert "worker" == cluster.node("m1").spec.Role
-        assert [2, 3] == [each.raft_id for each in cluster.members.members]
+        assert [2, 3] == [member.raft_id for member in cluster.members.members]
 
 
 async def test_forced_leave_of_the_last_manager_asks_nobody_twice() -> None:
