@@ -1,1 +1,1 @@
-"""The manager: the cluster's state, and the decisions based on it."""
+"""The manager: the replicated cluster state, and the control loops that act on it."""

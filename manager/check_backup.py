@@ -1,6 +1,7 @@
 """`python -m manager.check_backup FILE`: verify a backup by reading all of it; its key on stdin.
 
-It prints a line of JSON: what the backup holds, or {"error": ...}, and ends with 0 or 1.
+It prints a line of JSON, with the cluster id and object counts or with {"error": ...}, and exits
+with 0 or 1.
 """
 
 from __future__ import annotations
@@ -21,27 +22,27 @@ def main() -> int:
     """Check the file; return the exit code."""
     key = sys.stdin.read().strip()
     try:
-        found = _contents(Path(sys.argv[1]), key)
+        summary = _summarize(Path(sys.argv[1]), key)
     except SkepError as error:
-        _say({"error": error.message})
+        _print_json({"error": error.message})
         return 1
-    _say(found)
+    _print_json(summary)
     return 0
 
 
-def _contents(file: Path, key: str) -> dict[str, object]:
+def _summarize(file: Path, key: str) -> dict[str, object]:
     view = View(decode_snapshot(tuple(BackupFiles().open(file, key)), FieldReader()))
     cluster = next(iter(view.clusters), None)
     if cluster is None:
         raise BadBackup("it holds no cluster")
-    counted = {
+    counts = {
         name: sum(1 for _ in getattr(view, name))
         for name in ("nodes", "services", "tasks", "networks", "secrets", "configs")
     }
-    return {"cluster": cluster.id, **counted}
+    return {"cluster": cluster.id, **counts}
 
 
-def _say(line: dict[str, object]) -> None:
+def _print_json(line: dict[str, object]) -> None:
     sys.stdout.buffer.write(msgspec.json.encode(line) + b"\n")
 
 

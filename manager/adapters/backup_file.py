@@ -1,6 +1,6 @@
 """Backup files: a readable first line, then the cluster's state in encrypted pieces.
 
-Shape:   `skep-backup 1 <JSON>` and a line feed; then per piece its encrypted length (uint32,
+Format:  `skep-backup 1 <JSON>` and a line feed; then per piece its encrypted length (uint32,
          big-endian) and the piece: AES-256-GCM, nonce = 7 random bytes from the first line,
          piece number (uint32), 1 for the last piece or 0. The first line is authenticated with
          every piece.
@@ -28,37 +28,37 @@ _MAGIC = b"skep-backup 1 "
 _TAG_BYTES = 16
 _KEY_BYTES = 32
 _PREFIX_BYTES = 7
-_HEAD_LIMIT = 4096
-_KEY_FORM = "SKEPBACKUP-1-"
+_MAX_HEADER_BYTES = 4096
+_KEY_PREFIX = "SKEPBACKUP-1-"
 
 
 class BadBackup(InvalidArgument):
-    """The file is no backup, is incomplete, or was encrypted with another key."""
+    """The file is not a backup, is incomplete, or was encrypted with another key."""
 
-    def __init__(self, why: str) -> None:
-        super().__init__(f"cannot restore the backup: {why}")
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"cannot restore the backup: {reason}")
 
 
 class BadBackupKey(InvalidArgument):
     """The text is not a backup key."""
 
     def __init__(self) -> None:
-        super().__init__(f"a backup's key begins with {_KEY_FORM} and has 43 characters more")
+        super().__init__(f"a backup's key begins with {_KEY_PREFIX} and has 43 characters more")
 
 
 class BackupFiles:
-    """Fulfils `Backups`."""
+    """Implements `Backups`."""
 
     def seal(
-        self, about: BackupHeader, pieces: Iterable[bytes], known: str = ""
+        self, header: BackupHeader, pieces: Iterable[bytes], existing_key: str = ""
     ) -> tuple[str, Iterator[bytes]]:
-        """Return the key in the form for operators, and the bytes of the backup.
+        """Return the key in text form, and the bytes of the backup.
 
-        Creates a key if none is known.
+        Creates a key unless `existing_key` is given.
         Errors:  BadBackupKey.
         """
-        key = parse_key(known) if known else new_key()
-        return format_key(key), seal(about, pieces, key)
+        key = parse_key(existing_key) if existing_key else new_key()
+        return format_key(key), seal(header, pieces, key)
 
     def open(self, path: Path, key: str) -> Iterator[bytes]:
         """Yield the pieces of a backup. Errors: BadBackup, BadBackupKey."""
@@ -71,32 +71,32 @@ def new_key() -> bytes:
 
 
 def format_key(key: bytes) -> str:
-    """Return a backup key in the form for operators."""
-    return _KEY_FORM + base64.urlsafe_b64encode(key).rstrip(b"=").decode()
+    """Return a backup key in the text form that operators see."""
+    return _KEY_PREFIX + base64.urlsafe_b64encode(key).rstrip(b"=").decode()
 
 
 def parse_key(text: str) -> bytes:
     """Return the key from its text form. Errors: BadBackupKey."""
     try:
-        raw = text.strip().removeprefix(_KEY_FORM).encode()
+        raw = text.strip().removeprefix(_KEY_PREFIX).encode()
         key = base64.b64decode(raw + b"=" * (-len(raw) % 4), altchars=b"-_", validate=True)
     except ValueError:
         key = b""
-    if not text.strip().startswith(_KEY_FORM) or len(key) != _KEY_BYTES:
+    if not text.strip().startswith(_KEY_PREFIX) or len(key) != _KEY_BYTES:
         raise BadBackupKey
     return key
 
 
-def seal(about: BackupHeader, pieces: Iterable[bytes], key: bytes) -> Iterator[bytes]:
+def seal(header: BackupHeader, pieces: Iterable[bytes], key: bytes) -> Iterator[bytes]:
     """Yield the bytes of a backup of the pieces, none larger than `PIECE_BYTES`."""
     prefix = os.urandom(_PREFIX_BYTES)
-    about = msgspec.structs.replace(about, NoncePrefix=prefix.hex())
-    head = _MAGIC + msgspec.json.encode(about) + b"\n"
-    yield head
+    header = msgspec.structs.replace(header, NoncePrefix=prefix.hex())
+    header_line = _MAGIC + msgspec.json.encode(header) + b"\n"
+    yield header_line
     cipher = AESGCM(key)
-    for number, (piece, is_last) in enumerate(_with_last(pieces)):
+    for number, (piece, is_last) in enumerate(_flag_last(pieces)):
         assert len(piece) <= PIECE_BYTES
-        sealed = cipher.encrypt(_nonce(prefix, number, is_last=is_last), piece, head)
+        sealed = cipher.encrypt(_nonce(prefix, number, is_last=is_last), piece, header_line)
         yield struct.pack(">I", len(sealed)) + sealed
 
 
@@ -106,12 +106,12 @@ def unseal(path: Path, key: bytes) -> Iterator[bytes]:
     Errors:  BadBackup, possibly after some good pieces.
     """
     with _open(path) as file:
-        head, about = _read_head(file)
-        prefix = bytes.fromhex(about.NoncePrefix)
+        header_line, header = _read_header(file)
+        prefix = bytes.fromhex(header.NoncePrefix)
         cipher = AESGCM(key)
-        for number, (sealed, is_last) in enumerate(_with_last(_read_pieces(file))):
+        for number, (sealed, is_last) in enumerate(_flag_last(_read_pieces(file))):
             try:
-                yield cipher.decrypt(_nonce(prefix, number, is_last=is_last), sealed, head)
+                yield cipher.decrypt(_nonce(prefix, number, is_last=is_last), sealed, header_line)
             except InvalidTag:
                 raise BadBackup("it is damaged, or this is not its key") from None
 
@@ -123,18 +123,18 @@ def _open(path: Path) -> BinaryIO:
         raise BadBackup(f"{path}: {error.strerror}") from error
 
 
-def _read_head(file: BinaryIO) -> tuple[bytes, BackupHeader]:
-    head = file.readline(_HEAD_LIMIT)
-    if not head.startswith(_MAGIC):
+def _read_header(file: BinaryIO) -> tuple[bytes, BackupHeader]:
+    header_line = file.readline(_MAX_HEADER_BYTES)
+    if not header_line.startswith(_MAGIC):
         raise BadBackup("the file is no backup of this format")
     try:
-        about = msgspec.json.decode(head.removeprefix(_MAGIC), type=BackupHeader)
-        prefix = bytes.fromhex(about.NoncePrefix)
+        header = msgspec.json.decode(header_line.removeprefix(_MAGIC), type=BackupHeader)
+        prefix = bytes.fromhex(header.NoncePrefix)
     except (msgspec.MsgspecError, ValueError) as error:
         raise BadBackup("its first line is damaged") from error
     if len(prefix) != _PREFIX_BYTES:
         raise BadBackup("its first line is damaged")
-    return head, about
+    return header_line, header
 
 
 def _read_pieces(file: BinaryIO) -> Iterator[bytes]:
@@ -153,14 +153,14 @@ def _read_pieces(file: BinaryIO) -> Iterator[bytes]:
         raise BadBackup("its end is missing")
 
 
-def _with_last(pieces: Iterable[bytes]) -> Iterator[tuple[bytes, bool]]:
+def _flag_last(pieces: Iterable[bytes]) -> Iterator[tuple[bytes, bool]]:
     """Yield each piece, and whether it is the last; a single b"" if there are none."""
-    held: bytes | None = None
+    pending: bytes | None = None
     for piece in pieces:
-        if held is not None:
-            yield held, False
-        held = piece
-    yield held or b"", True
+        if pending is not None:
+            yield pending, False
+        pending = piece
+    yield pending or b"", True
 
 
 def _nonce(prefix: bytes, number: int, *, is_last: bool) -> bytes:

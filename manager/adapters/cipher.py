@@ -1,6 +1,6 @@
 """Encryption of data on disk: AES-256-GCM with the newest data key.
 
-Shape:   1 byte version, key number (uint32, big-endian), 12 bytes nonce, ciphertext and tag.
+Format:  1 byte version, key number (uint32, big-endian), 12 bytes nonce, ciphertext and tag.
 The nonce counts up from a random start, so that no two records share one, whatever their number.
 With a random nonce for each record, AES-GCM would be safe for at most 2^32 records.
 """
@@ -19,11 +19,11 @@ from manager.ports.cipher import DecryptionFailed
 from pki.keyring import Keyring
 
 _VERSION = 1
-_HEAD = struct.Struct(">BI")
+_HEADER = struct.Struct(">BI")
 _NONCE_BYTES = 12
 _NONCES = 1 << 96
 _TAG_BYTES = 16
-OVERHEAD_BYTES = _HEAD.size + _NONCE_BYTES + _TAG_BYTES
+OVERHEAD_BYTES = _HEADER.size + _NONCE_BYTES + _TAG_BYTES
 
 
 class RingCipher:
@@ -38,34 +38,34 @@ class RingCipher:
         """Return the bytes encrypted with the newest key."""
         number = self._ring().newest
         nonce = (next(self._count) % _NONCES).to_bytes(_NONCE_BYTES)
-        head = _HEAD.pack(_VERSION, number)
-        return head + nonce + self._cipher(number).encrypt(nonce, plain, head + associated)
+        header = _HEADER.pack(_VERSION, number)
+        return header + nonce + self._cipher(number).encrypt(nonce, plain, header + associated)
 
     def open(self, sealed: bytes, associated: bytes) -> bytes:
         """Return the decrypted bytes. Errors: DecryptionFailed."""
-        head, nonce = sealed[: _HEAD.size], sealed[_HEAD.size : _HEAD.size + _NONCE_BYTES]
+        header, nonce = sealed[: _HEADER.size], sealed[_HEADER.size : _HEADER.size + _NONCE_BYTES]
         try:
             return self._cipher(key_number(sealed)).decrypt(
-                nonce, sealed[_HEAD.size + _NONCE_BYTES :], head + associated
+                nonce, sealed[_HEADER.size + _NONCE_BYTES :], header + associated
             )
         except InvalidTag:
             raise DecryptionFailed from None
 
     def _cipher(self, number: int) -> AESGCM:
-        found = self._ciphers.get(number)
-        if found is None:
+        cipher = self._ciphers.get(number)
+        if cipher is None:
             key = self._ring().data.get(number)
             if key is None:
                 raise DecryptionFailed
-            found = self._ciphers[number] = AESGCM(key)
-        return found
+            cipher = self._ciphers[number] = AESGCM(key)
+        return cipher
 
 
 def key_number(sealed: bytes) -> int:
     """Return the number of the data key that encrypted this. Errors: DecryptionFailed."""
     if len(sealed) < OVERHEAD_BYTES:
         raise DecryptionFailed
-    version, number = _HEAD.unpack_from(sealed)
+    version, number = _HEADER.unpack_from(sealed)
     if version != _VERSION:
         raise DecryptionFailed
     return int(number)

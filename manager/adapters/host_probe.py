@@ -1,10 +1,10 @@
-"""Find out whether a machine responds, even if its daemon does not."""
+"""Probe whether a host is up, even if its daemon is not."""
 
 from __future__ import annotations
 
 import asyncio
 
-# The managers' port. On other nodes nothing listens there, and the kernel refuses at once.
+# The managers' port. On other nodes nothing listens there, and the kernel refuses immediately.
 _PORT = 2377
 _TIMEOUT_S = 1.0
 

@@ -14,24 +14,24 @@ from api.exact_url import exact_url
 from api.trust import trust_as_named
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
 
-_ANSWER_LIMIT_BYTES = 1 << 20
+_MAX_RESPONSE_BYTES = 1 << 20
 
 
 class HttpRequestFailed(Exception):
-    """There was no valid answer. The message never contains credentials or a path."""
+    """There was no valid response. The message never contains credentials or a path."""
 
 
 async def request(
     method: str,
     url: str,
-    order: Mapping[str, object] | None,
+    payload: Mapping[str, object] | None,
     timeout_s: float,
     context: ssl.SSLContext | None = None,
     *,
     form: Mapping[str, str] | None = None,
     credentials: HttpCredentials = NO_CREDENTIALS,
 ) -> tuple[int, bytes]:
-    """Return status and body of the answer; send `order` as JSON, or `form`.
+    """Return status and body of the response; send `payload` as JSON, or `form`.
 
     Redirects are not followed, so credentials reach no other host.
     Errors:  Failed.
@@ -47,14 +47,14 @@ async def request(
             session.request(
                 method,
                 target,
-                json=order,
+                json=payload,
                 data=form,
                 headers=credentials.headers,
                 ssl=context or True,
                 allow_redirects=False,
             ) as response,
         ):
-            return response.status, await _content(response)
+            return response.status, await _read_body(response)
     except TimeoutError as error:
         raise HttpRequestFailed("no answer in time") from error
     except aiohttp.ClientConnectorError as error:
@@ -72,16 +72,16 @@ def _describe(error: Exception) -> str:
 
 @lru_cache(maxsize=32)
 def _context(authorities: str) -> ssl.SSLContext:
-    """Return a context that trusts only these authorities, or without any the system's."""
+    """Return a context that trusts only these CAs, or without any the system's."""
     context = ssl.create_default_context(cadata=authorities or None)
     trust_as_named(context)
     return context
 
 
-async def _content(response: aiohttp.ClientResponse) -> bytes:
+async def _read_body(response: aiohttp.ClientResponse) -> bytes:
     content = bytearray()
-    async for piece in response.content.iter_any():
-        content += piece
-        if len(content) > _ANSWER_LIMIT_BYTES:
-            raise HttpRequestFailed(f"its answer is larger than {_ANSWER_LIMIT_BYTES} bytes")
+    async for chunk in response.content.iter_any():
+        content += chunk
+        if len(content) > _MAX_RESPONSE_BYTES:
+            raise HttpRequestFailed(f"its answer is larger than {_MAX_RESPONSE_BYTES} bytes")
     return bytes(content)

@@ -18,14 +18,14 @@ from msgspec import Raw, Struct, field
 from api.errors import InvalidArgument, Unavailable
 from manager.core.credentials import NO_CREDENTIALS, HttpCredentials
 
-_LIMIT_S = 10.0
+_TIMEOUT_S = 10.0
 _OK = range(200, 300)
-_TRY_LATER = frozenset({408, 429, 502, 503, 504})
+_RETRYABLE = frozenset({408, 429, 502, 503, 504})
 """Statuses of an overloaded server, or of a proxy in front of it: they are no verdict."""
 _UNAUTHORIZED = frozenset({401, 403})
 _SERVER_ERROR = 500
 _MAX_GET_LENGTH = 2000
-_HINT = "PromQL info:"
+_INFO_PREFIX = "PromQL info:"
 """Starts advice about a query, which some versions of Prometheus list among the warnings."""
 
 
@@ -38,7 +38,7 @@ class _Data(Struct, rename="camel"):
     result: Raw = Raw(b"[]")
 
 
-class _Answer(Struct, rename="camel"):
+class _QueryResponse(Struct, rename="camel"):
     data: _Data | None = None
     error: str = ""
     warnings: list[str] | None = field(default_factory=list)
@@ -46,24 +46,24 @@ class _Answer(Struct, rename="camel"):
 
 
 class HttpMetricsProvider:
-    """Fulfils `Measurements`."""
+    """Implements `Measurements`."""
 
     async def query(
         self, server: str, query: str, credentials: HttpCredentials = NO_CREDENTIALS
     ) -> float | None:
-        """Return the present value of a query."""
+        """Return the current value of a query."""
         status, content = await _send_query(server, query, credentials)
         if status in _UNAUTHORIZED:
             raise Unavailable(f"{_host(server)} refuses access with status {status}")
         try:
-            answer = msgspec.json.decode(content, type=_Answer)
-            if answer.error or status not in _OK:
+            response = msgspec.json.decode(content, type=_QueryResponse)
+            if response.error or status not in _OK:
                 raise InvalidArgument(
-                    credentials.redact(answer.error)
+                    credentials.redact(response.error)
                     or f"{_host(server)} answers with status {status}"
                 )
-            _check_complete(answer, credentials)
-            return _value(answer.data or _Data())
+            _check_complete(response, credentials)
+            return _parse_value(response.data or _Data())
         except (ValueError, msgspec.MsgspecError, RecursionError) as error:
             raise Unavailable(f"{_host(server)} is no Prometheus: status {status}") from error
 
@@ -73,9 +73,9 @@ class HttpMetricsProvider:
         rollout: Mapping[str, object],
         credentials: HttpCredentials = NO_CREDENTIALS,
     ) -> str:
-        """Send the rollout to a webhook; its status is the answer."""
+        """Send the rollout to a webhook; return why it rejects, "" for a 2xx status."""
         status, _ = await _request("POST", webhook, credentials, body=rollout)
-        if status in _TRY_LATER:
+        if status in _RETRYABLE:
             raise Unavailable(f"{_host(webhook)} answers with status {status}")
         return "" if status in _OK else f"status {status}"
 
@@ -85,7 +85,7 @@ class HttpMetricsProvider:
         """Send a notification."""
         status, _ = await _request("POST", address, credentials, body=body)
         if status not in _OK:
-            may_recover = status in _TRY_LATER or status >= _SERVER_ERROR
+            may_recover = status in _RETRYABLE or status >= _SERVER_ERROR
             error = Unavailable if may_recover else InvalidArgument
             raise error(f"{_host(address)} answers with status {status}")
 
@@ -104,16 +104,16 @@ async def _send_query(server: str, query: str, credentials: HttpCredentials) -> 
     )
 
 
-def _check_complete(answer: _Answer, credentials: HttpCredentials) -> None:
-    """Refuse an answer that lacks some data: Thanos warns, VictoriaMetrics sets a flag."""
-    warnings = [text for text in answer.warnings or () if not text.startswith(_HINT)]
-    if warnings or answer.is_partial:
+def _check_complete(response: _QueryResponse, credentials: HttpCredentials) -> None:
+    """Reject a partial response: Thanos warns, VictoriaMetrics sets a flag."""
+    warnings = [text for text in response.warnings or () if not text.startswith(_INFO_PREFIX)]
+    if warnings or response.is_partial:
         raise Unavailable(
             ": ".join(["the data is incomplete", *map(credentials.redact, warnings[:1])])
         )
 
 
-def _value(data: _Data) -> float | None:
+def _parse_value(data: _Data) -> float | None:
     """Return the number in a scalar, or in an instant vector with one element."""
     if data.result_type == "scalar":
         pair = msgspec.json.decode(data.result, type=tuple[float, str])
@@ -151,7 +151,7 @@ async def _request(
     http = await asyncio.to_thread(import_module, "manager.adapters.http_client")
     try:
         status, content = await http.request(
-            method, url, body, _LIMIT_S, form=form, credentials=credentials
+            method, url, body, _TIMEOUT_S, form=form, credentials=credentials
         )
     except http.HttpRequestFailed as error:
         raise Unavailable(f"{_host(url)}: {error}") from error

@@ -1,4 +1,4 @@
-"""Measure the duration of log writes and proposals."""
+"""Wrappers that record the duration of log writes and proposals as metrics."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ class InstrumentedStorage:
 
     async def write(self, batch: WriteBatch) -> None:
         """Write a batch atomically."""
-        began_s = time.perf_counter()
+        started_s = time.perf_counter()
         await self._log.write(batch)
-        self._observe(time.perf_counter() - began_s)
+        self._observe(time.perf_counter() - started_s)
 
     async def stage_snapshot(self) -> int:
         """Return a handle for new pieces."""
@@ -68,7 +68,7 @@ class InstrumentedProposer:
 
     async def propose(self, data: bytes) -> int:
         """Return the entry's log index once it is committed and applied here."""
-        began_s = time.perf_counter()
+        started_s = time.perf_counter()
         outcome = "dropped"
         try:
             index = await self._proposer.propose(data)
@@ -77,7 +77,7 @@ class InstrumentedProposer:
             outcome = "unknown"
             raise
         finally:
-            self._observe(outcome, time.perf_counter() - began_s)
+            self._observe(outcome, time.perf_counter() - started_s)
         return index
 
     async def read_barrier(self) -> None:

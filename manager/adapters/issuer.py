@@ -31,9 +31,9 @@ from pki.tokens import new_join_token, root_digest
 
 ROOT_NAME = "swarm-ca"
 _BACKDATE = timedelta(hours=1)
-_ROOT_LIFE = timedelta(days=20 * 365)
-_SHORTEST_ROOT_LIFE = timedelta(days=365)
-_SHORTEST_LIFE = timedelta(hours=1)
+_ROOT_VALIDITY = timedelta(days=20 * 365)
+_MIN_ROOT_VALIDITY = timedelta(days=365)
+_MIN_VALIDITY = timedelta(hours=1)
 _NS_PER_US = 1000
 
 
@@ -42,7 +42,7 @@ def _now() -> datetime:
 
 
 class LocalIssuer:
-    """Fulfils `Issuer`. `now` returns the wall clock time."""
+    """Implements `Issuer`. `now` returns the wall clock time."""
 
     def __init__(self, now: Callable[[], datetime] = _now) -> None:
         self._now = now
@@ -52,24 +52,24 @@ class LocalIssuer:
         key = new_key()
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, ROOT_NAME)])
         now = self._now()
-        builder = _authority(name, key.public_key(), now - _BACKDATE, now + _ROOT_LIFE)
+        builder = _ca_builder(name, key.public_key(), now - _BACKDATE, now + _ROOT_VALIDITY)
         certificate = builder.issuer_name(name).sign(key, hashes.SHA256())
         return RootKeyPair(to_pem(certificate).decode(), key_to_pem(key).decode())
 
     def validate_root(self, certificate: str, key: str) -> RootKeyPair:
         """Return a user's root in normalised form. Errors: InvalidSpec."""
         try:
-            found = load_chain(certificate.encode())
+            chain = load_chain(certificate.encode())
         except BadCertificate as cause:
             raise InvalidSpec("the CA certificate is not a certificate in PEM form") from cause
-        if len(found) > 1:
+        if len(chain) > 1:
             raise InvalidSpec("the desired CA certificate cannot contain multiple certificates")
-        root = found[0]
+        root = chain[0]
         if not is_ca(root) or not is_issued_by(root, root):
             raise InvalidSpec("the CA certificate is not a self-signed authority's")
-        if root.not_valid_after_utc < self._now() + _SHORTEST_ROOT_LIFE:
+        if root.not_valid_after_utc < self._now() + _MIN_ROOT_VALIDITY:
             raise InvalidSpec("CA certificate expires too soon: it must last for a year at least")
-        if key and _signing_key(key).public_key() != root.public_key():
+        if key and _load_signing_key(key).public_key() != root.public_key():
             raise InvalidSpec("the signing CA key is not that of the signing CA certificate")
         return RootKeyPair(to_pem(root).decode(), key)
 
@@ -79,32 +79,32 @@ class LocalIssuer:
             load_certificate(new.encode()),
             load_certificate(old.certificate.encode()),
         )
-        builder = _authority(
+        builder = _ca_builder(
             certificate.subject,
             certificate.public_key(),
             self._now() - _BACKDATE,
             min(certificate.not_valid_after_utc, signer.not_valid_after_utc),
         )
-        return to_pem(_signed(builder, signer, old.key)).decode()
+        return to_pem(_sign(builder, signer, old.key)).decode()
 
     def issue(self, signer: Signer, request: bytes, identity: Identity, life_ns: int) -> bytes:
         """Return the PEM chain of a new certificate for the request's key and this identity."""
         root = load_certificate(signer.certificate.encode())
         key = public_key_of_csr(request)
         now = self._now()
-        life = max(timedelta(microseconds=life_ns // _NS_PER_US), _SHORTEST_LIFE)
+        validity = max(timedelta(microseconds=life_ns // _NS_PER_US), _MIN_VALIDITY)
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if identity.role is CertificateRole.MANAGER:
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
         names = [x509.DNSName(identity.role), x509.DNSName(identity.node_id)]
         builder = (
-            _builder(identity.subject(), key, now - _BACKDATE, _end(now, life, root))
+            _builder(identity.subject(), key, now - _BACKDATE, _expiry(now, validity, root))
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_key_usage(signs_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
             .add_extension(x509.SubjectAlternativeName(names), critical=False)
         )
-        return to_pem(_signed(builder, root, signer.key)) + signer.cross_signed.encode()
+        return to_pem(_sign(builder, root, signer.key)) + signer.cross_signed.encode()
 
     def digest(self, certificate: str) -> str:
         """Return a root's SHA-256 in hexadecimal, as in tokens."""
@@ -119,18 +119,18 @@ class LocalIssuer:
         return is_issued_by(load_certificate(chain), load_certificate(certificate.encode()))
 
 
-def _end(now: datetime, life: timedelta, root: x509.Certificate) -> datetime:
+def _expiry(now: datetime, validity: timedelta, root: x509.Certificate) -> datetime:
     try:
-        return min(now + life, root.not_valid_after_utc)
+        return min(now + validity, root.not_valid_after_utc)
     except OverflowError:
         return root.not_valid_after_utc
 
 
-def _authority(
-    name: x509.Name, key: CertificatePublicKeyTypes, first: datetime, last: datetime
+def _ca_builder(
+    name: x509.Name, key: CertificatePublicKeyTypes, not_before: datetime, not_after: datetime
 ) -> x509.CertificateBuilder:
     return (
-        _builder(name, key, first, last)
+        _builder(name, key, not_before, not_after)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
         .add_extension(
@@ -141,37 +141,35 @@ def _authority(
 
 
 def _builder(
-    subject: x509.Name, key: CertificatePublicKeyTypes, first: datetime, last: datetime
+    subject: x509.Name, key: CertificatePublicKeyTypes, not_before: datetime, not_after: datetime
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(first)
-        .not_valid_after(last)
+        .not_valid_before(not_before)
+        .not_valid_after(not_after)
     )
 
 
-def _signed(
-    builder: x509.CertificateBuilder, issuer: x509.Certificate, key: str
-) -> x509.Certificate:
+def _sign(builder: x509.CertificateBuilder, issuer: x509.Certificate, key: str) -> x509.Certificate:
     """Return the certificate. It names the issuer's key, since two roots may have the same name."""
     return (
         builder.issuer_name(issuer.subject)
         .add_extension(_key_identifier(issuer), critical=False)
-        .sign(_signing_key(key), hashes.SHA256())
+        .sign(_load_signing_key(key), hashes.SHA256())
     )
 
 
 def _key_identifier(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
     try:
-        found = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
+        extension = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
     except x509.ExtensionNotFound:
         return x509.AuthorityKeyIdentifier.from_issuer_public_key(
-            issuer.public_key()  # type: ignore[arg-type]  # a key that `validate_root` let in
+            issuer.public_key()  # type: ignore[arg-type]  # a key that `validate_root` accepted
         )
-    return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(found.value)
+    return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value)
 
 
 def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
@@ -188,7 +186,7 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     )
 
 
-def _signing_key(pem: str) -> ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey:
+def _load_signing_key(pem: str) -> ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey:
     try:
         key = serialization.load_pem_private_key(pem.encode(), None)
     except (ValueError, TypeError):

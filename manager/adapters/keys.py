@@ -72,7 +72,7 @@ class Keys:
         """
         file = self._read()
         if not file.is_locked:
-            self._take(file, None)
+            self._load(file, None)
         return self.is_open
 
     def unlock(self, kek: bytes) -> None:
@@ -85,7 +85,7 @@ class Keys:
             raise SwarmNotLocked
         self._rate.check(self._now_s())
         try:
-            self._take(self._read(), kek)
+            self._load(self._read(), kek)
         except InvalidUnlockKey:
             self._rate = self._rate.after_failure(self._now_s())
             raise
@@ -95,7 +95,7 @@ class Keys:
         """Lock with this key from now on, or not at all (None); return whether this is a change.
 
         A former unlock key must be useless afterwards, so this also creates a new data key. When
-        managers stop locking, the operator's key is not written to disk either.
+        autolock is turned off, the operator's key is not written to disk either.
         """
         is_locked = unlock_key is not None
         if is_locked == self._is_autolocked and unlock_key in (None, self._kek):
@@ -116,7 +116,7 @@ class Keys:
     def _read(self) -> KeyFile:
         return read_key_file(self._path.read_bytes(), str(self._path))
 
-    def _take(self, file: KeyFile, kek: bytes | None) -> None:
+    def _load(self, file: KeyFile, kek: bytes | None) -> None:
         ring = unwrap(file, kek, str(self._path))
         self._kek = file.kek or kek or b""
         self._is_autolocked = file.is_locked

@@ -13,7 +13,7 @@ _TIMEOUT_S = 12.0  # below the nodes' own limit, so that they receive the reason
 
 
 class GrpcLeaderCA:
-    """Fulfils `LeaderAuthority`. Requests are rare, so each opens its own connection."""
+    """Implements `LeaderAuthority`. Requests are rare, so each opens its own connection."""
 
     def __init__(self, credentials: Callable[[], Credentials]) -> None:
         self._credentials = credentials
@@ -21,10 +21,10 @@ class GrpcLeaderCA:
     async def issue(
         self, address: str, request: IssueNodeCertificateRequest
     ) -> IssueNodeCertificateResponse:
-        """Return the leader's answer."""
+        """Return the leader's response."""
         async with open_channel(address, self._credentials()) as channel:
             with translate_rpc_errors():
-                answer: IssueNodeCertificateResponse = await CAStub(channel).IssueNodeCertificate(
+                response: IssueNodeCertificateResponse = await CAStub(channel).IssueNodeCertificate(
                     request, timeout=_TIMEOUT_S
                 )
-        return answer
+        return response

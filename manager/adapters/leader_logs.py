@@ -20,17 +20,17 @@ from protos.log_options import positions_from_wire, positions_to_wire, to_wire
 from protos.skep.v1.logs_pb2 import LogsRequest
 from protos.skep.v1.logs_pb2_grpc import LogsStub
 
-# How long a following reader waits for a new leader.
-PATIENCE_S = 20.0
+# How long a reader in follow mode waits for a new leader.
+_LEADER_TIMEOUT_S = 20.0
 # A connection that lasted this long worked, even without any output.
-_LASTED_S = 5.0
+_STABLE_AFTER_S = 5.0
 _BACKOFF = Backoff(first_s=0.1, longest_s=1.0)
 
 
 class LeaderLogs:
-    """Fulfils `TaskLogs`: reads locally while this manager leads, else from the leader.
+    """Implements `TaskLogs`: reads locally while this manager leads, else from the leader.
 
-    A following reader continues with the next leader, after the last received position.
+    A reader in follow mode continues with the next leader, after the last received position.
     """
 
     def __init__(
@@ -50,39 +50,39 @@ class LeaderLogs:
         """
         positions: dict[str, LogPosition] = {}
         now_s = asyncio.get_running_loop().time
-        failures, failing_since_s, has_begun = 0, 0.0, False
+        failures, failing_since_s, has_started = 0, 0.0, False
         while True:
-            began_s = now_s()
+            started_s = now_s()
             try:
-                passages = self._of_leader(selection, options, positions)
-                async with aclosing(passages):
-                    async for passage in passages:
-                        failures, has_begun = 0, True
-                        positions.update(passage.positions)
-                        yield passage.data
+                chunks = self._read_from_leader(selection, options, positions)
+                async with aclosing(chunks):
+                    async for chunk in chunks:
+                        failures, has_started = 0, True
+                        positions.update(chunk.positions)
+                        yield chunk.data
                     return
             except Unavailable as error:
-                if now_s() - began_s > _LASTED_S:
+                if now_s() - started_s > _STABLE_AFTER_S:
                     failures = 0
                 failing_since_s = failing_since_s if failures else now_s()
-                if not options.follow or now_s() - failing_since_s > PATIENCE_S:
-                    if not has_begun:
+                if not options.follow or now_s() - failing_since_s > _LEADER_TIMEOUT_S:
+                    if not has_started:
                         raise
-                    word = f"Error grabbing logs: {error.message}\n"
-                    yield pack_frame(Stream.SYSTEM, word.encode())
+                    text = f"Error grabbing logs: {error.message}\n"
+                    yield pack_frame(Stream.SYSTEM, text.encode())
                     return
             failures += 1
             await asyncio.sleep(_BACKOFF.wait_s(failures, 0.0))
 
-    async def _of_leader(
+    async def _read_from_leader(
         self, selection: LogSelector, options: LogOptions, positions: Mapping[str, LogPosition]
     ) -> AsyncGenerator[LogChunk, None]:
-        """Yield the output of the present leader's broker. Errors: NoLeader, Unavailable."""
+        """Yield the output of the current leader's broker. Errors: NoLeader, Unavailable."""
         broker = self._broker()
         if broker is not None:
-            async with aclosing(broker.read(selection, options, positions)) as passages:
-                async for passage in passages:
-                    yield passage
+            async with aclosing(broker.read(selection, options, positions)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
             return
         address = self._leader_address()
         if address is None:

@@ -1,4 +1,4 @@
-"""Requests to another manager over gRPC: forwarded ones, and its status."""
+"""gRPC client for other managers: forwards API requests, and queries status and members."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from protos.skep.v1.membership_pb2 import ListRequest
 from protos.skep.v1.membership_pb2_grpc import MembershipStub
 
 # A leader that takes longer to connect will soon lose its role.
-CONNECT_LIMIT_S = 2.0
-STATUS_LIMIT_S = 2.0
+_CONNECT_TIMEOUT_S = 2.0
+_STATUS_TIMEOUT_S = 2.0
 
 # gRPC's message when there was no connection to send the call on.
 _NEVER_SENT = "failed to connect to all addresses"
@@ -36,13 +36,13 @@ class ManagerClient:
 
     def __init__(self, open_channel: OpenChannel) -> None:
         self._open = open_channel
-        self._links: dict[str, _Link] = {}
+        self._channels: dict[str, _SharedChannel] = {}
 
     async def connect(self, address: str) -> None:
         """Connect to the manager at this address. Errors: Unreachable."""
-        async with self._link(address) as channel:
+        async with self._acquire(address) as channel:
             try:
-                async with asyncio.timeout(CONNECT_LIMIT_S):
+                async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                     await channel.channel_ready()
             except TimeoutError as error:
                 raise Unreachable(address) from error
@@ -53,72 +53,80 @@ class ManagerClient:
         Errors:  NotLeader, Unreachable: nothing was done; OutcomeUnknown if the connection broke
                  afterwards.
         """
-        async with self._link(address) as channel:
+        async with self._acquire(address) as channel:
             try:
-                answer = await ControlStub(channel).Forward(_to_wire(request))
+                response = await ControlStub(channel).Forward(_to_wire(request))
             except grpc.aio.AioRpcError as error:
-                raise _failure(address, error) from error
-        headers = tuple((header.name.encode(), header.value.encode()) for header in answer.headers)
-        return ApiResponse(answer.status, headers, answer.body)
+                raise _classify_error(address, error) from error
+        headers = tuple(
+            (header.name.encode(), header.value.encode()) for header in response.headers
+        )
+        return ApiResponse(response.status, headers, response.body)
 
     async def status(self, address: str) -> LocalStatus:
         """Return a manager's own status. Errors: Unreachable."""
-        async with self._link(address) as channel:
+        async with self._acquire(address) as channel:
             try:
-                found: StatusResponse = await ControlStub(channel).Status(
-                    StatusRequest(), timeout=STATUS_LIMIT_S, wait_for_ready=True
+                response: StatusResponse = await ControlStub(channel).Status(
+                    StatusRequest(), timeout=_STATUS_TIMEOUT_S, wait_for_ready=True
                 )
             except grpc.aio.AioRpcError as error:
                 raise Unreachable(address) from error
         return LocalStatus(
-            node_id=found.node_id,
-            raft_id=found.raft_id,
-            term=found.term,
-            leader=found.leader,
-            commit_index=found.commit_index,
-            applied_index=found.applied_index,
-            version=found.version,
-            schema=found.schema or FIRST_SCHEMA,
+            node_id=response.node_id,
+            raft_id=response.raft_id,
+            term=response.term,
+            leader=response.leader,
+            commit_index=response.commit_index,
+            applied_index=response.applied_index,
+            version=response.version,
+            schema=response.schema or FIRST_SCHEMA,
         )
 
     async def members(self, address: str) -> Sequence[RaftMember]:
         """Return the members as a manager sees them. Errors: Unreachable."""
-        async with self._link(address) as channel:
+        async with self._acquire(address) as channel:
             try:
-                found = await MembershipStub(channel).List(ListRequest(), timeout=STATUS_LIMIT_S)
+                response = await MembershipStub(channel).List(
+                    ListRequest(), timeout=_STATUS_TIMEOUT_S
+                )
             except grpc.aio.AioRpcError as error:
                 raise Unreachable(address) from error
-        return [from_wire(member) for member in found.members]
+        return [from_wire(member) for member in response.members]
 
     async def reset(self) -> None:
-        """Replace all channels, so that new calls use the present certificates.
+        """Replace all channels, so that new calls use the current certificates.
 
         Calls in progress continue.
         """
-        links, self._links = self._links, {}
-        for link in links.values():
-            link.is_retired = True
-            await link.close_if_idle()
+        channels, self._channels = self._channels, {}
+        for shared in channels.values():
+            shared.is_retired = True
+            await shared.close_if_idle()
 
     @asynccontextmanager
-    async def _link(self, address: str) -> AsyncIterator[grpc.aio.Channel]:
-        link = self._links.get(address)
-        if link and not link.users and link.channel.get_state() is grpc.ChannelConnectivity.IDLE:
+    async def _acquire(self, address: str) -> AsyncIterator[grpc.aio.Channel]:
+        shared = self._channels.get(address)
+        if (
+            shared
+            and not shared.users
+            and shared.channel.get_state() is grpc.ChannelConnectivity.IDLE
+        ):
             # It has lost its connection, and would first try the address that the name had then.
-            await self._links.pop(address).channel.close(None)
-            link = self._links.get(address)
-        if link is None:
-            link = self._links[address] = _Link(self._open(address))
-        link.users += 1
+            await self._channels.pop(address).channel.close(None)
+            shared = self._channels.get(address)
+        if shared is None:
+            shared = self._channels[address] = _SharedChannel(self._open(address))
+        shared.users += 1
         try:
-            yield link.channel
+            yield shared.channel
         finally:
-            link.users -= 1
-            await link.close_if_idle()
+            shared.users -= 1
+            await shared.close_if_idle()
 
 
 @dataclass(slots=True)
-class _Link:
+class _SharedChannel:
     """A channel and the number of calls that use it."""
 
     channel: grpc.aio.Channel
@@ -130,8 +138,8 @@ class _Link:
             await self.channel.close(None)
 
 
-def _failure(address: str, error: grpc.aio.AioRpcError) -> NotDone | OutcomeUnknown:
-    """Return the error that tells whether a failed call to the leader may have changed anything."""
+def _classify_error(address: str, error: grpc.aio.AioRpcError) -> NotDone | OutcomeUnknown:
+    """Return the error that shows whether a failed call may have changed anything."""
     failure = from_status(error)
     if isinstance(failure, NotDone):
         return failure

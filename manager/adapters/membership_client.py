@@ -14,7 +14,7 @@ from protos.errors import translate_rpc_errors
 from protos.skep.v1.membership_pb2 import JoinRequest, LeaveRequest, ListRequest
 from protos.skep.v1.membership_pb2_grpc import MembershipStub
 
-_CALL_LIMIT_S = 10.0
+_TIMEOUT_S = 10.0
 
 OpenChannel = Callable[[str], grpc.aio.Channel]
 
@@ -25,29 +25,29 @@ class MembershipClient:
     def __init__(self, open_channel: OpenChannel) -> None:
         self._open = open_channel
 
-    async def list(self, address: str, limit_s: float = _CALL_LIMIT_S) -> Sequence[RaftMember]:
+    async def list(self, address: str, timeout_s: float = _TIMEOUT_S) -> Sequence[RaftMember]:
         """Return the members as a manager sees them. Errors: Unavailable, Expired."""
-        async with self._called(address) as stub:
-            answer = await stub.List(ListRequest(), timeout=limit_s)
-        return [from_wire(member) for member in answer.members]
+        async with self._connect(address) as stub:
+            response = await stub.List(ListRequest(), timeout=timeout_s)
+        return [from_wire(member) for member in response.members]
 
     async def join(self, leader: str, raft_id: int, address: str) -> Sequence[RaftMember]:
         """Add this node's member, reachable at `address`; return all members.
 
         Errors:  NotLeader, NotDone, OutcomeUnknown (safe to repeat), Conflict.
         """
-        async with self._called(leader) as stub:
+        async with self._connect(leader) as stub:
             request = JoinRequest(raft_id=raft_id, address=address, schema=SCHEMA)
-            answer = await stub.Join(request, timeout=_CALL_LIMIT_S)
-        return [from_wire(member) for member in answer.members]
+            response = await stub.Join(request, timeout=_TIMEOUT_S)
+        return [from_wire(member) for member in response.members]
 
     async def leave(self, leader: str, raft_id: int) -> None:
         """Remove a member. Errors: NotLeader, NotDone, OutcomeUnknown, QuorumLoss."""
-        async with self._called(leader) as stub:
-            await stub.Leave(LeaveRequest(raft_id=raft_id), timeout=_CALL_LIMIT_S)
+        async with self._connect(leader) as stub:
+            await stub.Leave(LeaveRequest(raft_id=raft_id), timeout=_TIMEOUT_S)
 
     @asynccontextmanager
-    async def _called(self, address: str) -> AsyncIterator[MembershipStub]:
+    async def _connect(self, address: str) -> AsyncIterator[MembershipStub]:
         async with self._open(address) as channel:
             with translate_rpc_errors():
                 yield MembershipStub(channel)

@@ -19,27 +19,41 @@ from manager.ports.metrics import Gauge
 
 MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
-_FAST_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.0, 4.0)
+_BUCKETS_S = (
+    0.0005,
+    0.001,
+    0.002,
+    0.004,
+    0.008,
+    0.016,
+    0.032,
+    0.064,
+    0.128,
+    0.256,
+    0.512,
+    1.0,
+    4.0,
+)
 
 
 class PrometheusMetrics:
-    """Fulfils `Metrics` with its own registry; gauges are read on request."""
+    """Implements `Metrics` with its own registry; gauges are read on request."""
 
     def __init__(self, gauges: Callable[[], Iterable[Gauge]]) -> None:
         self._registry = CollectorRegistry()
-        self._registry.register(_Gauges(gauges))
+        self._registry.register(_GaugeCollector(gauges))
         ProcessCollector(registry=self._registry)
         PlatformCollector(registry=self._registry)
         self._fsync = Histogram(
             "skep_raft_fsync_seconds",
             "How long a write to the raft log took until it was on disk.",
-            buckets=_FAST_S,
+            buckets=_BUCKETS_S,
             registry=self._registry,
         )
         self._proposal = Histogram(
             "skep_raft_proposal_seconds",
             "From a proposal to its application on this manager.",
-            buckets=_FAST_S,
+            buckets=_BUCKETS_S,
             registry=self._registry,
         )
         self._proposals = Counter(
@@ -58,14 +72,14 @@ class PrometheusMetrics:
         self._proposals.labels(outcome).inc()
         self._proposal.observe(seconds)
 
-    def render(self, more: Iterable[Gauge] = ()) -> bytes:
-        """Return all measurements and these gauges as text."""
+    def render(self, extra_gauges: Iterable[Gauge] = ()) -> bytes:
+        """Return all metrics and these gauges as text."""
         others = CollectorRegistry()
-        others.register(_Gauges(lambda: more))
+        others.register(_GaugeCollector(lambda: extra_gauges))
         return generate_latest(self._registry) + generate_latest(others)
 
 
-class _Gauges(Collector):
+class _GaugeCollector(Collector):
     def __init__(self, read: Callable[[], Iterable[Gauge]]) -> None:
         self._read = read
 

@@ -1,4 +1,4 @@
-"""raft.db, synchronously: one transaction per call, durable when the call returns.
+"""Synchronous access to raft.db: one transaction per call, durable when the call returns.
 
 SQLite in WAL mode with synchronous=FULL: a commit ends with an fsync of the write-ahead log.
 Checkpoints run here, because SQLite's own hook ignores a failed fsync. Only one thread may write;
@@ -64,12 +64,12 @@ class RaftFile:
         self._records = records
         self._mark = mark
         self._state = state
-        self._unchecked_bytes = 0
+        self._wal_bytes = 0
 
     @property
     def is_checkpoint_due(self) -> bool:
         """Whether the write-ahead log is large enough for a checkpoint."""
-        return self._unchecked_bytes >= _CHECKPOINT_BYTES
+        return self._wal_bytes >= _CHECKPOINT_BYTES
 
     def write(self, batch: WriteBatch) -> None:
         """Write a batch in one transaction."""
@@ -81,7 +81,7 @@ class RaftFile:
             if batch.entries:
                 state = self._append(state, batch.entries)
             state = self._put_state(_with_hard_state(state, batch))
-        self._committed(state)
+        self._on_commit(state)
 
     def _write_entries(self, batch: WriteBatch) -> None:
         """Write a batch without a snapshot.
@@ -98,14 +98,14 @@ class RaftFile:
         except BaseException:
             self._driver.rollback()
             raise
-        self._committed(state)
+        self._on_commit(state)
 
     def write_piece(self, handle: int, number: int, piece: bytes) -> None:
         """Store a piece of a staged snapshot."""
         payload, checksum = self._records.seal_piece(handle, number, piece)
         with self._writer.begin():
             self._writer.exec_driver_sql(_INSERT_PIECE, (handle, number, payload, checksum))
-        self._unchecked_bytes += len(payload) + _PAGE_BYTES
+        self._wal_bytes += len(payload) + _PAGE_BYTES
 
     def save_snapshot(self, snapshot: StoredSnapshot) -> bool:
         """Make staged pieces the snapshot; return False if a received one is newer."""
@@ -113,7 +113,7 @@ class RaftFile:
             return False
         with self._writer.begin():
             state = self._put_state(self._put_snapshot(self._state, snapshot))
-        self._committed(state)
+        self._on_commit(state)
         return True
 
     def compact(self, index: int) -> None:
@@ -126,7 +126,7 @@ class RaftFile:
             ).one()
             self._writer.exec_driver_sql("DELETE FROM log WHERE position <= ?", (index,))
             state = self._put_state(replace(self._state, start_index=index, start_term=term))
-        self._committed(state)
+        self._on_commit(state)
 
     def reseal_entries(self, after: int, count: int) -> int | None:
         """Encrypt some entries after an index with the newest key.
@@ -138,15 +138,15 @@ class RaftFile:
             if not rows:
                 return None
             for row in rows:
-                *place, payload, checksum = self._records.seal_entry(self._records.open_entry(*row))
-                self._writer.exec_driver_sql(_UPDATE_ENTRY, (payload, checksum, place[0]))
+                *keys, payload, checksum = self._records.seal_entry(self._records.open_entry(*row))
+                self._writer.exec_driver_sql(_UPDATE_ENTRY, (payload, checksum, keys[0]))
             state = self._put_state(self._state)
-        self._committed(state)
-        self._unchecked_bytes += sum(len(row[3]) for row in rows)
+        self._on_commit(state)
+        self._wal_bytes += sum(len(row[3]) for row in rows)
         return int(rows[-1][0])
 
     def reseal_snapshot(self) -> None:
-        """Encrypt the snapshot's head with the newest key."""
+        """Encrypt the snapshot's header with the newest key."""
         handle = self._state.snapshot
         with self._writer.begin():
             if row := self._writer.exec_driver_sql(_SELECT_SNAPSHOT, (handle,)).one_or_none():
@@ -154,7 +154,7 @@ class RaftFile:
                 sealed = self._records.seal_snapshot(handle, record)
                 self._writer.exec_driver_sql(_UPDATE_SNAPSHOT, (*sealed, handle))
             state = self._put_state(self._state)
-        self._committed(state)
+        self._on_commit(state)
 
     def reseal_piece(self, after: tuple[int, int]) -> tuple[int, int] | None:
         """Encrypt the piece after (handle, number) with the newest key.
@@ -166,24 +166,24 @@ class RaftFile:
             row = self._writer.exec_driver_sql(_SELECT_NEXT_PIECE, after).one_or_none()
             if row is None:
                 return None
-            handle, number, *found = row
-            piece = self._records.open_piece(handle, number, *found)
+            handle, number, *old_record = row
+            piece = self._records.open_piece(handle, number, *old_record)
             sealed = self._records.seal_piece(handle, number, piece)
             self._writer.exec_driver_sql(_UPDATE_PIECE, (*sealed, handle, number))
-        self._unchecked_bytes += len(piece)
+        self._wal_bytes += len(piece)
         return handle, number
 
     def drop(self, handle: int, count: int) -> bool:
         """Delete some pieces of a handle; return whether there may be more."""
         assert handle != self._state.snapshot, "the snapshot's own pieces stay"
         with self._writer.begin():
-            gone = self._writer.exec_driver_sql(
+            deleted = self._writer.exec_driver_sql(
                 "DELETE FROM piece WHERE handle = ? AND number IN "
                 "(SELECT number FROM piece WHERE handle = ? ORDER BY number LIMIT ?)",
                 (handle, handle, count),
             ).rowcount
-        self._unchecked_bytes += _PAGE_BYTES
-        return gone == count
+        self._wal_bytes += _PAGE_BYTES
+        return deleted == count
 
     def read_piece(self, handle: int, number: int) -> bytes:
         """Return a piece. Errors: LookupError, Damaged, CannotOpen."""
@@ -220,7 +220,7 @@ class RaftFile:
         self._mark.close()
 
     def _checkpoint(self, connection: Connection, mode: str) -> None:
-        self._unchecked_bytes = 0
+        self._wal_bytes = 0
         connection.exec_driver_sql(f"PRAGMA wal_checkpoint({mode})").all()
         connection.rollback()  # a pragma opens no transaction, but SQLAlchemy notes one
         self._mark.sync()
@@ -232,18 +232,18 @@ class RaftFile:
             self._driver.execute("DELETE FROM log WHERE position >= ?", (first,))
         rows = [self._records.seal_entry(entry) for entry in entries]
         self._driver.executemany(_INSERT_ENTRY, rows)
-        self._unchecked_bytes += sum(len(row[3]) for row in rows) + _PAGE_BYTES
+        self._wal_bytes += sum(len(row[3]) for row in rows) + _PAGE_BYTES
         return replace(state, last_index=last.index, last_term=last.term)
 
     def _replace_log(self, state: StateRecord, snapshot: StoredSnapshot) -> StateRecord:
-        place = EntryId(index=snapshot.meta.index, term=snapshot.meta.term)
+        last = EntryId(index=snapshot.meta.index, term=snapshot.meta.term)
         self._writer.exec_driver_sql("DELETE FROM log")
         return replace(
             self._put_snapshot(state, snapshot),
-            start_index=place.index,
-            start_term=place.term,
-            last_index=place.index,
-            last_term=place.term,
+            start_index=last.index,
+            start_term=last.term,
+            last_index=last.index,
+            last_term=last.term,
         )
 
     def _put_snapshot(self, state: StateRecord, snapshot: StoredSnapshot) -> StateRecord:
@@ -258,10 +258,10 @@ class RaftFile:
         self._driver.execute(_UPDATE_STATE, self._records.seal_state(state))
         return state
 
-    def _committed(self, state: StateRecord) -> None:
+    def _on_commit(self, state: StateRecord) -> None:
         self._state = state
         self._mark.write(state.sequence)
-        self._unchecked_bytes += 2 * _PAGE_BYTES
+        self._wal_bytes += 2 * _PAGE_BYTES
 
 
 def _with_hard_state(state: StateRecord, batch: WriteBatch) -> StateRecord:
@@ -282,11 +282,11 @@ def connect(path: Path, mode: Literal["ro", "rw", "rwc"]) -> Engine:
         poolclass=NullPool,
     )
     if mode != "ro":
-        event.listen(engine, "connect", _prepare)
+        event.listen(engine, "connect", _set_pragmas)
     return engine
 
 
-def _prepare(connection: Any, _record: Any) -> None:
+def _set_pragmas(connection: Any, _record: Any) -> None:
     cursor = connection.cursor()
     for pragma in (
         "journal_mode = WAL",

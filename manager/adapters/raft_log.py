@@ -1,4 +1,4 @@
-"""The log of consensus on disk, for the event loop: fulfils `Log`.
+"""Asynchronous access to raft.db for the event loop: implements `RaftStorage`.
 
 One thread does all writing, in the order of the calls; another one reads pieces and runs
 checkpoints. After a failed write, the content of the disk is unknown. So nothing is retried, and
@@ -36,22 +36,22 @@ _DROP_STEP = 4
 
 
 class SqliteRaftStorage:
-    """Fulfils `Log`; created by `open_log`, ended by `close`."""
+    """Implements `Log`; created by `open_log`, released by `close`."""
 
-    def __init__(self, path: Path, file: RaftFile, lane: SerialExecutor, handle: int) -> None:
+    def __init__(self, path: Path, file: RaftFile, executor: SerialExecutor, handle: int) -> None:
         self._path = path
         self._file = file
-        self._lane = lane
+        self._executor = executor
         self._readers = ThreadPoolExecutor(max_workers=1, thread_name_prefix="raft-read")
         self._next_handle = handle
         self._failure: LogFailed | None = None
-        self._is_merging = False
+        self._is_checkpointing = False
         self._is_closed = False
 
     async def write(self, batch: WriteBatch) -> None:
         """Write a batch atomically."""
         await self._run(partial(self._file.write, batch))
-        self._checkpoint()
+        self._checkpoint_if_due()
 
     async def stage_snapshot(self) -> int:
         """Return a handle for new pieces."""
@@ -61,7 +61,7 @@ class SqliteRaftStorage:
     async def write_piece(self, handle: int, number: int, piece: bytes) -> None:
         """Store a piece."""
         await self._run(partial(self._file.write_piece, handle, number, piece))
-        self._checkpoint()
+        self._checkpoint_if_due()
 
     async def drop(self, handle: int) -> None:
         """Delete pieces, a few at a time, so that writes of entries need not wait."""
@@ -83,12 +83,12 @@ class SqliteRaftStorage:
         position: int | None = 0
         while position is not None:
             position = await self._run(partial(self._file.reseal_entries, position, _RESEAL_STEP))
-            self._checkpoint()
+            self._checkpoint_if_due()
         await self._run(self._file.reseal_snapshot)
         piece: tuple[int, int] | None = (0, 0)
         while piece is not None:
             piece = await self._run(partial(self._file.reseal_piece, piece))
-            self._checkpoint()
+            self._checkpoint_if_due()
         await self._run(self._file.empty_write_ahead_log)
 
     async def read_piece(self, handle: int, number: int) -> bytes:
@@ -105,24 +105,24 @@ class SqliteRaftStorage:
             self._is_closed = True
             await asyncio.to_thread(self._close)
 
-    def _checkpoint(self) -> None:
+    def _checkpoint_if_due(self) -> None:
         """Start a checkpoint if one is due, without delaying any write."""
-        if self._file.is_checkpoint_due and not self._is_merging and not self._is_closed:
-            self._is_merging = True
-            self._readers.submit(self._merge)
+        if self._file.is_checkpoint_due and not self._is_checkpointing and not self._is_closed:
+            self._is_checkpointing = True
+            self._readers.submit(self._run_checkpoint)
 
-    def _merge(self) -> None:
-        """Merge beside the writes, then, between two of them, what they have added meanwhile."""
-        if self._has_merged(self._file.checkpoint):
-            self._lane.put(self._finish_merge)
+    def _run_checkpoint(self) -> None:
+        """Copy pages while writes continue; then copy the rest on the writer thread."""
+        if self._try_checkpoint(self._file.checkpoint):
+            self._executor.submit(self._finish_checkpoint)
 
-    def _finish_merge(self) -> None:
-        self._has_merged(self._file.finish_checkpoint)
-        self._is_merging = False
+    def _finish_checkpoint(self) -> None:
+        self._try_checkpoint(self._file.finish_checkpoint)
+        self._is_checkpointing = False
 
-    def _has_merged(self, work: Callable[[], None]) -> bool:
+    def _try_checkpoint(self, work: Callable[[], None]) -> bool:
         try:
-            self._guarded(work)
+            self._call_guarded(work)
         except LogFailed:
             return False  # the next write reports the failure
         return True
@@ -132,9 +132,9 @@ class SqliteRaftStorage:
 
         Errors:  LogFailed, after the first failure for every call.
         """
-        return await self._lane.do(partial(self._guarded, work))
+        return await self._executor.run(partial(self._call_guarded, work))
 
-    def _guarded(self, work: Callable[[], _T]) -> _T:
+    def _call_guarded(self, work: Callable[[], _T]) -> _T:
         if self._failure is not None:
             raise self._failure
         try:
@@ -145,7 +145,7 @@ class SqliteRaftStorage:
 
     def _close(self) -> None:
         self._readers.shutdown(wait=True)
-        self._lane.close()
+        self._executor.close()
         self._file.close()
 
 
@@ -160,7 +160,7 @@ async def create_log(path: Path, cipher: Cipher, raft_id: int) -> None:
 async def has_log(path: Path) -> bool:
     """Return whether there is a log, intact or damaged; ignore an interrupted creation.
 
-    Only for creating members: a former participant must have its log.
+    Only for creating members: an existing member must have its log.
     """
     return await asyncio.to_thread(has_file, path)
 
@@ -170,10 +170,10 @@ async def open_log(path: Path, cipher: Cipher) -> tuple[SqliteRaftStorage, Store
 
     Errors:  LogDamaged, with the file's name and advice.
     """
-    lane = SerialExecutor("raft-log")
+    executor = SerialExecutor("raft-log")
     try:
-        file, stored = await lane.do(partial(open_file, path, RecordCodec(cipher)))
+        file, stored = await executor.run(partial(open_file, path, RecordCodec(cipher)))
     except BaseException:
-        await asyncio.to_thread(lane.close)
+        await asyncio.to_thread(executor.close)
         raise
-    return SqliteRaftStorage(path, file, lane, stored.snapshot.handle), stored
+    return SqliteRaftStorage(path, file, executor, stored.snapshot.handle), stored

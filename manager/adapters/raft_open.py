@@ -73,7 +73,7 @@ def open_file(path: Path, records: RecordCodec) -> tuple[RaftFile, StoredLog]:
 
     Errors:  LogDamaged; the file is unchanged then.
     """
-    with _refusing(path):
+    with _translate_errors(path):
         if not path.exists():
             raise CorruptRecord("is missing")
         if not _mark_path(path).exists():
@@ -88,7 +88,7 @@ def open_file(path: Path, records: RecordCodec) -> tuple[RaftFile, StoredLog]:
 
 
 def reason_of(error: Exception) -> str:
-    """Return the error's reason, in the words of its origin."""
+    """Return the message of the driver's own error, without SQLAlchemy's additions."""
     return str(getattr(error, "orig", None) or error)
 
 
@@ -129,7 +129,7 @@ def _read(connection: Connection, records: RecordCodec) -> tuple[StateRecord, St
     state = records.open_state(*row)
     entries = list(_read_entries(connection, records, state))
     snapshot = _read_snapshot(connection, records, state.snapshot)
-    _check(state, entries, snapshot)
+    _check_consistency(state, entries, snapshot)
     start = EntryId(index=state.start_index, term=state.start_term)
     return state, StoredLog(state.raft_id, state.hard_state, start, entries, snapshot)
 
@@ -162,24 +162,24 @@ def _read_snapshot(connection: Connection, records: RecordCodec, handle: int) ->
     if row is None:
         raise CorruptRecord("lacks its snapshot")
     record = records.open_snapshot(handle, *row)
-    found = connection.exec_driver_sql(
+    count = connection.exec_driver_sql(
         "SELECT count(*) FROM piece WHERE handle = ?", (handle,)
     ).scalar_one()
-    if found != record.pieces:
-        raise CorruptRecord(f"has {found} of the {record.pieces} pieces of its snapshot")
+    if count != record.pieces:
+        raise CorruptRecord(f"has {count} of the {record.pieces} pieces of its snapshot")
     return StoredSnapshot(record.meta, record.about, record.pieces, handle)
 
 
-def _check(state: StateRecord, entries: list[Entry], snapshot: StoredSnapshot) -> None:
-    """Refuse parts that are intact but contradict one another. Errors: Damaged."""
+def _check_consistency(state: StateRecord, entries: list[Entry], snapshot: StoredSnapshot) -> None:
+    """Reject records that are intact but contradict one another. Errors: CorruptRecord."""
     index = snapshot.meta.index
     if not state.start_index <= index <= state.last_index:
         raise CorruptRecord(
             f"has a snapshot of entry {index}, but entries {state.start_index + 1} to "
             f"{state.last_index}"
         )
-    place = index - state.start_index
-    term = entries[place - 1].term if place else state.start_term
+    offset = index - state.start_index
+    term = entries[offset - 1].term if offset else state.start_term
     if term != snapshot.meta.term:
         raise CorruptRecord(f"has term {term} at entry {index}, its snapshot {snapshot.meta.term}")
     if state.hard_state.commit > state.last_index:
@@ -193,14 +193,14 @@ def _check(state: StateRecord, entries: list[Entry], snapshot: StoredSnapshot) -
 
 
 @contextmanager
-def _refusing(path: Path) -> Iterator[None]:
+def _translate_errors(path: Path) -> Iterator[None]:
     """Convert errors into one that names the file and gives advice."""
     try:
         yield
     except MarkLocked as error:
         raise LogDamaged(f"the raft log {path} is in use by another process") from error
     except MarkDamaged as error:
-        raise _refused(path, f"has a damaged companion {_mark_path(path)}") from error
+        raise _damaged_error(path, f"has a damaged companion {_mark_path(path)}") from error
     except NewerFileVersion as error:
         raise LogDamaged(f"the raft log {path} is of a newer release: {error}") from error
     except DecryptionFailed as error:
@@ -209,17 +209,17 @@ def _refusing(path: Path) -> Iterator[None]:
             "restore the keys that belong to it"
         ) from error
     except msgspec.DecodeError as error:
-        raise _refused(path, f"holds what this release cannot read ({error})") from error
+        raise _damaged_error(path, f"holds what this release cannot read ({error})") from error
     except CorruptRecord as error:
-        raise _refused(path, str(error)) from error
+        raise _damaged_error(path, str(error)) from error
     except (SQLAlchemyError, OSError) as error:
-        raise _refused(path, f"cannot be read ({reason_of(error)})") from error
+        raise _damaged_error(path, f"cannot be read ({reason_of(error)})") from error
 
 
-def _refused(path: Path, what: str) -> LogDamaged:
+def _damaged_error(path: Path, problem: str) -> LogDamaged:
     return LogDamaged(
-        f"the raft log {path} {what}. Nothing was changed. Restore the file with its -wal and its "
-        "-mark; or, if other managers are alive, remove this one from the swarm there, "
+        f"the raft log {path} {problem}. Nothing was changed. Restore the file with its -wal and "
+        "its -mark; or, if other managers are alive, remove this one from the swarm there, "
         f"delete {path.parent} and let the node join again"
     )
 

@@ -1,8 +1,8 @@
-"""Encrypt and checksum single records of raft.db; refuse damaged ones.
+"""Encrypt and checksum single records of raft.db; reject damaged records.
 
-Each payload is encrypted together with its place (table, keys, term), so that a record cannot be
-read at another place. The checksum covers the encrypted payload and the place: it distinguishes
-damage from a wrong key.
+Each payload is authenticated together with its location (table, keys, term), so that a record
+cannot be read at another location. The checksum covers the encrypted payload and the location: it
+distinguishes damage from a wrong key.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ import msgspec
 from manager.core.raft.messages import Entry, EntryKind, HardState, SnapshotMeta
 from manager.ports.cipher import Cipher
 
-_ENTRY_PLACE = struct.Struct(">cQQB")
-_PIECE_PLACE = struct.Struct(">cQQ")
-_SNAPSHOT_PLACE = struct.Struct(">cQ")
-_STATE_PLACE = b"state"
+_ENTRY_LOCATION = struct.Struct(">cQQB")
+_PIECE_LOCATION = struct.Struct(">cQQ")
+_SNAPSHOT_LOCATION = struct.Struct(">cQ")
+_STATE_LOCATION = b"state"
 _KEY_LENGTH = struct.Struct(">H")
 
 
@@ -45,7 +45,7 @@ class StateRecord(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SnapshotRecord(msgspec.Struct, frozen=True, array_like=True):
-    """The head of a snapshot; its pieces are numbered from 0."""
+    """The header of a snapshot; its pieces are numbered from 0. `about` is the encoded roster."""
 
     meta: SnapshotMeta
     about: bytes
@@ -66,28 +66,28 @@ class RecordCodec:
 
     def seal_state(self, state: StateRecord) -> Sealed:
         """Return payload and checksum for the state's row."""
-        return self._seal(_encoder.encode(state), _STATE_PLACE)
+        return self._seal(_encoder.encode(state), _STATE_LOCATION)
 
     def open_state(self, payload: bytes, checksum: int) -> StateRecord:
         """Return the state. Errors: Damaged; CannotOpen for another key."""
-        return _state_decoder.decode(self._open(payload, checksum, _STATE_PLACE, "the state"))
+        return _state_decoder.decode(self._open(payload, checksum, _STATE_LOCATION, "the state"))
 
     def seal_entry(self, entry: Entry) -> tuple[int, int, int, bytes, int]:
         """Return an entry's row."""
-        place = _ENTRY_PLACE.pack(b"e", entry.index, entry.term, entry.kind)
+        location = _ENTRY_LOCATION.pack(b"e", entry.index, entry.term, entry.kind)
         plain = _KEY_LENGTH.pack(len(entry.key)) + entry.key + entry.data
-        payload, checksum = self._seal(plain, place)
+        payload, checksum = self._seal(plain, location)
         return entry.index, entry.term, int(entry.kind), payload, checksum
 
     def open_entry(self, index: int, term: int, kind: int, payload: bytes, checksum: int) -> Entry:
         """Return the entry of a row. Errors: Damaged; CannotOpen for another key."""
-        what = f"entry {index}"
+        description = f"entry {index}"
         try:
-            place = _ENTRY_PLACE.pack(b"e", index, term, kind)
+            location = _ENTRY_LOCATION.pack(b"e", index, term, kind)
             entry_kind = EntryKind(kind)
         except (struct.error, ValueError, TypeError) as error:
-            raise CorruptRecord(f"{what} is damaged") from error
-        plain = self._open(payload, checksum, place, what)
+            raise CorruptRecord(f"{description} is damaged") from error
+        plain = self._open(payload, checksum, location, description)
         end = _KEY_LENGTH.size + _KEY_LENGTH.unpack_from(plain)[0]
         return Entry(
             term=term,
@@ -98,28 +98,30 @@ class RecordCodec:
         )
 
     def seal_snapshot(self, handle: int, record: SnapshotRecord) -> Sealed:
-        """Return payload and checksum of a snapshot's head."""
-        return self._seal(_encoder.encode(record), _SNAPSHOT_PLACE.pack(b"s", handle))
+        """Return payload and checksum of a snapshot's header."""
+        return self._seal(_encoder.encode(record), _SNAPSHOT_LOCATION.pack(b"s", handle))
 
     def open_snapshot(self, handle: int, payload: bytes, checksum: int) -> SnapshotRecord:
-        """Return a snapshot's head. Errors: Damaged; CannotOpen for another key."""
-        place = _SNAPSHOT_PLACE.pack(b"s", handle)
-        return _snapshot_decoder.decode(self._open(payload, checksum, place, "the snapshot's head"))
+        """Return a snapshot's header. Errors: Damaged; CannotOpen for another key."""
+        location = _SNAPSHOT_LOCATION.pack(b"s", handle)
+        return _snapshot_decoder.decode(
+            self._open(payload, checksum, location, "the snapshot's head")
+        )
 
     def seal_piece(self, handle: int, number: int, piece: bytes) -> Sealed:
         """Return payload and checksum of a piece of a snapshot."""
-        return self._seal(piece, _PIECE_PLACE.pack(b"p", handle, number))
+        return self._seal(piece, _PIECE_LOCATION.pack(b"p", handle, number))
 
     def open_piece(self, handle: int, number: int, payload: bytes, checksum: int) -> bytes:
         """Return a piece of a snapshot. Errors: Damaged; CannotOpen for another key."""
-        place = _PIECE_PLACE.pack(b"p", handle, number)
-        return self._open(payload, checksum, place, f"piece {number} of the snapshot")
+        location = _PIECE_LOCATION.pack(b"p", handle, number)
+        return self._open(payload, checksum, location, f"piece {number} of the snapshot")
 
-    def _seal(self, plain: bytes, place: bytes) -> Sealed:
-        payload = self._cipher.seal(plain, place)
-        return payload, zlib.crc32(payload, zlib.crc32(place))
+    def _seal(self, plain: bytes, location: bytes) -> Sealed:
+        payload = self._cipher.seal(plain, location)
+        return payload, zlib.crc32(payload, zlib.crc32(location))
 
-    def _open(self, payload: bytes, checksum: int, place: bytes, what: str) -> bytes:
-        if not isinstance(payload, bytes) or checksum != zlib.crc32(payload, zlib.crc32(place)):
-            raise CorruptRecord(f"{what} is damaged")
-        return self._cipher.open(payload, place)
+    def _open(self, payload: bytes, checksum: int, location: bytes, description: str) -> bytes:
+        if not isinstance(payload, bytes) or checksum != zlib.crc32(payload, zlib.crc32(location)):
+            raise CorruptRecord(f"{description} is damaged")
+        return self._cipher.open(payload, location)

@@ -18,11 +18,11 @@ Request = TypeVar("Request")
 _QUEUE_BYTES = 16 << 20
 _QUEUE_MESSAGES = 4096
 _REQUEST_BYTES = 1 << 20  # exceeded by less than the last message
-_WRITE_LIMIT_S = 3.0
+_WRITE_TIMEOUT_S = 3.0
 
 
 class StreamEnded(Exception):
-    """The other side ended the stream, or the member has a new address."""
+    """The peer closed the stream, or has a new address."""
 
 
 class Outbox:
@@ -36,7 +36,7 @@ class Outbox:
         self._changed = asyncio.Event()
 
     def put(self, message: Message) -> bool:
-        """Queue a message; return False if there is no room."""
+        """Queue a message; return False if the queue is full."""
         size = size_of(message)
         if self._bytes + size > _QUEUE_BYTES or len(self._messages) >= _QUEUE_MESSAGES:
             return False
@@ -47,13 +47,13 @@ class Outbox:
 
     def take(self) -> list[Message]:
         """Return the messages for the next request, in order; [] if there are none."""
-        taken: list[Message] = []
+        batch: list[Message] = []
         size = 0
         while self._messages and size < _REQUEST_BYTES:
-            taken.append(self._messages.popleft())
-            size += size_of(taken[-1])
+            batch.append(self._messages.popleft())
+            size += size_of(batch[-1])
         self._bytes -= size
-        return taken
+        return batch
 
     def clear(self) -> None:
         """Drop all messages: after a reconnection they would be outdated."""
@@ -61,16 +61,16 @@ class Outbox:
         self._bytes = 0
         self._changed.clear()
 
-    def move(self, address: str) -> None:
+    def set_address(self, address: str) -> None:
         """Use another address for the member."""
         self.address = address
         self._changed.set()
 
     def wake(self) -> None:
-        """Make `filled` return."""
+        """Make `wait_changed` return."""
         self._changed.set()
 
-    async def filled(self) -> None:
+    async def wait_changed(self) -> None:
         """Wait until there may be messages or a change."""
         await self._changed.wait()
         self._changed.clear()
@@ -91,9 +91,9 @@ async def stream_messages(outbox: Outbox, stub: RaftStub, greeting: Greeting) ->
             if call.done():
                 await call
                 raise StreamEnded("the other side ended the stream")
-            await write(call, request, _WRITE_LIMIT_S)
+            await write(call, request, _WRITE_TIMEOUT_S)
             while not (messages := outbox.take()) and not call.done():
-                await outbox.filled()
+                await outbox.wait_changed()
                 if outbox.address != address:
                     raise StreamEnded("the member has moved")
             request = StepRequest(messages=[to_wire(message) for message in messages])
@@ -102,14 +102,14 @@ async def stream_messages(outbox: Outbox, stub: RaftStub, greeting: Greeting) ->
 
 
 async def write(
-    call: grpc.aio.StreamUnaryCall[Request, Any], request: Request, limit_s: float
+    call: grpc.aio.StreamUnaryCall[Request, Any], request: Request, timeout_s: float
 ) -> None:
     """Write one request to a stream.
 
     Errors:  AioRpcError with the status of an ended stream, rather than the library's error for
              writing to it; StreamEnded if it ended without an error; TimeoutError.
     """
-    async with asyncio.timeout(limit_s):
+    async with asyncio.timeout(timeout_s):
         try:
             await call.write(request)
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError) as error:

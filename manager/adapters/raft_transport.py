@@ -1,4 +1,4 @@
-"""Consensus messages over gRPC: one stream per member, and separate calls for snapshots."""
+"""Raft transport over gRPC: one stream per member, and separate calls for snapshots."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ log = structlog.get_logger(__name__)
 OpenChannel = Callable[[str], grpc.aio.Channel]
 
 _BACKOFF = Backoff(first_s=0.05, longest_s=1.0)
-_LASTING_S = 2.0
-_PIECE_LIMIT_S = 15.0
-_STORE_LIMIT_S = 60.0
+_STABLE_AFTER_S = 2.0
+_PIECE_TIMEOUT_S = 15.0
+_STORE_TIMEOUT_S = 60.0
 
 
 class GrpcRaftTransport:
-    """Fulfils `Peers`. Each connection uses the credentials of the time when it is opened."""
+    """Implements `Peers`. Each connection uses the credentials of the time when it is opened."""
 
     def __init__(self, raft_id: int, address: str, open_channel: OpenChannel) -> None:
         self._raft_id = raft_id
         self._address = address
         self._open_channel = open_channel
         self._outboxes: dict[int, Outbox] = {}
-        self._carriers: dict[int, asyncio.Task[None]] = {}
+        self._senders: dict[int, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
         self._events: TransportEvents | None = None
 
@@ -45,8 +45,8 @@ class GrpcRaftTransport:
         """Set the members' addresses; forget all other members."""
         for raft_id in set(self._outboxes) - set(addresses):
             del self._outboxes[raft_id]
-            if carrier := self._carriers.pop(raft_id, None):
-                carrier.cancel()
+            if sender_task := self._senders.pop(raft_id, None):
+                sender_task.cancel()
         for raft_id, address in addresses.items():
             self.set_address(raft_id, address)
 
@@ -57,9 +57,9 @@ class GrpcRaftTransport:
         outbox = self._outboxes.get(raft_id)
         if outbox is None:
             outbox = self._outboxes[raft_id] = Outbox(raft_id, address)
-            self._start(outbox)
+            self._start_sender(outbox)
         elif outbox.address != address:
-            outbox.move(address)
+            outbox.set_address(address)
 
     def send(self, message: Message) -> None:
         """Queue a message; messages to unknown members are lost."""
@@ -74,7 +74,7 @@ class GrpcRaftTransport:
             raise SnapshotNotSent(f"raft member {message.to} has no address")
         channel = self._open_channel(outbox.address)
         try:
-            await self._pour_snapshot(RaftStub(channel), message, pieces)
+            await self._stream_snapshot(RaftStub(channel), message, pieces)
         except grpc.aio.AioRpcError as error:
             raise SnapshotNotSent(from_status(error).message) from error
         except (TimeoutError, StreamEnded) as error:
@@ -89,18 +89,18 @@ class GrpcRaftTransport:
             async with asyncio.TaskGroup() as group:
                 self._group = group
                 for outbox in self._outboxes.values():
-                    self._start(outbox)
+                    self._start_sender(outbox)
                 await asyncio.Event().wait()
         finally:
             self._group = None
 
-    def _start(self, outbox: Outbox) -> None:
+    def _start_sender(self, outbox: Outbox) -> None:
         if self._group is not None:
-            carrier = self._carry(outbox)
+            sender_task = self._run_sender(outbox)
             name = f"raft.peer.{outbox.raft_id:x}"
-            self._carriers[outbox.raft_id] = self._group.create_task(carrier, name=name)
+            self._senders[outbox.raft_id] = self._group.create_task(sender_task, name=name)
 
-    async def _carry(self, outbox: Outbox) -> None:
+    async def _run_sender(self, outbox: Outbox) -> None:
         """Keep a stream to one member while there is anything to send.
 
         The first message is a greeting with this member's address. A learner that returns at a new
@@ -109,22 +109,24 @@ class GrpcRaftTransport:
         failures, is_greeted = 0, False
         while True:
             if is_greeted:
-                await outbox.filled()
+                await outbox.wait_changed()
             address, channel = outbox.address, self._open_channel(outbox.address)
-            began_s = time.monotonic()
+            started_s = time.monotonic()
             try:
                 await stream_messages(outbox, RaftStub(channel), self._greeting(outbox.raft_id))
             except (grpc.aio.AioRpcError, StreamEnded, TimeoutError) as error:
-                # A stream that ends at once may have been refused, so it counts as a failure.
-                has_lasted = time.monotonic() - began_s > _LASTING_S
-                is_greeted = is_greeted or has_lasted
-                failures = 1 if has_lasted else failures + 1
-                self._lost(outbox, address, error, failures)
+                # A stream that ends immediately may have been refused, so it counts as a failure.
+                was_stable = time.monotonic() - started_s > _STABLE_AFTER_S
+                is_greeted = is_greeted or was_stable
+                failures = 1 if was_stable else failures + 1
+                self._on_stream_lost(outbox, address, error, failures)
             finally:
                 await channel.close(None)
             await asyncio.sleep(_BACKOFF.wait_s(failures, random.random()))  # noqa: S311 - no secret
 
-    def _lost(self, outbox: Outbox, address: str, error: Exception, failures: int) -> None:
+    def _on_stream_lost(
+        self, outbox: Outbox, address: str, error: Exception, failures: int
+    ) -> None:
         cause = from_status(error) if isinstance(error, grpc.aio.AioRpcError) else error
         if failures == 1:
             log.info("raft.peer_lost", peer=outbox.raft_id, address=address, reason=str(cause))
@@ -134,21 +136,21 @@ class GrpcRaftTransport:
         if isinstance(cause, MemberRemoved):
             self._events.on_removed()
 
-    async def _pour_snapshot(
+    async def _stream_snapshot(
         self, stub: RaftStub, message: Message, pieces: AsyncIterator[bytes]
     ) -> None:
         call = stub.SendSnapshot()
         try:
             greeting = self._greeting(message.to)
             first = SnapshotChunk(greeting=greeting, message=to_wire(message))
-            await write(call, first, _PIECE_LIMIT_S)
+            await write(call, first, _PIECE_TIMEOUT_S)
             count = 0
             async for piece in pieces:
-                await write(call, SnapshotChunk(piece=piece), _PIECE_LIMIT_S)
+                await write(call, SnapshotChunk(piece=piece), _PIECE_TIMEOUT_S)
                 count += 1
-            await write(call, SnapshotChunk(pieces=count), _PIECE_LIMIT_S)
+            await write(call, SnapshotChunk(pieces=count), _PIECE_TIMEOUT_S)
             await call.done_writing()
-            async with asyncio.timeout(_STORE_LIMIT_S):
+            async with asyncio.timeout(_STORE_TIMEOUT_S):
                 await call
         finally:
             call.cancel()

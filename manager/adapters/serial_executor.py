@@ -1,4 +1,4 @@
-"""A thread that runs jobs in order."""
+"""An executor that runs jobs in order, on one thread."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ class SerialExecutor:
         self._thread = Thread(target=self._work, name=name, daemon=True)
         self._thread.start()
 
-    async def do(self, work: Callable[[], _T]) -> _T:
+    async def run(self, work: Callable[[], _T]) -> _T:
         """Run work and return its result. The work is completed even if the caller is cancelled."""
         loop = asyncio.get_running_loop()
-        done: asyncio.Future[_T] = loop.create_future()
+        future: asyncio.Future[_T] = loop.create_future()
 
         def job() -> None:
             try:
                 result = work()
             except BaseException as error:
-                loop.call_soon_threadsafe(_fail, done, error)
+                loop.call_soon_threadsafe(_set_exception, future, error)
             else:
-                loop.call_soon_threadsafe(_settle, done, result)
+                loop.call_soon_threadsafe(_set_result, future, result)
 
         self._jobs.put(job)
-        return await done
+        return await future
 
-    def put(self, job: Callable[[], None]) -> None:
+    def submit(self, job: Callable[[], None]) -> None:
         """Queue a job without a result; it must not raise."""
         self._jobs.put(job)
 
@@ -52,11 +52,11 @@ class SerialExecutor:
             job()
 
 
-def _settle(done: asyncio.Future[_T], result: _T) -> None:
-    if not done.done():
-        done.set_result(result)
+def _set_result(future: asyncio.Future[_T], result: _T) -> None:
+    if not future.done():
+        future.set_result(result)
 
 
-def _fail(done: asyncio.Future[_T], error: BaseException) -> None:
-    if not done.done():
-        done.set_exception(error)
+def _set_exception(future: asyncio.Future[_T], error: BaseException) -> None:
+    if not future.done():
+        future.set_exception(error)

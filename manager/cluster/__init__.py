@@ -1,4 +1,4 @@
-"""The verbs of the cluster's nouns, called by routes and gRPC services.
+"""Operations on the cluster's objects, called by routes and gRPC services.
 
 `ClusterEnv` is for replicated objects, `ManagerEnv` for a manager's own status.
 """

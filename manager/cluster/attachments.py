@@ -1,4 +1,4 @@
-"""Attach plain containers to networks of the cluster, stored as tasks without a service."""
+"""Attach standalone containers to swarm networks. An attachment is a task without a service."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from manager.ports.store import Store
 from process.clock import Clock
 from process.times import to_api_time
 
-_LIMIT_S = 10.0
+_TIMEOUT_S = 10.0
 
 AttachmentKey = tuple[str, str]
-"""A container's id and a network's."""
+"""A container id and a network id."""
 
 
 class NotAttachable(Forbidden):
@@ -42,7 +42,7 @@ class NotAttachable(Forbidden):
 
 @dataclass(frozen=True, slots=True)
 class AttachmentRequest:
-    """A request for a place on a network: its name or id, DNS names, optional bare addresses."""
+    """A request to attach: the network's name or id, DNS names, and optional addresses."""
 
     network: str
     names: Sequence[str]
@@ -50,7 +50,7 @@ class AttachmentRequest:
 
 
 async def attach(
-    store: Store, clock: Clock, node_id: str, container_id: str, wish: AttachmentRequest
+    store: Store, clock: Clock, node_id: str, container_id: str, request: AttachmentRequest
 ) -> tuple[Network, list[str]]:
     """Return the network and the container's addresses on it, in CIDR form.
 
@@ -60,32 +60,32 @@ async def attach(
     task_id = new_object_id()
 
     def change(tx: Transaction) -> str:
-        network = resolve(NETWORKS, tx.networks, wish.network)
+        network = resolve(NETWORKS, tx.networks, request.network)
         if not network.spec.Attachable:
             raise NotAttachable(network.spec.Name)
-        _check_addresses(network, wish.addresses)
-        present = _find(tx.tasks, node_id, (container_id, network.id))
-        if present is not None:
-            spec = present.spec.NetworkAttachmentSpec
-            if spec is not None and spec.Addresses == [*wish.addresses]:
-                _rename(tx, present, [*wish.names])
-                return present.id
-            tx.tasks.remove(present.id)
-        tx.tasks.create(_task(task_id, tx.now_ns, node_id, container_id, network.id, wish))
+        _check_addresses(network, request.addresses)
+        existing = _find(tx.tasks, node_id, (container_id, network.id))
+        if existing is not None:
+            spec = existing.spec.NetworkAttachmentSpec
+            if spec is not None and spec.Addresses == [*request.addresses]:
+                _set_aliases(tx, existing, [*request.names])
+                return existing.id
+            tx.tasks.remove(existing.id)
+        tx.tasks.create(
+            _new_attachment_task(task_id, tx.now_ns, node_id, container_id, network.id, request)
+        )
         return task_id
 
     with store.watch(WatchFilter(TASKS)) as changes:
-        found_id = await store.update(change)
-        limit_s = clock.now_s() + _LIMIT_S
+        attachment_id = await store.update(change)
+        deadline_s = clock.now_s() + _TIMEOUT_S
         while True:
             view = store.view()
-            task = view.tasks.get(found_id)
-            if task is None or clock.now_s() > limit_s:
-                raise Unavailable(
-                    f"the container's place on the network {wish.network} was not given"
-                )
+            task = view.tasks.get(attachment_id)
+            if task is None or clock.now_s() > deadline_s:
+                raise Unavailable(f"the attachment to network {request.network} was not allocated")
             if task.status.Err:
-                await store.update(lambda tx: _remove(tx, found_id))
+                await store.update(lambda tx: _remove(tx, attachment_id))
                 raise FailedPrecondition(task.status.Err)
             if task.status.State is TaskState.RUNNING:
                 network = resolve(NETWORKS, view.networks, task.networks[0].network_id)
@@ -93,8 +93,8 @@ async def attach(
             await anext(changes)
 
 
-async def prune_attachments(store: Store, node_id: str, kept: Collection[AttachmentKey]) -> None:
-    """Delete a node's attachments except these."""
+async def prune_attachments(store: Store, node_id: str, in_use: Collection[AttachmentKey]) -> None:
+    """Delete a node's attachments, except those in use."""
 
     def change(tx: Transaction) -> None:
         for task in list(tx.tasks.by(node=node_id)):
@@ -103,7 +103,7 @@ async def prune_attachments(store: Store, node_id: str, kept: Collection[Attachm
                 continue
             if not {
                 (spec.ContainerID, attachment.network_id) for attachment in task.networks
-            } & set(kept):
+            } & set(in_use):
                 tx.tasks.remove(task.id)
 
     if any(not task.service_id for task in store.view().tasks.by(node=node_id)):
@@ -115,12 +115,12 @@ def _check_addresses(network: Network, addresses: Sequence[str]) -> None:
     configs = network.ipam.Configs if network.ipam is not None else []
     subnets = [Subnet(pool.Subnet) for pool in configs]
     for address in addresses:
-        own = [subnet for subnet in subnets if version_of(address) == subnet.version]
-        if not any(subnet.may_hold(address) for subnet in own):
+        same_family = [subnet for subnet in subnets if version_of(address) == subnet.version]
+        if not any(subnet.may_hold(address) for subnet in same_family):
             raise AddressOutside(address, ", ".join(str(subnet.network) for subnet in subnets))
 
 
-def _rename(tx: Transaction, task: Task, names: list[str]) -> None:
+def _set_aliases(tx: Transaction, task: Task, names: list[str]) -> None:
     """Give an attachment other DNS names; it keeps its addresses."""
     if all(attachment.Aliases == names for attachment in task.spec.Networks):
         return
@@ -137,30 +137,32 @@ def _remove(tx: Transaction, task_id: str) -> None:
         tx.tasks.remove(task_id)
 
 
-def _find(tasks: Rows[Task], node_id: str, wanted: AttachmentKey) -> Task | None:
+def _find(tasks: Rows[Task], node_id: str, key: AttachmentKey) -> Task | None:
     for task in tasks.by(node=node_id):
         spec = task.spec.NetworkAttachmentSpec
-        is_for_it = spec is not None and spec.ContainerID == wanted[0]
-        if is_for_it and any(attachment.Target == wanted[1] for attachment in task.spec.Networks):
+        is_same_container = spec is not None and spec.ContainerID == key[0]
+        if is_same_container and any(
+            attachment.Target == key[1] for attachment in task.spec.Networks
+        ):
             return task
     return None
 
 
-def _task(
+def _new_attachment_task(
     task_id: str,
     now_ns: int,
     node_id: str,
     container_id: str,
     network_id: str,
-    wish: AttachmentRequest,
+    request: AttachmentRequest,
 ) -> Task:
     return Task(
         id=task_id,
         node_id=node_id,
         spec=TaskSpec(
             Runtime=RuntimeType.ATTACHMENT.value,
-            NetworkAttachmentSpec=NetworkAttachmentSpec(container_id, [*wish.addresses]),
-            Networks=[NetworkAttachmentConfig(Target=network_id, Aliases=[*wish.names])],
+            NetworkAttachmentSpec=NetworkAttachmentSpec(container_id, [*request.addresses]),
+            Networks=[NetworkAttachmentConfig(Target=network_id, Aliases=[*request.names])],
         ),
         desired_state=TaskState.RUNNING,
         status=TaskStatus(Timestamp=to_api_time(now_ns), State=TaskState.NEW, Message="created"),

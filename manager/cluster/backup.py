@@ -10,25 +10,25 @@ from manager.cluster.manager_env import ManagerEnv
 from manager.ports.backups import BackupHeader
 
 
-async def back_up(env: ManagerEnv, known_key: str = "") -> tuple[str, AsyncIterator[bytes]]:
+async def back_up(env: ManagerEnv, existing_key: str = "") -> tuple[str, AsyncIterator[bytes]]:
     """Return the key and the bytes of a new backup; other requests continue meanwhile.
 
-    It has everything committed before the call, including secrets and the authority's key,
-    encrypted with `known_key` or a new key. The key is not stored.
+    It has everything committed before the call, including secrets and the CA's key,
+    encrypted with `existing_key` or a new key. The key is not stored.
     Errors:  NoLeader, BadBackupKey.
     """
     await env.leadership.read_barrier()
     view = env.store.view()
     pieces = env.store.snapshot()
-    about = BackupHeader(
+    header = BackupHeader(
         ClusterID=next((cluster.id for cluster in view.clusters), ""),
         Index=view.version,
         CreatedAt=datetime.now(UTC).isoformat(timespec="seconds"),
     )
-    key, sealed = env.backups.seal(about, pieces, known_key)
-    return key, _in_thread(sealed)
+    key, sealed = env.backups.seal(header, pieces, existing_key)
+    return key, _iterate_in_thread(sealed)
 
 
-async def _in_thread(sealed: Iterator[bytes]) -> AsyncIterator[bytes]:
+async def _iterate_in_thread(sealed: Iterator[bytes]) -> AsyncIterator[bytes]:
     while (piece := await asyncio.to_thread(next, sealed, None)) is not None:
         yield piece

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.types.configs import Config as Shown
+from api.types.configs import Config as ApiConfig
 from api.types.configs import ConfigSpec
 from api.types.objects import ObjectVersion
 from manager.cluster.secrets_and_configs import ContentKind
@@ -12,8 +12,8 @@ from manager.core.validate.secrets import check_config_spec
 from process.times import to_api_time
 
 
-def _to_api(config: Config) -> Shown:
-    return Shown(
+def _to_api(config: Config) -> ApiConfig:
+    return ApiConfig(
         ID=config.id,
         Version=ObjectVersion(Index=config.meta.version_index),
         CreatedAt=to_api_time(config.meta.created_ns),

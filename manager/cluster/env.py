@@ -1,4 +1,4 @@
-"""The environment of the cluster's verbs."""
+"""The environment of the cluster's operations."""
 
 from __future__ import annotations
 

@@ -18,29 +18,29 @@ from manager.core.store.tables import CONFIGS, NETWORKS, NODES, ROLLOUTS, SECRET
 from manager.core.store.watch import WatchFilter
 
 # The shortest time between two deliveries; events in between arrive together.
-_PAUSE_S = 0.02
+_BATCH_DELAY_S = 0.02
 
 
 async def stream_events(env: ManagerEnv) -> AsyncIterator[bytes]:
     """Yield JSON lines from now on; ends if the reader is too slow.
 
     The first line is empty, and comes once this manager has caught up with the cluster: from then
-    on, no event is missed. After a pause, an event is sent at once.
+    on, no event is missed. The first event after an idle period is sent immediately.
     """
     tables = (NODES, SERVICES, ROLLOUTS, NETWORKS, SECRETS, CONFIGS)
-    wanted: list[WatchFilter[Any]] = [WatchFilter(table) for table in tables]
-    with suppress(LaggedBehind), env.store.watch(*wanted) as changes:
+    filters: list[WatchFilter[Any]] = [WatchFilter(table) for table in tables]
+    with suppress(LaggedBehind), env.store.watch(*filters) as changes:
         started_ns = env.clock.now_ns()
         await _catch_up(env)
         # A manager that restarts or joins applies old entries, whose events were published before.
         backlog = [event for events in iter(changes.poll, []) for event in events]
         yield b"\n" + _encode(env, [e for e in backlog if e.object.meta.updated_ns >= started_ns])
         while True:
-            together = await anext(changes)
+            batch = await anext(changes)
             while more := changes.poll():
-                together += more
-            yield _encode(env, together)
-            await env.clock.sleep(_PAUSE_S)
+                batch += more
+            yield _encode(env, batch)
+            await env.clock.sleep(_BATCH_DELAY_S)
 
 
 async def _catch_up(env: ManagerEnv) -> None:
@@ -49,15 +49,15 @@ async def _catch_up(env: ManagerEnv) -> None:
         with suppress(Unavailable):
             await env.leadership.read_barrier()
             return
-        await env.clock.sleep(_PAUSE_S)
+        await env.clock.sleep(_BATCH_DELAY_S)
 
 
 def _encode(env: ManagerEnv, events: list[StoreEvent]) -> bytes:
-    told = filter(None, (_told(env, event) for event in events))
-    return b"".join(msgspec.json.encode(event) + b"\n" for event in told)
+    api_events = filter(None, (_to_api_event(env, event) for event in events))
+    return b"".join(msgspec.json.encode(event) + b"\n" for event in api_events)
 
 
-def _told(env: ManagerEnv, event: StoreEvent) -> ObjectEvent | None:
+def _to_api_event(env: ManagerEnv, event: StoreEvent) -> ObjectEvent | None:
     if event.kind == ROLLOUTS.kind:
         return to_rollout_event(env.store.view(), event)
     return to_object_event(event)

@@ -1,4 +1,4 @@
-"""The environment for verbs about this manager itself, which work without a leader."""
+"""The environment for operations about this manager itself, which work without a leader."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from process.clock import Clock
 
 
 class SnapshottableStore(Store, Protocol):
-    """A store that can dump its state."""
+    """A store that can take a snapshot of its state."""
 
     def snapshot(self) -> Iterator[bytes]:
-        """Return the present state in pieces; they may be read in another thread."""
+        """Return the current state in pieces; they may be read in another thread."""
         ...
 
 

@@ -37,20 +37,20 @@ def certificate_gauge(view: View) -> Gauge:
 
 
 def service_gauges(view: View) -> list[Gauge]:
-    """Return each service's wanted, running, failed and restarted tasks."""
-    wanted, running, failed, restarts = [], [], [], []
+    """Return each service's counts of desired, running, failed and restarted tasks."""
+    desired, running, failed, restarts = [], [], [], []
     for service in view.services:
         if service.is_removed:
             continue
         labels = (service.spec.Name,)
         tasks = view.tasks.by(service=service.id)
         status = status_of(service, tasks, view.nodes)
-        wanted.append((labels, float(status.DesiredTasks)))
+        desired.append((labels, float(status.DesiredTasks)))
         running.append((labels, float(status.RunningTasks)))
         failed.append((labels, float(sum(task.status.State in _FAILED for task in tasks))))
-        restarts.append((labels, float(_restarts(tasks))))
+        restarts.append((labels, float(_count_restarts(tasks))))
     texts = {
-        "skep_service_tasks_wanted": ("Tasks that a service is to have.", wanted),
+        "skep_service_tasks_wanted": ("Tasks that a service is to have.", desired),
         "skep_service_tasks_running": ("Tasks that run, on nodes that are not down.", running),
         "skep_service_tasks_failed": ("Failed tasks in the history.", failed),
         "skep_service_restarts": ("Restarts since the service was last changed.", restarts),
@@ -58,7 +58,7 @@ def service_gauges(view: View) -> list[Gauge]:
     return [Gauge(name, text, values, _LABELS) for name, (text, values) in texts.items()]
 
 
-def _restarts(tasks: Iterable[Task]) -> int:
+def _count_restarts(tasks: Iterable[Task]) -> int:
     """Return the restarts in all slots; each slot's latest task knows their number."""
     attempts: dict[int | str, int] = {}
     newest = max((task.spec_version for task in tasks), default=0)

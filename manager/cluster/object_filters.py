@@ -44,8 +44,8 @@ def parse_label_filters(texts: Iterable[str]) -> dict[str, str]:
     return {key: value for key, _, value in (text.partition("=") for text in texts)}
 
 
-def has_labels(labels: Mapping[str, str], wanted: Mapping[str, str]) -> bool:
+def has_labels(labels: Mapping[str, str], required: Mapping[str, str]) -> bool:
     """Return whether all these labels exist, with their values where given."""
     return all(
-        key in labels and (not value or labels[key] == value) for key, value in wanted.items()
+        key in labels and (not value or labels[key] == value) for key, value in required.items()
     )

@@ -14,9 +14,9 @@ T = TypeVar("T", bound=StoredObject)
 
 def resolve(table: Table[T], rows: Rows[T], ref: str) -> T:
     """Return the object for a reference. Errors: the kind's NotFound, AmbiguousRef."""
-    found = rows.lookup(ref)
-    if not found:
+    matches = rows.lookup(ref)
+    if not matches:
         raise table.not_found(ref)
-    if len(found) > 1:
-        raise AmbiguousRef(table.kind, ref, len(found))
-    return found[0]
+    if len(matches) > 1:
+        raise AmbiguousRef(table.kind, ref, len(matches))
+    return matches[0]

@@ -1,4 +1,4 @@
-"""Metrics of each service's latest rollout. Only the leader has the numbers of a running one."""
+"""Metrics of each service's latest rollout. Only the leader has those of a running rollout."""
 
 from __future__ import annotations
 

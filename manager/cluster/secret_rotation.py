@@ -58,7 +58,7 @@ async def rotate_contents(
         https_users, warnings = check_https_content(tx, newest)
         names.update(https_users)
         new_ids = dict.fromkeys(older_version_ids(tx, kind, newest.spec.Name), newest.id)
-        users = [service for service in tx.services if _uses(tx, service, new_ids)]
+        users = [service for service in tx.services if _uses_old_version(tx, service, new_ids)]
         for service in users:
             _rotate_service(tx, service, new_ids, author)
         return Rotated(
@@ -77,24 +77,24 @@ def _store_version(
 ) -> tuple[T, bool]:
     """Return the newest version, and whether it was created. `ref` may name any version."""
     rows = tx.rows(kind.table)
-    named = resolve(kind.table, rows, ref)
-    name = name_in_references(named)
+    requested = resolve(kind.table, rows, ref)
+    name = name_in_references(requested)
     old = rows.find(name=name)
-    model = (old or named).spec
-    kept = dict(model.Labels if labels is None else labels)
-    kept.pop(VERSION_OF, None)
-    spec = replace(model, Name=name, Data=data, Labels=kept)
+    template = (old or requested).spec
+    new_labels = dict(template.Labels if labels is None else labels)
+    new_labels.pop(VERSION_OF, None)
+    spec = replace(template, Name=name, Data=data, Labels=new_labels)
     kind.check(spec)
     if old is not None and hmac.compare_digest(data, old.spec.Data):
         return rows.update(replace(old, spec=spec)), False
     if old is not None:
-        marked = {**old.spec.Labels, VERSION_OF: name}
-        renamed = replace(old.spec, Name=old_name(name, old.id), Labels=marked)
+        old_labels = {**old.spec.Labels, VERSION_OF: name}
+        renamed = replace(old.spec, Name=old_name(name, old.id), Labels=old_labels)
         rows.update(replace(old, spec=renamed))
     return rows.create(kind.make(new_object_id(), spec)), True
 
 
-def _uses(tx: Transaction, service: Service, new_ids: Mapping[str, str]) -> bool:
+def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, str]) -> bool:
     """Return whether the service, or the stable side of its rollout, has a version to replace."""
     if service.is_removed:
         return False
@@ -118,19 +118,22 @@ def _rotate_service(
         return
     # A job keeps its run: repeating a migration or a restore could destroy data.
     after = replace(
-        with_new_spec(service, _rotated(service.spec, new_ids), tx.now_ns), job=service.job
+        with_new_spec(service, _with_new_ids(service.spec, new_ids), tx.now_ns), job=service.job
     )
     status = service.update_status
     if rollout is None and status is not None and status.State in _UNFINISHED:
-        after = _keep_way_back(service, after, new_ids)
+        after = _keep_rollback_target(service, after, new_ids)
     change_service(tx, service, tx.services.update(after), author)
 
 
-def _keep_way_back(before: Service, after: Service, new_ids: Mapping[str, str]) -> Service:
-    """Let a rollback still undo the unfinished update that a rotation meets, not the rotation."""
+def _keep_rollback_target(before: Service, after: Service, new_ids: Mapping[str, str]) -> Service:
+    """Make a rollback undo the unfinished update, and not the rotation that interrupted it."""
     if before.previous_spec is None:
         return after
-    previous, version = _rotated(before.previous_spec, new_ids), _second_version(after.spec_version)
+    previous, version = (
+        _with_new_ids(before.previous_spec, new_ids),
+        _second_version(after.spec_version),
+    )
     if previous == after.spec:  # the unfinished update is a rotation too
         previous, version = before.previous_spec, before.previous_spec_version
     return replace(
@@ -144,21 +147,21 @@ def _keep_way_back(before: Service, after: Service, new_ids: Mapping[str, str]) 
 def _rotate_both_sides(
     tx: Transaction, service: Service, rollout: Rollout, new_ids: Mapping[str, str]
 ) -> None:
-    """Change both revisions of a rollout in place, so that it goes on and an abort keeps the value.
+    """Change both revisions of a rollout in place: it continues, and an abort keeps the value.
 
     The orchestrator then replaces the tasks of each side.
     """
     version = next_spec_version(service)
     versions = {rollout.canary: version, rollout.stable: _second_version(version)}
-    after = replace(service, spec=_rotated(service.spec, new_ids), spec_version=version)
+    after = replace(service, spec=_with_new_ids(service.spec, new_ids), spec_version=version)
     previous = service.previous_spec
     for revision in revisions_of(tx, service.id):
         if revision.number not in versions:
             continue
-        spec, spec_version = _rotated(revision.spec, new_ids), versions[revision.number]
+        spec, spec_version = _with_new_ids(revision.spec, new_ids), versions[revision.number]
         tx.revisions.update(replace(revision, spec=spec, spec_version=spec_version))
         if previous is not None and _has_same_tasks(previous, revision.spec):
-            rotated = _rotated(previous, new_ids)
+            rotated = _with_new_ids(previous, new_ids)
             after = replace(after, previous_spec=rotated, previous_spec_version=spec_version)
     tx.services.update(after)
 
@@ -168,9 +171,9 @@ def _second_version(spec_version: int) -> int:
     return -spec_version
 
 
-def _has_same_tasks(one: ServiceSpec, other: ServiceSpec) -> bool:
-    return (one.TaskTemplate, one.EndpointSpec) == (other.TaskTemplate, other.EndpointSpec)
+def _has_same_tasks(first: ServiceSpec, second: ServiceSpec) -> bool:
+    return (first.TaskTemplate, first.EndpointSpec) == (second.TaskTemplate, second.EndpointSpec)
 
 
-def _rotated(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:
+def _with_new_ids(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:
     return replace(spec, TaskTemplate=with_versions(spec.TaskTemplate, new_ids))

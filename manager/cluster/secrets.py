@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from api.types.objects import ObjectVersion
-from api.types.secrets import Secret as Shown
+from api.types.secrets import Secret as ApiSecret
 from api.types.secrets import SecretSpec
 from manager.cluster.secrets_and_configs import ContentKind
 from manager.core.objects.secret import Secret
@@ -14,8 +14,8 @@ from manager.core.validate.secrets import check_secret_spec
 from process.times import to_api_time
 
 
-def _to_api(secret: Secret) -> Shown:
-    return Shown(
+def _to_api(secret: Secret) -> ApiSecret:
+    return ApiSecret(
         ID=secret.id,
         Version=ObjectVersion(Index=secret.meta.version_index),
         CreatedAt=to_api_time(secret.meta.created_ns),

@@ -1,4 +1,4 @@
-"""Verbs that secrets and configs share: create, label, remove."""
+"""Operations that secrets and configs share: create, list, inspect, update labels, remove."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ Spec: TypeAlias = SecretSpec | ConfigSpec
 
 @dataclass(frozen=True, slots=True)
 class ContentKind(Generic[T]):
-    """Secrets or configs.
+    """The differences between secrets and configs.
 
     make:      returns a new object with an id and a spec.
     check:     refuses an invalid spec. Errors: InvalidSpec.
     to_api:    returns an object in the API's form.
-    is_hidden: tells whether an object is hidden from users.
+    is_hidden: returns whether an object is hidden from users.
     """
 
     table: Table[T]
@@ -56,9 +56,9 @@ class ContentKind(Generic[T]):
 async def create_contents(env: ClusterEnv, kind: ContentKind[T], spec: Spec) -> IDResponse:
     """Create a secret or config. Errors: InvalidSpec, the kind's NameConflict."""
     kind.check(spec)
-    made = kind.make(new_object_id(), spec)
-    await env.store.update(lambda tx: check_https_content(tx, tx.rows(kind.table).create(made)))
-    return IDResponse(made.id)
+    created = kind.make(new_object_id(), spec)
+    await env.store.update(lambda tx: check_https_content(tx, tx.rows(kind.table).create(created)))
+    return IDResponse(created.id)
 
 
 def check_https_content(tx: Transaction, stored: Secret | Config) -> tuple[list[str], list[str]]:
@@ -74,11 +74,12 @@ async def list_contents(
     env: ClusterEnv, kind: ContentKind[T], filters: Filters
 ) -> list[ClusterObject]:
     """Return the matching objects. Errors: InvalidFilter."""
-    wanted = NameFilters(filters)
+    name_filters = NameFilters(filters)
     return [
-        kind.to_api(each)
-        for each in env.store.view().rows(kind.table)
-        if not kind.is_hidden(each) and wanted.matches(each.id, each.spec.Name, each.spec.Labels)
+        kind.to_api(stored)
+        for stored in env.store.view().rows(kind.table)
+        if not kind.is_hidden(stored)
+        and name_filters.matches(stored.id, stored.spec.Name, stored.spec.Labels)
     ]
 
 
@@ -97,15 +98,15 @@ async def update_contents(
 
     def change(tx: Transaction) -> None:
         rows = tx.rows(kind.table)
-        present = resolve(kind.table, rows, ref)
-        if spec.Name != present.spec.Name or not _may_hold(present, spec.Data):
+        current = resolve(kind.table, rows, ref)
+        if spec.Name != current.spec.Name or not _is_data_unchanged(current, spec.Data):
             raise OnlyLabelsChange
         labels = dict(spec.Labels)
-        if VERSION_OF in present.spec.Labels:  # services find an older version by this label
-            labels[VERSION_OF] = present.spec.Labels[VERSION_OF]
-        updated = replace(present.spec, Labels=labels)
+        if VERSION_OF in current.spec.Labels:  # services find an older version by this label
+            labels[VERSION_OF] = current.spec.Labels[VERSION_OF]
+        updated = replace(current.spec, Labels=labels)
         kind.check(updated)
-        rows.update(replace(present, spec=updated), version=version)
+        rows.update(replace(current, spec=updated), version=version)
 
     await env.store.update(change)
 
@@ -120,14 +121,14 @@ async def remove_contents(env: ClusterEnv, kind: ContentKind[T], ref: str) -> No
 
     def change(tx: Transaction) -> None:
         rows = tx.rows(kind.table)
-        found: T = resolve(kind.table, rows, ref)
-        ids = {found.id, *older_version_ids(tx, kind, found.spec.Name)}
-        names = [service.spec.Name for service in tx.services if _needs(tx, service, ids)]
-        names += sorted(_label_users(tx, found).difference(names))
+        stored: T = resolve(kind.table, rows, ref)
+        ids = {stored.id, *older_version_ids(tx, kind, stored.spec.Name)}
+        names = [service.spec.Name for service in tx.services if _is_needed_by(tx, service, ids)]
+        names += sorted(_label_users(tx, stored).difference(names))
         if names:
-            raise UsedByServices(kind.table.kind, found.spec.Name, names)
-        rows.remove(found.id)
-        check_acme_ca(tx, found.spec.Name)
+            raise UsedByServices(kind.table.kind, stored.spec.Name, names)
+        rows.remove(stored.id)
+        check_acme_ca(tx, stored.spec.Name)
 
     await env.store.update(change)
 
@@ -137,16 +138,16 @@ def older_version_ids(tx: Transaction, kind: ContentKind[T], name: str) -> list[
     return [version.id for version in tx.rows(kind.table).by(label=f"{VERSION_OF}={name}")]
 
 
-def _label_users(tx: Transaction, found: Secret | Config) -> set[str]:
-    if isinstance(found, Config):
+def _label_users(tx: Transaction, stored: Secret | Config) -> set[str]:
+    if isinstance(stored, Config):
         return set()
-    return {*label_users(tx, found), *certificate_users(tx, found)}
+    return {*label_users(tx, stored), *certificate_users(tx, stored)}
 
 
-def _needs(tx: Transaction, service: Service, ids: set[str]) -> bool:
+def _is_needed_by(tx: Transaction, service: Service, ids: set[str]) -> bool:
     return any(not ids.isdisjoint(content_ids(spec)) for spec in needed_task_specs(tx, service))
 
 
-def _may_hold(present: Secret | Config, data: bytes) -> bool:
+def _is_data_unchanged(current: Secret | Config, data: bytes) -> bool:
     """Return whether an update leaves the content unchanged, in constant time."""
-    return not data or hmac.compare_digest(data, present.spec.Data)
+    return not data or hmac.compare_digest(data, current.spec.Data)

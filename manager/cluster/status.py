@@ -39,7 +39,7 @@ class MemberStatus(Struct, frozen=True, kw_only=True):
 class ClusterStatus(Struct, frozen=True, kw_only=True):
     """All managers. LeaderID is a node's id, "" for none.
 
-    Schema:  the present schema of the cluster's state.
+    Schema:  the current schema of the cluster's state.
     """
 
     ClusterID: str
@@ -52,17 +52,17 @@ class ClusterStatus(Struct, frozen=True, kw_only=True):
 
 
 async def cluster_status(env: ManagerEnv) -> ClusterStatus:
-    """Return the status of all managers, each from its own answer. Silent ones take two seconds."""
+    """Return the status of all managers. Waits up to two seconds for their responses."""
     members = await env.members.list_from_leader()
     own = env.statuses.local_status()
-    answers = await asyncio.gather(*(_ask(env, member, own) for member in members))
+    statuses = await asyncio.gather(*(_query_status(env, member, own) for member in members))
     newest = max(
-        (each.commit_index for each in answers if isinstance(each, LocalStatus)), default=0
+        (status.commit_index for status in statuses if isinstance(status, LocalStatus)), default=0
     )
     leader = next((member.node_id for member in members if member.raft_id == own.leader), "")
     voters = [
-        isinstance(answer, LocalStatus)
-        for member, answer in zip(members, answers, strict=True)
+        isinstance(status, LocalStatus)
+        for member, status in zip(members, statuses, strict=True)
         if not member.is_learner
     ]
     return ClusterStatus(
@@ -73,13 +73,15 @@ async def cluster_status(env: ManagerEnv) -> ClusterStatus:
         HasQuorum=bool(leader) and sum(voters) > len(voters) // 2,
         Schema=env.store.view().schema,
         Members=[
-            _describe(env, member, answer, newest, leader)
-            for member, answer in zip(members, answers, strict=True)
+            _describe(env, member, status, newest, leader)
+            for member, status in zip(members, statuses, strict=True)
         ],
     )
 
 
-async def _ask(env: ManagerEnv, member: RaftMember, own: LocalStatus) -> LocalStatus | SkepError:
+async def _query_status(
+    env: ManagerEnv, member: RaftMember, own: LocalStatus
+) -> LocalStatus | SkepError:
     if member.raft_id == own.raft_id:
         return own
     try:
@@ -89,26 +91,26 @@ async def _ask(env: ManagerEnv, member: RaftMember, own: LocalStatus) -> LocalSt
 
 
 def _describe(
-    env: ManagerEnv, member: RaftMember, answer: LocalStatus | SkepError, newest: int, leader: str
+    env: ManagerEnv, member: RaftMember, status: LocalStatus | SkepError, newest: int, leader: str
 ) -> MemberStatus:
     node = env.store.view().nodes.get(member.node_id)
-    shown = MemberStatus(
+    row = MemberStatus(
         NodeID=member.node_id,
         Hostname="" if node is None else node.description.Hostname,
         Address=member.address,
         RaftID=member.raft_id,
         IsLeader=member.node_id == leader,
         IsVoter=not member.is_learner,
-        IsReachable=isinstance(answer, LocalStatus),
+        IsReachable=isinstance(status, LocalStatus),
     )
-    if isinstance(answer, SkepError):
-        return replace(shown, Error=answer.message)
+    if isinstance(status, SkepError):
+        return replace(row, Error=status.message)
     return replace(
-        shown,
-        Term=answer.term,
-        CommitIndex=answer.commit_index,
-        AppliedIndex=answer.applied_index,
-        Lag=max(newest - answer.applied_index, 0),
-        Version=answer.version,
-        Schema=answer.schema,
+        row,
+        Term=status.term,
+        CommitIndex=status.commit_index,
+        AppliedIndex=status.applied_index,
+        Lag=max(newest - status.applied_index, 0),
+        Version=status.version,
+        Schema=status.schema,
     )

@@ -9,14 +9,14 @@ from manager.ports.store import Store
 
 
 def effective_version(
-    store: Store, table: Table[T], present: T, version: int, user_part: Callable[[T], object]
+    store: Store, table: Table[T], current: T, version: int, user_part: Callable[[T], object]
 ) -> int:
-    """Return the present version if only the managers changed an object since `version`.
+    """Return the current version if only the managers changed an object since `version`.
 
     A status changes the version too, but a client that missed it overwrites nobody's change.
     Otherwise, and if the store no longer remembers, return `version`, which is then refused.
     """
-    states = store.states_since(table, present.id, version)
-    if states and all(user_part(state) == user_part(present) for state in states):
-        return present.meta.version_index
+    states = store.states_since(table, current.id, version)
+    if states and all(user_part(state) == user_part(current) for state in states):
+        return current.meta.version_index
     return version

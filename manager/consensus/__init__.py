@@ -1,24 +1,25 @@
-"""Run the consensus core: connect core/raft to disk, network and state machine.
+"""Run the Raft core: connect core/raft to disk, network and state machine.
 
     propose  read_barrier  inbound.py ◄── rpc/raft.py ◄── other members
        │          │           │
-       └──────────┴─────► driver.py: turns ──► peers: appends leave at once
+       └──────────┴─────► driver.py: Ready loop ──► transport: appends are sent immediately
                            │         │
                writer.py ◄─┘         └─► applier.py ──► StateMachine, roster, proposals, barriers
-      one batch, one fsync;               a few at a time
-      then its answers leave                  └─► dumps.py: dump to disk, then cut the log
+      one batch, one fsync;               a few entries at a time
+      then its responses are sent             └─► snapshots.py: save a snapshot, compact the log
 
-Laws:
+Invariants:
 - Nothing is acknowledged before its fsync.
 - A commit index alone causes no write, but every write carries the newest: docs/decisions/0011.
-- A read joins the next round of confirmation, never one in progress.
+- A read joins the next ReadIndex round, never one in progress.
 - A new leader accepts no proposals before it has applied an entry of its own term.
-- A dump is on disk before the log is cut. While it is being sent to a slow member, it stays, with
-  the entries after it.
-- A removed member is informed, is never heard again, and ends. A node that has lost its log returns
-  with a new raft id.
-- Proposals and finished writes take their turn at once (`Driver.go`); everything else waits for the
-  next round of the event loop.
+- A snapshot is on disk before the log is compacted. While it is being sent to a slow follower, it
+  is retained, with the entries after it.
+- A removed member is notified and stops; its messages are rejected from then on. A node that has
+  lost its log returns with a new Raft id.
+- Proposals and finished writes are processed immediately (`RaftDriver.process_now`); everything
+  else waits for the next iteration of the event loop.
 
-Limits: 1.5 MiB per command; 64 MiB of uncommitted proposals; a dump every 10,000 entries or 32 MiB.
+Limits: 1.5 MiB per command; 64 MiB of uncommitted proposals; a snapshot every 10,000 entries or
+32 MiB.
 """

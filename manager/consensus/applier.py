@@ -19,37 +19,37 @@ from manager.core.raft.messages import (
 )
 from manager.ports.state_machine import StateMachine
 
-_SLICE = 32
+_BATCH_SIZE = 32
 
 
 class Applier:
-    """Handles messages of kind STORAGE_APPLY, and keeps the index that the state has reached."""
+    """Handles messages of kind STORAGE_APPLY, and tracks the last applied entry."""
 
     def __init__(
         self,
         machine: StateMachine,
         proposals: PendingProposals,
         barriers: ReadBarriers,
-        switch: Callable[[ConfChange], ConfState],
+        apply_conf_change: Callable[[ConfChange], ConfState],
         deliver: Callable[[Message], None],
         on_roster: Callable[[Roster], None],
         on_applied: Callable[[SnapshotMeta, int], None],
     ) -> None:
         """Create an applier.
 
-        switch:      puts a committed membership in force.
-        on_roster:   called with the members of that membership.
-        on_applied:  called with the applied index, and the bytes of all commands applied so far.
+        apply_conf_change:  applies a committed membership change to the core.
+        on_roster:          called with the members after that change.
+        on_applied:         called with the applied index, and the bytes of all commands so far.
         """
         self._machine = machine
         self._proposals = proposals
         self._barriers = barriers
-        self._switch = switch
+        self._apply_conf_change = apply_conf_change
         self._deliver = deliver
         self._on_roster = on_roster
         self._on_applied = on_applied
         self._waiting: deque[tuple[Message, int]] = deque()
-        self.point = SnapshotMeta()
+        self.last_applied = SnapshotMeta()
         self.roster = Roster()
         self._bytes = 0
 
@@ -61,38 +61,38 @@ class Applier:
         """Apply the next batch of entries; return False if there are none."""
         if not self._waiting:
             return False
-        message, done = self._waiting.popleft()
-        entries = message.entries[done : done + _SLICE]
+        message, offset = self._waiting.popleft()
+        entries = message.entries[offset : offset + _BATCH_SIZE]
         for entry in entries:
             self._apply(entry)
-        if done + len(entries) < len(message.entries):
-            self._waiting.appendleft((message, done + len(entries)))
+        if offset + len(entries) < len(message.entries):
+            self._waiting.appendleft((message, offset + len(entries)))
         else:
             for response in message.responses:
                 self._deliver(response)
-        self._barriers.applied(self.point.index)
-        self._on_applied(self.point, self._bytes)
+        self._barriers.on_applied(self.last_applied.index)
+        self._on_applied(self.last_applied, self._bytes)
         return True
 
-    def restored(self, meta: SnapshotMeta, roster: Roster) -> None:
+    def on_restored(self, meta: SnapshotMeta, roster: Roster) -> None:
         """Continue after a snapshot that replaced the state."""
-        self.point = meta
+        self.last_applied = meta
         self.roster = roster
         self._on_roster(roster)
-        self._proposals.restored(meta)
-        self._barriers.applied(meta.index)
-        self._on_applied(self.point, self._bytes)
+        self._proposals.on_restored(meta)
+        self._barriers.on_applied(meta.index)
+        self._on_applied(self.last_applied, self._bytes)
 
     def _apply(self, entry: Entry) -> None:
-        conf = self.point.conf
-        assert entry.index == self.point.index + 1, "entries are applied in order, each once"
+        conf = self.last_applied.conf
+        assert entry.index == self.last_applied.index + 1, "entries are applied in order, each once"
         if entry.kind is EntryKind.CHANGE:
             change = decode_change(entry.data)
-            conf = self._switch(change)
+            conf = self._apply_conf_change(change)
             self.roster = self.roster.after(change)
             self._on_roster(self.roster)
         elif entry.data:
             self._machine.apply(entry.index, entry.data)
-        self.point = SnapshotMeta(index=entry.index, term=entry.term, conf=conf)
+        self.last_applied = SnapshotMeta(index=entry.index, term=entry.term, conf=conf)
         self._bytes += len(entry.data)
-        self._proposals.applied(entry)
+        self._proposals.on_applied(entry)

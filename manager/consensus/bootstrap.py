@@ -1,4 +1,4 @@
-"""The first entries of a member's log, also where it restarts after a lost quorum."""
+"""Write the first entries of a new cluster's log, or force a new cluster after a lost quorum."""
 
 from __future__ import annotations
 
@@ -35,36 +35,44 @@ log = structlog.get_logger(__name__)
 _FIRST_TERM = 1
 
 
-async def bootstrap_cluster(log_: RaftStorage, stored: StoredLog, seat: MemberAddress) -> None:
+async def bootstrap_cluster(
+    storage: RaftStorage, stored: StoredLog, local_member: MemberAddress
+) -> None:
     """Write the first entries of a new cluster into an empty log."""
-    _refuse_used(stored)
-    state, entries = first_entries({stored.raft_id: encode_members({stored.raft_id: seat})})
-    await log_.write(WriteBatch(entries, state))
+    _check_empty(stored)
+    state, entries = first_entries({stored.raft_id: encode_members({stored.raft_id: local_member})})
+    await storage.write(WriteBatch(entries, state))
 
 
 async def bootstrap_from_snapshot(
-    log_: RaftStorage, stored: StoredLog, seat: MemberAddress, pieces: Iterable[bytes], index: int
+    storage: RaftStorage,
+    stored: StoredLog,
+    local_member: MemberAddress,
+    pieces: Iterable[bytes],
+    index: int,
 ) -> None:
-    """Write the first entries of a new cluster that starts from a dump into an empty log.
+    """Write the first entries of a new cluster that starts from a snapshot into an empty log.
 
-    index:  the last index that the dump contains; the log continues from there, so versions rise.
+    index:  the snapshot's last index; the log continues from there, so versions rise.
     """
-    _refuse_used(stored)
-    handle, count = await log_.stage_snapshot(), 0
+    _check_empty(stored)
+    handle, count = await storage.stage_snapshot(), 0
     for piece in pieces:
-        await log_.write_piece(handle, count, piece)
+        await storage.write_piece(handle, count, piece)
         count += 1
     snapshot = StoredSnapshot(
         meta=SnapshotMeta(index=index, term=_FIRST_TERM, conf=ConfState(voters=(stored.raft_id,))),
-        about=encode_roster(Roster(members={stored.raft_id: seat})),
+        about=encode_roster(Roster(members={stored.raft_id: local_member})),
         pieces=count,
         handle=handle,
     )
     state = HardState(term=_FIRST_TERM, vote=stored.raft_id, commit=index)
-    await log_.write(WriteBatch(hard_state=state, snapshot=snapshot))
+    await storage.write(WriteBatch(hard_state=state, snapshot=snapshot))
 
 
-async def force_new_cluster(log_: RaftStorage, stored: StoredLog, seat: MemberAddress) -> None:
+async def force_new_cluster(
+    storage: RaftStorage, stored: StoredLog, local_member: MemberAddress
+) -> None:
     """Make this member the only one, and keep all entries of its log.
 
     Call this before consensus is created, and read the log again afterwards. Entries that were not
@@ -77,45 +85,47 @@ async def force_new_cluster(log_: RaftStorage, stored: StoredLog, seat: MemberAd
         )
     term, index = stored.hard_state.term + 1, stored.start.index + len(stored.entries)
     entries: list[Entry] = []
-    for wanted in _takeover(stored, seat):
+    for conf_change in _changes_to_single_member(stored, local_member):
         index += 1
         entries.append(
-            Entry(term=term, index=index, kind=EntryKind.CHANGE, data=encode_change(wanted))
+            Entry(term=term, index=index, kind=EntryKind.CHANGE, data=encode_change(conf_change))
         )
     state = HardState(term=term, vote=stored.raft_id, commit=index)
-    await log_.write(WriteBatch(entries, state))
+    await storage.write(WriteBatch(entries, state))
     log.warning("raft.new_cluster_forced", raft_id=stored.raft_id, term=term, index=index)
 
 
-def _takeover(stored: StoredLog, seat: MemberAddress) -> list[ConfChange]:
+def _changes_to_single_member(stored: StoredLog, local_member: MemberAddress) -> list[ConfChange]:
     """Return the changes that lead from the log's membership to this member alone."""
-    me = stored.raft_id
-    members, roster = _membership(stored)
+    own_id = stored.raft_id
+    members, roster = _replay_membership(stored)
     changes: list[ConfChange] = []
     if members.is_joint():
         changes.append(ConfChange())
         members = change(members, changes[-1])
-    changes.append(_change(ChangeKind.ADD_VOTER, me, encode_members({me: seat})))
-    others = (members.all_members() | set(roster.members)) - {me}
-    changes.extend(_change(ChangeKind.REMOVE, other) for other in sorted(others))
+    changes.append(
+        _conf_change(ChangeKind.ADD_VOTER, own_id, encode_members({own_id: local_member}))
+    )
+    others = (members.all_members() | set(roster.members)) - {own_id}
+    changes.extend(_conf_change(ChangeKind.REMOVE, other) for other in sorted(others))
     return changes
 
 
-def _membership(stored: StoredLog) -> tuple[Configuration, Roster]:
+def _replay_membership(stored: StoredLog) -> tuple[Configuration, Roster]:
     """Return the membership once every change in the log is applied."""
     members = from_conf_state(stored.snapshot.meta.conf)
     roster = decode_roster(stored.snapshot.about)
     for entry in stored.entries:
         if entry.kind is EntryKind.CHANGE and entry.index > stored.snapshot.meta.index:
-            wanted = decode_change(entry.data)
-            members, roster = change(members, wanted), roster.after(wanted)
+            conf_change = decode_change(entry.data)
+            members, roster = change(members, conf_change), roster.after(conf_change)
     return members, roster
 
 
-def _change(kind: ChangeKind, raft_id: int, context: bytes = b"") -> ConfChange:
+def _conf_change(kind: ChangeKind, raft_id: int, context: bytes = b"") -> ConfChange:
     return ConfChange(changes=(ConfChangeSingle(kind=kind, id=raft_id),), context=context)
 
 
-def _refuse_used(stored: StoredLog) -> None:
+def _check_empty(stored: StoredLog) -> None:
     if not stored.is_empty:
-        raise Conflict("this manager's log is not empty: it cannot begin a cluster")
+        raise Conflict("this manager's log is not empty: it cannot bootstrap a cluster")

@@ -7,7 +7,7 @@ from typing import Final
 
 from manager.core.raft.messages import ENTRY_OVERHEAD_BYTES, Entry
 
-_LEAST_BYTES: Final = 4096  # smaller entries gain little
+_MIN_BYTES: Final = 4096  # smaller entries gain little
 _LEVEL: Final = 1
 
 
@@ -19,7 +19,7 @@ class CompressedEntry(Entry, frozen=True, gc=False):
 
 def compress(entry: Entry) -> Entry:
     """Return an entry compressed, or unchanged if that saves nothing."""
-    if isinstance(entry, CompressedEntry) or len(entry.data) < _LEAST_BYTES:
+    if isinstance(entry, CompressedEntry) or len(entry.data) < _MIN_BYTES:
         return entry
     data = zlib.compress(entry.data, _LEVEL)
     return CompressedEntry(entry.term, entry.index, entry.kind, data, entry.key, len(entry.data))
@@ -38,7 +38,7 @@ def data_bytes(entry: Entry) -> int:
 
 
 def decompress_within(entries: list[Entry], max_bytes: int) -> list[Entry]:
-    """Return the longest prefix within max_bytes, unpacked, but at least one if there is one."""
+    """Return the longest prefix within max_bytes, decompressed; at least one entry, if any."""
     size, count = 0, 0
     for entry in entries:
         size += ENTRY_OVERHEAD_BYTES + data_bytes(entry) + len(entry.key)

@@ -1,4 +1,4 @@
-"""One manager's part in the consensus: propose, read, and follow who leads."""
+"""One Raft member: proposals, linearizable reads, and leadership."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from manager.consensus.status import ConsensusStatus
 from manager.consensus.writer import LogWriter
 from manager.core.raft.config import MemberConfig
 from manager.core.raft.errors import ProposalDropped
-from manager.core.raft.messages import Message, MessageKind, Snapshot, SnapshotMeta
+from manager.core.raft.messages import HardState, Message, MessageKind, Snapshot, SnapshotMeta
 from manager.core.raft.raft import Raft
 from manager.core.raft.ready import Ready
 from manager.core.raft.status import RaftRole
@@ -35,7 +35,7 @@ from process.error_groups import single
 
 log = structlog.get_logger(__name__)
 
-_MARK_RANGE = 1 << 63
+_READ_PREFIX_RANGE = 1 << 63
 
 
 class Consensus:
@@ -55,53 +55,79 @@ class Consensus:
     ) -> None:
         """Read the stored log; nothing is sent or written before `run`.
 
-        Errors:  LogCorrupt when that contradicts itself.
+        Errors:  LogCorrupt if the log is inconsistent.
         """
         self._settings = settings = settings or ConsensusSettings()
         self._raft_id = stored.raft_id
-        self._log, self._peers, self._machine, self._clock = log, transport, machine, clock
-        self._mirror = LogCache(stored)
-        self._raft = Raft(_config(stored.raft_id, random_below, settings), self._mirror)
+        self._log = log
+        self._transport = transport
+        self._machine = machine
+        self._clock = clock
+        self._cache = LogCache(stored)
+        self._raft = Raft(_raft_config(stored.raft_id, random_below, settings), self._cache)
         self._proposals = PendingProposals()
         self._leadership = LeaderTracker()
-        self._barriers = ReadBarriers(
-            self._ask_read_index,
-            mark=random_below(_MARK_RANGE).to_bytes(8, "big"),
-            again_s=settings.read_retry_s,
-            limit_s=settings.read_timeout_s,
+        self._barriers = self._create_barriers(random_below)
+        self._applier = self._create_applier()
+        self._snapshots = Snapshots(
+            log, self._cache, settings, stored.snapshot, self._capture_state
         )
-        self._applier = Applier(
-            machine,
+        self._inbound = Inbound(
+            self._raft_id, self._raft, log, transport, self._applier, self._deliver, clock
+        )
+        self._writer = self._create_writer(stored.hard_state)
+        self._driver = self._create_driver()
+        self.membership = self._create_membership(local_member)
+        self._is_only_voter = False
+        self._group: asyncio.TaskGroup | None = None
+        self._failure: asyncio.Future[None] | None = None
+        self._started = asyncio.Event()
+        self.removed = asyncio.Event()
+        """Set once this member was removed from the cluster, which never admits it again."""
+
+    def _create_barriers(self, random_below: Callable[[int], int]) -> ReadBarriers:
+        return ReadBarriers(
+            self._request_read_index,
+            prefix=random_below(_READ_PREFIX_RANGE).to_bytes(8, "big"),
+            retry_s=self._settings.read_retry_s,
+            timeout_s=self._settings.read_timeout_s,
+        )
+
+    def _create_applier(self) -> Applier:
+        return Applier(
+            self._machine,
             self._proposals,
             self._barriers,
-            self._raft.apply_conf_change,
-            self._deliver,
-            self._on_roster,
-            self._on_applied,
+            apply_conf_change=self._raft.apply_conf_change,
+            deliver=self._deliver,
+            on_roster=self._on_roster,
+            on_applied=self._on_applied,
         )
-        self._dumps = Snapshots(log, self._mirror, settings, stored.snapshot, self._take_dump)
-        self._inbound = Inbound(
-            self._raft_id, self._raft, log, transport, lambda: self._applier, self._deliver, clock
+
+    def _create_writer(self, hard_state: HardState) -> LogWriter:
+        return LogWriter(
+            self._log,
+            self._cache,
+            hard_state,
+            staged=self._inbound.take_staged_snapshot,
+            deliver=self._deliver,
+            restore=self._restore,
+            on_responded=self._process_now,
         )
-        self._writer = LogWriter(
-            log,
-            self._mirror,
-            stored.hard_state,
-            self._inbound.staged,
-            self._deliver,
-            self._restore,
-            self._go,
-        )
-        self._driver = RaftDriver(
+
+    def _create_driver(self) -> RaftDriver:
+        return RaftDriver(
             self._raft_id,
             self._raft,
             self._writer,
             self._applier,
-            self._send,
-            self._on_news,
-            self._on_failure,
+            send=self._send,
+            on_state=self._on_state,
+            on_failure=self._on_failure,
         )
-        self.membership = MembershipManager(
+
+    def _create_membership(self, local_member: MemberAddress) -> MembershipManager:
+        return MembershipManager(
             local_member=local_member,
             raft_id=self._raft_id,
             raft=self._raft,
@@ -110,48 +136,42 @@ class Consensus:
             inbound=self._inbound,
             roster=lambda: self._applier.roster,
             wake=self._driver.wake,
-            clock=clock,
-            settings=settings,
+            clock=self._clock,
+            settings=self._settings,
         )
-        self._decides_alone = False
-        self._group: asyncio.TaskGroup | None = None
-        self._failure: asyncio.Future[None] | None = None
-        self._is_running = asyncio.Event()
-        self.removed = asyncio.Event()
-        """Set once this member was removed from the cluster, which never admits it again."""
 
-    # The life of a member.
+    # Lifecycle
 
     async def run(self) -> None:
-        """Take part until cancelled.
+        """Run the member until cancelled.
 
         Errors:  LogFailed, LogDamaged, AssertionError and others that make it unsafe to continue:
-                 the process must end, and must not try again without a fresh start.
+                 the process must exit.
         """
         self._failure = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.TaskGroup() as group:
                 self._group = group
-                await self._begin()
-                group.create_task(self._peers.run(self), name="raft.peers")
+                await self._restore_on_start()
+                group.create_task(self._transport.run(self), name="raft.peers")
                 group.create_task(self._writer.run(), name="raft.writer")
-                group.create_task(self._dumps.run(), name="raft.dumps")
+                group.create_task(self._snapshots.run(), name="raft.snapshots")
                 group.create_task(self._tick(), name="raft.ticks")
                 group.create_task(self.membership.run(), name="raft.membership")
-                self._is_running.set()
+                self._started.set()
                 await self._failure
         except BaseExceptionGroup as errors:
             raise single(errors) from errors
         finally:
             self._group = None
             self._driver.stop()
-            self._proposals.give_up()
+            self._proposals.abandon()
 
     async def wait_started(self) -> None:
         """Return once the stored state is restored and this member participates."""
-        await self._is_running.wait()
+        await self._started.wait()
 
-    # What the store needs.
+    # `Proposer`, for the store
 
     async def propose(self, data: bytes) -> int:
         """Return the command's log index once it is committed, and applied here.
@@ -160,16 +180,16 @@ class Consensus:
                  ProposalTooLarge: the change was not made. OutcomeUnknown: it may have been made,
                  or may still be; the same holds where the caller is cancelled.
         """
-        if not self._leadership.lead.is_own:
+        if not self._leadership.state.is_own:
             raise NotLeader
         try:
-            place = self._raft.propose(data)
+            entry_id = self._raft.propose(data)
         except ProposalDropped as error:
             raise NotDone(error.message) from error
-        assert place is not None, "proposals are not forwarded"
-        waiting = self._proposals.wait(place)
-        self._driver.go()
-        return await waiting
+        assert entry_id is not None, "proposals are not forwarded"
+        outcome = self._proposals.wait(entry_id)
+        self._driver.process_now()
+        return await outcome
 
     async def read_barrier(self) -> None:
         """Return when everything committed before the call is applied here.
@@ -178,20 +198,20 @@ class Consensus:
         """
         await self._barriers.wait(self._clock.now_s())
 
-    # Who leads.
+    # Leadership and status
 
     @property
     def is_leader(self) -> bool:
         """Whether this manager leads and has applied all earlier entries."""
-        return self._leadership.lead.is_own
+        return self._leadership.state.is_own
 
     @property
     def leader_address(self) -> str | None:
         """Address of the leader; None when no leader is known."""
-        return self._inbound.address(self._leadership.lead.leader)
+        return self._inbound.address(self._leadership.state.leader)
 
     def watch_leader(self) -> AsyncIterator[LeaderState]:
-        """Yield the present leader, and each new one."""
+        """Yield the current leader, and each new one."""
         return self._leadership.changes()
 
     async def wait_leader_lost(self, address: str) -> None:
@@ -205,9 +225,9 @@ class Consensus:
         return ConsensusStatus(
             raft_id=self._raft_id,
             raft=self._raft.status(),
-            lead=self._leadership.lead,
+            leader_state=self._leadership.state,
             members=tuple(self.membership.list_local()),
-            snapshot_index=self._dumps.current.meta.index,
+            snapshot_index=self._snapshots.current.meta.index,
         )
 
     @property
@@ -216,21 +236,21 @@ class Consensus:
         return self._inbound
 
     async def take_snapshot(self) -> None:
-        """Take a dump now and cut the log."""
-        await self._dumps.take()
+        """Take a snapshot now, and compact the log."""
+        await self._snapshots.take()
 
-    def keep(self, *, snapshot_entries: int, trailing_entries: int) -> None:
-        """Set the number of entries between dumps, and of entries that stay in the log after one.
+    def set_retention(self, *, snapshot_entries: int, trailing_entries: int) -> None:
+        """Set the number of entries between snapshots, and of entries retained after compaction.
 
-        0 keeps the present number.
+        0 keeps the current number.
         """
-        self._dumps.keep(snapshot_entries, trailing_entries)
+        self._snapshots.set_retention(snapshot_entries, trailing_entries)
 
     async def reseal(self) -> None:
         """Encrypt the whole log with the newest data key; older keys are not needed afterwards."""
         await self._log.reseal()
 
-    # What the transport tells.
+    # `TransportEvents`
 
     def on_unreachable(self, raft_id: int) -> None:
         """Report to consensus that messages to a member were lost."""
@@ -238,22 +258,22 @@ class Consensus:
         self._driver.wake()
 
     def on_removed(self) -> None:
-        """Stop participating: another member answered that this one was removed."""
+        """Stop participating: another member reported that this one was removed."""
         self._inbound.deactivate()
-        self._note_removed()
+        self._mark_removed()
 
-    # What the parts of consensus tell one another.
+    # Callbacks between the components
 
-    def _note_removed(self) -> None:
+    def _mark_removed(self) -> None:
         if not self.removed.is_set():
             log.warning("raft.removed", raft_id=self._raft_id)
             self.removed.set()
 
-    async def _begin(self) -> None:
-        snapshot = self._dumps.current
+    async def _restore_on_start(self) -> None:
+        snapshot = self._snapshots.current
         if snapshot.pieces:
             await self._restore(snapshot)
-        self._mirror.watch(self._is_outdated, self._dumps.request)
+        self._cache.watch(self._is_outdated, self._snapshots.request)
         self._driver.wake()
 
     async def _tick(self) -> None:
@@ -267,79 +287,79 @@ class Consensus:
             self._barriers.tick(now_s)
 
     async def _restore(self, snapshot: StoredSnapshot) -> None:
-        pieces = [piece async for piece in self._dumps.pieces(snapshot)]
-        become = await asyncio.to_thread(self._machine.load, pieces)
-        become(snapshot.meta.index)
-        self._applier.restored(snapshot.meta, decode_roster(snapshot.about))
-        await self._dumps.received(snapshot)
+        pieces = [piece async for piece in self._snapshots.pieces(snapshot)]
+        install = await asyncio.to_thread(self._machine.load, pieces)
+        install(snapshot.meta.index)
+        self._applier.on_restored(snapshot.meta, decode_roster(snapshot.about))
+        await self._snapshots.on_received(snapshot)
 
-    def _take_dump(self) -> tuple[SnapshotMeta, Roster, Iterator[bytes]]:
-        return self._applier.point, self._applier.roster, self._machine.snapshot()
+    def _capture_state(self) -> tuple[SnapshotMeta, Roster, Iterator[bytes]]:
+        return self._applier.last_applied, self._applier.roster, self._machine.snapshot()
 
     def _is_outdated(self, snapshot: Snapshot) -> bool:
         conf = snapshot.meta.conf
-        known = {*conf.voters, *conf.voters_outgoing, *conf.learners}
-        return not known.issuperset(self._applier.roster.members)
+        in_snapshot = {*conf.voters, *conf.voters_outgoing, *conf.learners}
+        return not in_snapshot.issuperset(self._applier.roster.members)
 
     def _deliver(self, message: Message) -> None:
         self._driver.deliver(message)
 
-    def _go(self) -> None:
-        self._driver.go()
+    def _process_now(self) -> None:
+        self._driver.process_now()
 
     def _send(self, message: Message) -> None:
         if message.kind is MessageKind.SNAPSHOT:
             if self._group is not None:
                 self._group.create_task(self._send_snapshot(message), name="raft.send_snapshot")
         else:
-            self._peers.send(message)
+            self._transport.send(message)
 
     async def _send_snapshot(self, message: Message) -> None:
         assert message.snapshot is not None
         is_ok = False
-        async with self._dumps.reading() as (stored, pieces):
+        async with self._snapshots.pin() as (stored, pieces):
             if stored.meta == message.snapshot.meta:
                 try:
-                    await self._peers.send_snapshot(message, pieces)
+                    await self._transport.send_snapshot(message, pieces)
                     is_ok = True
                 except SnapshotNotSent as error:
                     log.info("raft.snapshot_not_sent", peer=message.to, reason=error.message)
         self._raft.report_snapshot(message.to, is_ok)
         self._driver.wake()
 
-    def _on_news(self, ready: Ready) -> None:
+    def _on_state(self, ready: Ready) -> None:
         now_s = self._clock.now_s()
         if soft := ready.soft_state:
             term = self._raft.status().hard_state.term
-            if self._leadership.turned(term, soft.leader, soft.role):
-                self._proposals.lead_lost(now_s + self._settings.outcome_timeout_s)
+            if self._leadership.on_role_change(term, soft.leader, soft.role):
+                self._proposals.on_leadership_lost(now_s + self._settings.outcome_timeout_s)
             if soft.role is RaftRole.LEADER:
-                self.membership.lead_began()
+                self.membership.on_elected()
             log.info("raft.role", role=soft.role.value, term=term, leader=soft.leader)
         if ready.read_states:
-            self._barriers.answered(ready.read_states, now_s)
+            self._barriers.on_read_states(ready.read_states, now_s)
 
-    def _on_applied(self, point: SnapshotMeta, total_bytes: int) -> None:
-        self._leadership.applied(point.term)
-        self._dumps.applied(point.index, total_bytes)
-        if self._decides_alone and not self._leadership.lead.is_own:
-            self._campaign_alone()
+    def _on_applied(self, last_applied: SnapshotMeta, total_bytes: int) -> None:
+        self._leadership.on_applied(last_applied.term)
+        self._snapshots.on_applied(last_applied.index, total_bytes)
+        if self._is_only_voter and not self._leadership.state.is_own:
+            self._campaign_as_only_voter()
 
     def _on_roster(self, roster: Roster) -> None:
         self._inbound.on_roster(roster)
-        self._decides_alone = self._raft.status().conf.voters == (self._raft_id,)
+        self._is_only_voter = self._raft.status().conf.voters == (self._raft_id,)
         if self._raft_id in roster.removed:
-            self._note_removed()
+            self._mark_removed()
 
-    def _campaign_alone(self) -> None:
+    def _campaign_as_only_voter(self) -> None:
         """Start an election without waiting for a timeout: no other member has a vote."""
         if self._raft.status().soft_state.role is RaftRole.FOLLOWER:
             self._raft.campaign()
             self._driver.wake()
 
-    def _ask_read_index(self, context: bytes) -> None:
+    def _request_read_index(self, context: bytes) -> None:
         self._raft.read_index(context)
-        self._driver.go()
+        self._driver.process_now()
 
     def _on_failure(self, error: BaseException) -> None:
         log.critical("raft.failed", reason=repr(error))
@@ -347,7 +367,7 @@ class Consensus:
             self._failure.set_exception(error)
 
 
-def _config(
+def _raft_config(
     raft_id: int, random_below: Callable[[int], int], settings: ConsensusSettings
 ) -> MemberConfig:
     return MemberConfig(

@@ -1,14 +1,15 @@
-"""Run the consensus core: pass its output to disk, network and state machine until none is left."""
+"""The Ready loop: pass the Raft core's output to disk, network and state machine."""
 
 from __future__ import annotations
 
 import asyncio
 import time
 from collections.abc import Callable
-from typing import Protocol
 
 import structlog
 
+from manager.consensus.applier import Applier
+from manager.consensus.writer import LogWriter
 from manager.core.raft.errors import MessageRefused, ProposalDropped, ProposalTooLarge
 from manager.core.raft.messages import LOCAL_APPEND, LOCAL_APPLY, Message
 from manager.core.raft.raft import Raft
@@ -16,70 +17,54 @@ from manager.core.raft.ready import Ready
 
 log = structlog.get_logger(__name__)
 
-_TURN_LIMIT_S = 0.01
-
-
-class StorageWorker(Protocol):
-    """Handles storage messages; its responses return through `deliver`."""
-
-    def put(self, message: Message) -> None:
-        """Queue a message."""
-        ...
-
-
-class ApplyWorker(StorageWorker, Protocol):
-    """Applies what is committed."""
-
-    def step(self) -> bool:
-        """Apply the next batch; return False if nothing is queued."""
-        ...
+_TIME_SLICE_S = 0.01
 
 
 class RaftDriver:
-    """Runs one core. A turn is one callback of the event loop; a long one continues in the next."""
+    """Runs one core in event loop callbacks; long work is split into time slices."""
 
     def __init__(
         self,
         raft_id: int,
         raft: Raft,
-        writer: StorageWorker,
-        applier: ApplyWorker,
+        writer: LogWriter,
+        applier: Applier,
         send: Callable[[Message], None],
-        on_news: Callable[[Ready], None],
+        on_state: Callable[[Ready], None],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         """Create a driver.
 
         send:        carries messages to other members.
-        on_news:     called with changed leadership and confirmed reads.
-        on_failure:  called with an error that ends all turns.
+        on_state:    called with changed leadership and confirmed reads.
+        on_failure:  called with an error that stops the driver.
         """
         self._raft_id = raft_id
         self._raft = raft
         self._writer = writer
         self._applier = applier
         self._send = send
-        self._on_news = on_news
+        self._on_state = on_state
         self._on_failure = on_failure
-        self._is_due = False
-        self._is_turning = False
+        self._is_scheduled = False
+        self._is_processing = False
         self._has_stopped = False
 
     def wake(self) -> None:
-        """Schedule a turn."""
-        if not self._is_due and not self._has_stopped:
-            self._is_due = True
-            asyncio.get_running_loop().call_soon(self._turn_if_due)
+        """Schedule processing of the core's output."""
+        if not self._is_scheduled and not self._has_stopped:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_soon(self._process_if_scheduled)
 
-    def go(self) -> None:
-        """Take a turn now, to save a round of the event loop; schedule one if a turn is running."""
-        if self._is_turning:
+    def process_now(self) -> None:
+        """Process now, to save an event loop iteration; a re-entrant call only schedules it."""
+        if self._is_processing:
             self.wake()
         else:
-            self._turn()
+            self._process()
 
     def stop(self) -> None:
-        """End all turns."""
+        """Stop processing permanently."""
         self._has_stopped = True
 
     def deliver(self, message: Message) -> None:
@@ -104,18 +89,18 @@ class RaftDriver:
         self._raft.tick()
         self.wake()
 
-    def _turn_if_due(self) -> None:
-        if self._is_due:
-            self._turn()
+    def _process_if_scheduled(self) -> None:
+        if self._is_scheduled:
+            self._process()
 
-    def _turn(self) -> None:
-        self._is_due = False
+    def _process(self) -> None:
+        self._is_scheduled = False
         if self._has_stopped:
             return
-        deadline_s = time.monotonic() + _TURN_LIMIT_S
-        self._is_turning = True
+        deadline_s = time.monotonic() + _TIME_SLICE_S
+        self._is_processing = True
         try:
-            while self._do_some():
+            while self._process_one():
                 if time.monotonic() >= deadline_s:
                     self.wake()
                     return
@@ -125,10 +110,10 @@ class RaftDriver:
             if not isinstance(error, Exception):
                 raise
         finally:
-            self._is_turning = False
+            self._is_processing = False
 
-    def _do_some(self) -> bool:
-        """Do the next part of a turn; return False when nothing is left."""
+    def _process_one(self) -> bool:
+        """Handle one Ready, or apply one batch; return False when nothing is left."""
         if not self._raft.has_ready():
             return self._applier.step()
         ready = self._raft.ready()
@@ -141,5 +126,5 @@ class RaftDriver:
                 case _:
                     self._send(message)
         if ready.soft_state or ready.read_states:
-            self._on_news(ready)
+            self._on_state(ready)
         return True

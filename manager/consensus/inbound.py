@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import Protocol
 
 import structlog
 
 from api.errors import Conflict, Forbidden, InvalidArgument
+from manager.consensus.applier import Applier
 from manager.consensus.roster import Roster
 from manager.core.raft.messages import Message, MessageKind, SnapshotMeta
 from manager.core.raft.raft import Raft
@@ -16,13 +16,6 @@ from manager.ports.transport import MemberRemoved, RaftTransport, WrongMember
 from process.clock import Clock
 
 log = structlog.get_logger(__name__)
-
-
-class AppliedState(Protocol):
-    """The index and the members that this member has applied."""
-
-    point: SnapshotMeta
-    roster: Roster
 
 
 _FROM_LEADERS_OR_CANDIDATES = frozenset(
@@ -37,34 +30,34 @@ class Inbound:
         self,
         raft_id: int,
         raft: Raft,
-        log_: RaftStorage,
+        storage: RaftStorage,
         transport: RaftTransport,
-        applied: Callable[[], AppliedState],
+        applier: Applier,
         step: Callable[[Message], None],
         clock: Clock,
     ) -> None:
         self._raft_id = raft_id
         self._raft = raft
-        self._log = log_
-        self._peers = transport
-        self._applied = applied
+        self._log = storage
+        self._transport = transport
+        self._applier = applier
         self._step = step
         self._clock = clock
-        self._said: dict[int, str] = {}
-        self._heard_s: dict[int, float] = {}
-        self._arrived: StoredSnapshot | None = None
+        self._announced: dict[int, str] = {}
+        self._last_contact_s: dict[int, float] = {}
+        self._received: StoredSnapshot | None = None
         self._is_receiving = False
         self._is_deactivated = False
 
     def deactivate(self) -> None:
-        """Stop participating: another member answered that this one was removed.
+        """Stop participating: another member reported that this one was removed.
 
         After `--force-new-cluster` the managers left out would otherwise continue the old cluster,
         in which they are a majority.
         """
         self._is_deactivated = True
 
-    def greet(self, sender: int, receiver: int, address: str, node_id: str) -> None:
+    def accept_stream(self, sender: int, receiver: int, address: str, node_id: str) -> None:
         """Admit a stream of messages.
 
         node_id:  from the sender's certificate; "" without one.
@@ -72,19 +65,19 @@ class Inbound:
         """
         if receiver != self._raft_id:
             raise WrongMember(receiver)
-        roster = self._applied().roster
-        self._refuse_removed(sender)
-        seat = roster.members.get(sender)
-        if seat is not None and node_id and seat.node_id != node_id:
+        roster = self._applier.roster
+        self._reject_if_removed(sender)
+        member = roster.members.get(sender)
+        if member is not None and node_id and member.node_id != node_id:
             raise Forbidden(f"raft member {sender} is not node {node_id}")
         if address and sender != self._raft_id and self.address(sender) != address:
-            self._said[sender] = address
-            self._peers.set_address(sender, address)
+            self._announced[sender] = address
+            self._transport.set_address(sender, address)
 
     def receive(self, sender: int, messages: Sequence[Message]) -> None:
         """Pass on messages of an admitted stream. Errors: MemberRemoved, InvalidArgument."""
-        self._refuse_removed(sender)
-        self._heard_s[sender] = self._clock.now_s()
+        self._reject_if_removed(sender)
+        self._last_contact_s[sender] = self._clock.now_s()
         for message in messages:
             if message.sender != sender or message.kind is MessageKind.SNAPSHOT:
                 raise InvalidArgument("a raft message of somebody else, or at the wrong place")
@@ -99,7 +92,7 @@ class Inbound:
         Errors:  MemberRemoved, InvalidArgument, Conflict while another one is coming in, and
                  whatever `pieces` raises. A failed snapshot leaves nothing on disk.
         """
-        self._refuse_removed(sender)
+        self._reject_if_removed(sender)
         snapshot = message.snapshot
         if message.sender != sender or message.kind is not MessageKind.SNAPSHOT or snapshot is None:
             raise InvalidArgument("a raft message of somebody else, or at the wrong place")
@@ -107,54 +100,54 @@ class Inbound:
             raise Conflict("a snapshot is being received already")
         self._is_receiving = True
         try:
-            await self._drop_ignored()
-            if snapshot.meta.index > self._applied().point.index:
-                self._arrived = await self._stage(snapshot.meta, snapshot.data, pieces)
-            self._heard_s[sender] = self._clock.now_s()
+            await self._drop_unused_snapshot()
+            if snapshot.meta.index > self._applier.last_applied.index:
+                self._received = await self._stage_snapshot(snapshot.meta, snapshot.data, pieces)
+            self._last_contact_s[sender] = self._clock.now_s()
             self._step(message)
         finally:
             self._is_receiving = False
 
-    def staged(self, meta: SnapshotMeta) -> StoredSnapshot:
+    def take_staged_snapshot(self, meta: SnapshotMeta) -> StoredSnapshot:
         """Return the pieces of a snapshot that consensus has accepted."""
-        arrived, self._arrived = self._arrived, None
-        assert arrived is not None, "a snapshot without pieces was taken in"
-        assert arrived.meta == meta, "another snapshot than the one that arrived was taken in"
-        return arrived
+        received, self._received = self._received, None
+        assert received is not None, "a snapshot without pieces was accepted"
+        assert received.meta == meta, "the accepted snapshot is not the received one"
+        return received
 
     def on_roster(self, roster: Roster) -> None:
         """Update the members; keep addresses of senders that are not known as members yet."""
-        self._said = {
+        self._announced = {
             sender: address
-            for sender, address in self._said.items()
+            for sender, address in self._announced.items()
             if sender not in roster.removed and roster.address(sender) != address
         }
-        self._peers.set_addresses({**roster.addresses(), **self._said})
+        self._transport.set_addresses({**roster.addresses(), **self._announced})
 
     def address(self, raft_id: int) -> str | None:
         """Return a member's address: the one it announced, or else the one in the log."""
-        return self._said.get(raft_id) or self._applied().roster.address(raft_id)
+        return self._announced.get(raft_id) or self._applier.roster.address(raft_id)
 
-    def moved(self) -> dict[int, str]:
+    def changed_addresses(self) -> dict[int, str]:
         """Return members whose announced address differs from the log's."""
-        seats = self._applied().roster.members
-        return {sender: address for sender, address in self._said.items() if sender in seats}
+        members = self._applier.roster.members
+        return {sender: address for sender, address in self._announced.items() if sender in members}
 
-    def heard_within(self, raft_id: int, seconds: float) -> bool:
-        """Return whether a message of a member arrived within so many seconds."""
-        return self._clock.now_s() - self._heard_s.get(raft_id, float("-inf")) <= seconds
+    def had_contact_within(self, raft_id: int, seconds: float) -> bool:
+        """Return whether a member's last message is at most `seconds` old."""
+        return self._clock.now_s() - self._last_contact_s.get(raft_id, float("-inf")) <= seconds
 
-    def _refuse_removed(self, sender: int) -> None:
-        if sender in self._applied().roster.removed:
+    def _reject_if_removed(self, sender: int) -> None:
+        if sender in self._applier.roster.removed:
             raise MemberRemoved(sender)
 
-    async def _drop_ignored(self) -> None:
+    async def _drop_unused_snapshot(self) -> None:
         """Delete an earlier snapshot that consensus did not use."""
-        if self._arrived is not None and not self._raft.has_ready():
-            arrived, self._arrived = self._arrived, None
-            await self._log.drop(arrived.handle)
+        if self._received is not None and not self._raft.has_ready():
+            received, self._received = self._received, None
+            await self._log.drop(received.handle)
 
-    async def _stage(
+    async def _stage_snapshot(
         self, meta: SnapshotMeta, about: bytes, pieces: AsyncIterator[bytes]
     ) -> StoredSnapshot:
         handle, count = await self._log.stage_snapshot(), 0

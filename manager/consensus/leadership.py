@@ -1,4 +1,4 @@
-"""The leader as this member knows it, and waiting for a change."""
+"""Track the current leader, and notify waiters of changes."""
 
 from __future__ import annotations
 
@@ -20,42 +20,42 @@ class LeaderState:
 
 
 class LeaderTracker:
-    """The present leader, and a notification of each change.
+    """The current leader, and a notification of each change.
 
     A new leader is not ready before an entry of its own term is applied: until then its state may
     lack what an earlier leader acknowledged.
     """
 
     def __init__(self) -> None:
-        self.lead = LeaderState()
+        self.state = LeaderState()
         self._role = RaftRole.FOLLOWER
         self._changed = Notifier()
 
-    def turned(self, term: int, leader: int, role: RaftRole) -> bool:
+    def on_role_change(self, term: int, leader: int, role: RaftRole) -> bool:
         """Update role and leader; return whether this member lost leadership."""
-        was_own = self.lead.is_own
-        is_own = was_own and role is RaftRole.LEADER and term == self.lead.term
+        was_own = self.state.is_own
+        is_own = was_own and role is RaftRole.LEADER and term == self.state.term
         self._role = role
         self._set(LeaderState(term, leader, is_own))
         return was_own and not is_own
 
-    def applied(self, term: int) -> None:
-        """Note that an entry of a term was applied."""
-        lead = self.lead
-        if self._role is RaftRole.LEADER and not lead.is_own and term == lead.term:
-            self._set(LeaderState(term, lead.leader, is_own=True))
+    def on_applied(self, term: int) -> None:
+        """Record that an entry of this term was applied."""
+        state = self.state
+        if self._role is RaftRole.LEADER and not state.is_own and term == state.term:
+            self._set(LeaderState(term, state.leader, is_own=True))
 
     async def changes(self) -> AsyncIterator[LeaderState]:
-        """Yield the present leader, then each new one; a slow reader skips some."""
-        seen: LeaderState | None = None
+        """Yield the current leader, then each new one; a slow reader skips some."""
+        last: LeaderState | None = None
         while True:
-            if self.lead != seen:
-                seen = self.lead
-                yield seen
+            if self.state != last:
+                last = self.state
+                yield last
             else:
                 await self._changed.wait()
 
-    def _set(self, lead: LeaderState) -> None:
-        if lead != self.lead:
-            self.lead = lead
+    def _set(self, state: LeaderState) -> None:
+        if state != self.state:
+            self.state = state
             self._changed.notify()

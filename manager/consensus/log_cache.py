@@ -1,4 +1,4 @@
-"""The log in memory, equal to the one on disk; consensus reads from it."""
+"""An in-memory copy of the log on disk, from which the Raft core reads."""
 
 from __future__ import annotations
 
@@ -8,23 +8,23 @@ from typing import Final
 from manager.consensus.compression import compress, data_bytes, decompress_within
 from manager.core.raft.errors import SnapshotUnavailable
 from manager.core.raft.memory_log import MemoryLog
-from manager.core.raft.messages import Entry, HardState, Snapshot
+from manager.core.raft.messages import Entry, Snapshot
 from manager.ports.log import StoredLog
 
 # This many of the newest entries stay uncompressed: a follower that keeps up reads them.
-_FRESH: Final = 16
+_UNCOMPRESSED_TAIL: Final = 16
 # Each write compresses this many entries more than it added, not all at once: no write stalls.
-_PACKED_MORE: Final = 4
+_COMPRESS_EXTRA: Final = 4
 
 
 class LogCache(MemoryLog):
     """A log that compresses old entries, and withholds a snapshot that not all members can use.
 
     A member that joined after the snapshot was taken could not start from it: it would not find
-    itself in it. `wants_newer` is called then, and consensus tries again a little later.
+    itself in it. `request_snapshot` is called then, and consensus tries again a little later.
     """
 
-    __slots__ = ("_is_outdated", "_packed_to", "_wants_newer")
+    __slots__ = ("_compressed_to", "_is_outdated", "_request_snapshot")
 
     def __init__(self, stored: StoredLog) -> None:
         super().__init__(
@@ -34,23 +34,23 @@ class LogCache(MemoryLog):
             start=stored.start,
         )
         self._is_outdated: Callable[[Snapshot], bool] = lambda _: False
-        self._wants_newer: Callable[[], None] = lambda: None
-        self._packed_to = self._start_index
+        self._request_snapshot: Callable[[], None] = lambda: None
+        self._compressed_to = self._start_index
 
     def watch(
-        self, is_outdated: Callable[[Snapshot], bool], wants_newer: Callable[[], None]
+        self, is_outdated: Callable[[Snapshot], bool], request_snapshot: Callable[[], None]
     ) -> None:
-        """Begin to check snapshots against the membership."""
+        """Check snapshots against the membership from now on."""
         self._is_outdated = is_outdated
-        self._wants_newer = wants_newer
+        self._request_snapshot = request_snapshot
 
     def snapshot(self) -> Snapshot:
         """Return the newest snapshot. Errors: SnapshotUnavailable."""
-        found = super().snapshot()
-        if self._is_outdated(found):
-            self._wants_newer()
+        snapshot = super().snapshot()
+        if self._is_outdated(snapshot):
+            self._request_snapshot()
             raise SnapshotUnavailable
-        return found
+        return snapshot
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> list[Entry]:
         """Return entries lo to hi-1 within max_bytes, at least one."""
@@ -60,23 +60,19 @@ class LogCache(MemoryLog):
         """Add entries, in place of all from the first one's index on."""
         super().append(entries)
         if entries:
-            self._packed_to = min(self._packed_to, entries[0].index - 1)
-            self._pack(len(entries) + _PACKED_MORE)
-
-    def hard_state(self) -> HardState:
-        """Return the hard state on disk."""
-        return self.initial_state()[0]
+            self._compressed_to = min(self._compressed_to, entries[0].index - 1)
+            self._compress_old(len(entries) + _COMPRESS_EXTRA)
 
     def size_between(self, after: int, to: int) -> int:
         """Return the bytes of all commands after one index, up to another."""
         base = self._start_index
         return sum(data_bytes(entry) for entry in self._entries[after - base : to - base])
 
-    def _pack(self, most: int) -> None:
+    def _compress_old(self, max_count: int) -> None:
         """Compress the oldest uncompressed entries, except the newest ones."""
         base = self._start_index
-        begin = max(self._packed_to, base)
-        end = min(begin + most, self.last_index() - _FRESH)
-        for at in range(begin - base, end - base):
-            self._entries[at] = compress(self._entries[at])
-        self._packed_to = max(begin, end)
+        start = max(self._compressed_to, base)
+        end = min(start + max_count, self.last_index() - _UNCOMPRESSED_TAIL)
+        for offset in range(start - base, end - base):
+            self._entries[offset] = compress(self._entries[offset])
+        self._compressed_to = max(start, end)

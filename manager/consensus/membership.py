@@ -24,12 +24,12 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_LOOK_AROUND_S = 0.2
-_CHANGE_LIMIT_S = 5.0
+_CHECK_INTERVAL_S = 0.2
+_CHANGE_TIMEOUT_S = 5.0
 
 
 class MembershipManager:
-    """Fulfils `Members` but for `seen`, which needs to ask the leader."""
+    """Implements `RaftMembers`, except `list_from_leader`, which queries the leader."""
 
     def __init__(
         self,
@@ -56,11 +56,11 @@ class MembershipManager:
         self._clock = clock
         self._settings = settings
         self._changing = asyncio.Lock()
-        self._began_s = 0.0
+        self._elected_s = 0.0
 
-    def lead_began(self) -> None:
-        """Begin to lead: no other member has been heard from in this term."""
-        self._began_s = self._clock.now_s()
+    def on_elected(self) -> None:
+        """Record the election: no other member has been in contact in this term yet."""
+        self._elected_s = self._clock.now_s()
 
     @property
     def removed(self) -> frozenset[int]:
@@ -68,19 +68,19 @@ class MembershipManager:
         return self._roster().removed
 
     def list_local(self) -> Sequence[RaftMember]:
-        """Return the members as in this manager's log; the leader knows more of each."""
+        """Return the members in this manager's log; only the leader knows their progress."""
         status = self._raft.status()
         return [
             RaftMember(
                 raft_id=raft_id,
-                node_id=seat.node_id,
-                address=self._inbound.address(raft_id) or seat.address,
+                node_id=member.node_id,
+                address=self._inbound.address(raft_id) or member.address,
                 is_leader=raft_id == status.soft_state.leader,
-                is_reachable=self._reachable(raft_id) if status.peers else None,
+                is_reachable=self._reachability(raft_id) if status.peers else None,
                 is_learner=raft_id in status.conf.learners,
                 match_index=status.peers[raft_id].match if raft_id in status.peers else 0,
             )
-            for raft_id, seat in sorted(self._roster().members.items())
+            for raft_id, member in sorted(self._roster().members.items())
         ]
 
     def resolve(self, raft_id: int) -> str:
@@ -90,7 +90,7 @@ class MembershipManager:
             raise NotFound(f"no raft member has the id {raft_id}")
         return address
 
-    async def add(self, raft_id: int, seat: MemberAddress) -> None:
+    async def add(self, raft_id: int, member: MemberAddress) -> None:
         """Add a node's member as a learner, in place of the node's earlier member.
 
         Does nothing if it is a member. Errors: NotLeader, NotDone, OutcomeUnknown, Conflict.
@@ -98,30 +98,30 @@ class MembershipManager:
         roster = self._roster()
         if raft_id in roster.removed:
             raise Conflict(f"raft member {raft_id} was removed: join with a new one")
-        former = roster.of_node(seat.node_id)
-        if former == raft_id and roster.members[raft_id] == seat:
+        former = roster.of_node(member.node_id)
+        if former == raft_id and roster.members[raft_id] == member:
             return
         if former is not None and former != raft_id:
             await self.remove(former)
         kind = ChangeKind.UPDATE if former == raft_id else ChangeKind.ADD_LEARNER
-        await self._change(kind, raft_id, seat)
+        await self._change(kind, raft_id, member)
 
     async def remove(self, raft_id: int) -> None:
-        """Remove a member. Does nothing if it is none.
+        """Remove a member. Does nothing if it is not a member.
 
         A leader asked to remove itself transfers leadership and raises NotLeader: of two members,
-        the remaining one could not learn that it decides alone.
+        the remaining one could not learn that it is the only voter.
         Errors:  QuorumLoss when the remaining members have no quorum, as far as is known;
                  NotLeader, NotDone, OutcomeUnknown, Conflict while another change is under way.
         """
-        if not self._leadership.lead.is_own:
+        if not self._leadership.state.is_own:
             raise NotLeader
         if raft_id not in self._roster().members:
             return
-        while not self._can_spare(raft_id):
-            if not self._is_new:
+        while not self._keeps_quorum_without(raft_id):
+            if not self._is_newly_elected:
                 raise QuorumLoss
-            await self._clock.sleep(_LOOK_AROUND_S)
+            await self._clock.sleep(_CHECK_INTERVAL_S)
         if raft_id == self._raft_id:
             await self.transfer_leadership()
             raise NotLeader
@@ -142,9 +142,9 @@ class MembershipManager:
         self._raft.transfer_leader(max(voters)[1])
         self._wake()
         try:
-            async with asyncio.timeout(self._silence_s):
-                async for lead in self._leadership.changes():
-                    if lead.leader not in {0, self._raft_id}:
+            async with asyncio.timeout(self._contact_timeout_s):
+                async for state in self._leadership.changes():
+                    if state.leader not in {0, self._raft_id}:
                         return
         except TimeoutError as error:
             raise Unavailable("no other manager took over leadership") from error
@@ -152,26 +152,28 @@ class MembershipManager:
     async def run(self) -> None:
         """While leading, promote learners to voters, and store changed addresses of members."""
         while True:
-            await self._clock.sleep(_LOOK_AROUND_S)
-            if not self._leadership.lead.is_own or self._changing.locked():
+            await self._clock.sleep(_CHECK_INTERVAL_S)
+            if not self._leadership.state.is_own or self._changing.locked():
                 continue
             try:
-                await self._look_around()
+                await self._reconcile()
             except (Conflict, Unavailable) as error:
                 log.debug("raft.change_later", reason=str(error))
 
-    async def _look_around(self) -> None:
+    async def _reconcile(self) -> None:
         status = self._raft.status()
         for raft_id, peer in status.peers.items():
             if peer.is_learner and self._is_caught_up(raft_id, peer, status.last_index):
                 await self._change(ChangeKind.ADD_VOTER, raft_id, None)
                 return
-        for raft_id, seat in self._roster().members.items():
-            address = self._inbound.moved().get(raft_id)
+        for raft_id, member in self._roster().members.items():
+            address = self._inbound.changed_addresses().get(raft_id)
             if raft_id == self._raft_id:
                 address = self._local_member.address
-            if address is not None and address != seat.address:
-                await self._change(ChangeKind.UPDATE, raft_id, MemberAddress(seat.node_id, address))
+            if address is not None and address != member.address:
+                await self._change(
+                    ChangeKind.UPDATE, raft_id, MemberAddress(member.node_id, address)
+                )
                 return
 
     def _is_caught_up(self, raft_id: int, peer: PeerStatus, last_index: int) -> bool:
@@ -181,17 +183,17 @@ class MembershipManager:
             and self._is_reachable(raft_id)
         )
 
-    async def _change(self, kind: ChangeKind, raft_id: int, seat: MemberAddress | None) -> None:
+    async def _change(self, kind: ChangeKind, raft_id: int, member: MemberAddress | None) -> None:
         """Commit one change, after those requested earlier."""
         change = ConfChange(
             changes=(ConfChangeSingle(kind=kind, id=raft_id),),
-            context=encode_members({raft_id: seat}) if seat else b"",
+            context=encode_members({raft_id: member}) if member else b"",
         )
         async with self._changing:
-            if not self._leadership.lead.is_own:
+            if not self._leadership.state.is_own:
                 raise NotLeader
             try:
-                async with asyncio.timeout(_CHANGE_LIMIT_S):
+                async with asyncio.timeout(_CHANGE_TIMEOUT_S):
                     await self._propose(change)
             except TimeoutError as error:
                 raise OutcomeUnknown from error
@@ -199,34 +201,36 @@ class MembershipManager:
 
     async def _propose(self, change: ConfChange) -> None:
         try:
-            place = self._raft.propose_conf_change(change)
+            entry_id = self._raft.propose_conf_change(change)
         except ProposalDropped as error:
             raise NotDone(error.message) from error
-        assert place is not None, "proposals are not forwarded"
+        assert entry_id is not None, "proposals are not forwarded"
         self._wake()
-        await self._proposals.wait(place)
+        await self._proposals.wait(entry_id)
 
-    def _can_spare(self, raft_id: int) -> bool:
+    def _keeps_quorum_without(self, raft_id: int) -> bool:
         """Return whether the remaining members keep a quorum of reachable voters."""
         voters = self._raft.status().conf.voters
         if raft_id not in voters:
             return True
-        staying = [voter for voter in voters if voter != raft_id]
-        alive = sum(self._is_reachable(voter) for voter in staying)
-        return bool(staying) and alive >= len(staying) // 2 + 1
+        remaining = [voter for voter in voters if voter != raft_id]
+        alive = sum(self._is_reachable(voter) for voter in remaining)
+        return bool(remaining) and alive >= len(remaining) // 2 + 1
 
-    def _reachable(self, raft_id: int) -> bool | None:
+    def _reachability(self, raft_id: int) -> bool | None:
         """Return whether a member is reachable; None while this leader is too new to know."""
-        return self._is_reachable(raft_id) or (None if self._is_new else False)
+        return self._is_reachable(raft_id) or (None if self._is_newly_elected else False)
 
     def _is_reachable(self, raft_id: int) -> bool:
-        return raft_id == self._raft_id or self._inbound.heard_within(raft_id, self._silence_s)
+        return raft_id == self._raft_id or self._inbound.had_contact_within(
+            raft_id, self._contact_timeout_s
+        )
 
     @property
-    def _is_new(self) -> bool:
-        return self._clock.now_s() - self._began_s < self._silence_s
+    def _is_newly_elected(self) -> bool:
+        return self._clock.now_s() - self._elected_s < self._contact_timeout_s
 
     @property
-    def _silence_s(self) -> float:
-        """Silence after which a member counts as unreachable: a leader gets answers often."""
+    def _contact_timeout_s(self) -> float:
+        """Time without a message after which a member counts as unreachable."""
         return 2 * self._settings.election_ticks * self._settings.tick_s

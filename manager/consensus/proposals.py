@@ -24,52 +24,52 @@ class PendingProposals:
     """Proposals of this member without an outcome so far."""
 
     def __init__(self) -> None:
-        self._places: Places[_Waiter] = Places()
+        self._tracker: Places[_Waiter] = Places()
         self._deadline_s: float | None = None
 
-    def wait(self, place: EntryId) -> Coroutine[None, None, int]:
+    def wait(self, entry_id: EntryId) -> Coroutine[None, None, int]:
         """Register a proposal; return a coroutine that gives its index once applied.
 
         Errors:  Superseded, OutcomeUnknown.
         """
         waiter: _Waiter = asyncio.get_running_loop().create_future()
-        self._places.add(place, waiter)
+        self._tracker.add(entry_id, waiter)
         self._deadline_s = None
-        return self._ended(place, waiter)
+        return self._wait_applied(entry_id, waiter)
 
-    async def _ended(self, place: EntryId, waiter: _Waiter) -> int:
+    async def _wait_applied(self, entry_id: EntryId, waiter: _Waiter) -> int:
         try:
             await waiter
         finally:
             if waiter.cancelled():
-                self._places.abandon(waiter)
-        return place.index
+                self._tracker.abandon(waiter)
+        return entry_id.index
 
-    def applied(self, entry: Entry) -> None:
+    def on_applied(self, entry: Entry) -> None:
         """Settle the proposals that an applied entry decides."""
-        _settle(self._places.on_committed(entry))
+        _settle(self._tracker.on_committed(entry))
 
-    def restored(self, meta: SnapshotMeta) -> None:
+    def on_restored(self, meta: SnapshotMeta) -> None:
         """Settle the proposals covered by a restored snapshot; some outcomes stay unknown."""
-        _settle(self._places.on_snapshot(meta))
+        _settle(self._tracker.on_snapshot(meta))
 
-    def lead_lost(self, deadline_s: float) -> None:
+    def on_leadership_lost(self, deadline_s: float) -> None:
         """Set a deadline for proposals made before leadership was lost."""
         self._deadline_s = deadline_s
 
     def tick(self, now_s: float) -> None:
-        """Give up proposals whose deadline has passed."""
+        """Abandon the proposals whose deadline has passed."""
         if self._deadline_s is not None and now_s >= self._deadline_s:
-            self.give_up()
+            self.abandon()
 
-    def give_up(self) -> None:
-        """End all waiting proposals with an unknown outcome."""
+    def abandon(self) -> None:
+        """Fail all waiting proposals with OutcomeUnknown."""
         self._deadline_s = None
-        _settle(self._places.abandon_all())
+        _settle(self._tracker.abandon_all())
 
 
-def _settle(ended: Sequence[tuple[_Waiter, ProposalOutcome]]) -> None:
-    for waiter, outcome in ended:
+def _settle(outcomes: Sequence[tuple[_Waiter, ProposalOutcome]]) -> None:
+    for waiter, outcome in outcomes:
         if waiter.done():
             continue
         match outcome:

@@ -1,4 +1,4 @@
-"""Nodes and addresses of the members, stored in the log's changes of membership."""
+"""The node id and address of each Raft member, stored in the log's membership changes."""
 
 from __future__ import annotations
 
@@ -17,44 +17,46 @@ class MemberAddress(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Roster(msgspec.Struct, frozen=True, array_like=True):
-    """Members by raft id, and the ids of those that were removed and must not come back."""
+    """Members by Raft id, and the ids of those that were removed and must not come back."""
 
     members: dict[int, MemberAddress] = msgspec.field(name="seats", default_factory=dict)
     removed: frozenset[int] = frozenset()
 
     def address(self, raft_id: int) -> str | None:
         """Return a member's address."""
-        seat = self.members.get(raft_id)
-        return seat.address if seat else None
+        member = self.members.get(raft_id)
+        return member.address if member else None
 
     def addresses(self) -> dict[int, str]:
         """Return the addresses of all members."""
-        return {raft_id: seat.address for raft_id, seat in self.members.items()}
+        return {raft_id: member.address for raft_id, member in self.members.items()}
 
     def of_node(self, node_id: str) -> int | None:
-        """Return the raft id of a node's member."""
-        found = (raft_id for raft_id, seat in self.members.items() if seat.node_id == node_id)
-        return next(found, None)
+        """Return the Raft id of a node's member."""
+        matches = (raft_id for raft_id, member in self.members.items() if member.node_id == node_id)
+        return next(matches, None)
 
     def after(self, change: ConfChange) -> Roster:
         """Return the roster after a change of membership."""
-        seats = {**self.members, **decode_members(change.context)}
-        gone = {single.id for single in change.changes if single.kind is ChangeKind.REMOVE}
-        left = {raft_id: seat for raft_id, seat in seats.items() if raft_id not in gone}
-        return Roster(members=left, removed=self.removed | gone)
+        members = {**self.members, **decode_members(change.context)}
+        removed = {single.id for single in change.changes if single.kind is ChangeKind.REMOVE}
+        remaining = {
+            raft_id: member for raft_id, member in members.items() if raft_id not in removed
+        }
+        return Roster(members=remaining, removed=self.removed | removed)
 
 
 _MEMBERS = msgspec.msgpack.Decoder(dict[int, MemberAddress])
 _ROSTER = msgspec.msgpack.Decoder(Roster)
 
 
-def encode_members(seats: Mapping[int, MemberAddress]) -> bytes:
-    """Return seats as the context of a change."""
-    return msgspec.msgpack.encode(dict(seats))
+def encode_members(members: Mapping[int, MemberAddress]) -> bytes:
+    """Return members as the context of a change."""
+    return msgspec.msgpack.encode(dict(members))
 
 
 def decode_members(context: bytes) -> dict[int, MemberAddress]:
-    """Return the seats in a change's context. Errors: msgspec.DecodeError."""
+    """Return the members in a change's context. Errors: msgspec.DecodeError."""
     return _MEMBERS.decode(context) if context else {}
 
 
@@ -63,6 +65,6 @@ def encode_roster(roster: Roster) -> bytes:
     return msgspec.msgpack.encode(roster)
 
 
-def decode_roster(about: bytes) -> Roster:
+def decode_roster(data: bytes) -> Roster:
     """Return the roster of a snapshot. Errors: msgspec.DecodeError."""
-    return _ROSTER.decode(about) if about else Roster()
+    return _ROSTER.decode(data) if data else Roster()

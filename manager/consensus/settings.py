@@ -1,4 +1,4 @@
-"""Time limits and sizes of the consensus."""
+"""Timeouts and size limits of consensus."""
 
 from __future__ import annotations
 
@@ -12,14 +12,13 @@ MAX_ENTRY_BYTES = 3 << 19
 class ConsensusSettings:
     """All settings, with the defaults of a real manager.
 
-    tick_s:              the length of a tick; a member misses its leader after election_ticks to
-                         twice as many, or after a few heartbeats if the connection broke.
-    barrier_s:           limit of a read's wait for the leader, which is asked again after
-                         read_again_s.
-    unknown_s:           limit of a proposal's wait for its outcome after leadership was lost.
-    snapshot_entries, snapshot_bytes:  a dump is due after so much was applied since the last.
-    trailing_entries, trailing_bytes:  how much log stays behind a dump, for slow followers.
-    promote_lag:         a learner this close to the leader's log becomes a voter.
+    tick_s:             the length of a tick. A follower campaigns after one to two times
+                        election_ticks, or after a few heartbeats if the connection broke.
+    read_timeout_s:     how long a read waits for the leader; it retries after read_retry_s.
+    outcome_timeout_s:  how long a proposal waits for its outcome after leadership was lost.
+    snapshot_entries, snapshot_bytes:  a snapshot is due after this much was applied.
+    trailing_entries, trailing_bytes:  log retained before a snapshot, for slow followers.
+    promote_lag:        a learner this close to the leader's log becomes a voter.
     """
 
     tick_s: float = 0.05

@@ -1,4 +1,4 @@
-"""Dumps of the state: when to take them, which log entries stay, and reading old ones."""
+"""Raft snapshots: when to take them, log compaction, and reading them for a follower."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ CaptureState = Callable[[], tuple[SnapshotMeta, Roster, Iterator[bytes]]]
 
 
 class Snapshots:
-    """The newest dump on disk, and the making of the next one."""
+    """Holds the newest snapshot on disk, and takes the next one when it is due."""
 
     def __init__(
         self,
-        log_: RaftStorage,
-        mirror: LogCache,
+        storage: RaftStorage,
+        cache: LogCache,
         settings: ConsensusSettings,
         current: StoredSnapshot,
-        take: CaptureState,
+        capture: CaptureState,
     ) -> None:
-        """Create the dumps. take: returns the state, the index it has reached, and the members."""
-        self._log = log_
-        self._mirror = mirror
+        """Create the holder. capture: returns the applied index, the members and the state."""
+        self._log = storage
+        self._cache = cache
         self._settings = settings
-        self._take = take
+        self._capture = capture
         self._due = asyncio.Event()
         self._readers: Counter[int] = Counter()
         self._read_index: dict[int, int] = {}
@@ -44,7 +44,7 @@ class Snapshots:
         self._taking = asyncio.Lock()
         self.current = current
 
-    def applied(self, index: int, total_bytes: int) -> None:
+    def on_applied(self, index: int, total_bytes: int) -> None:
         """Update the applied index, and the bytes of all commands applied so far."""
         if self._taking.locked():
             return
@@ -56,34 +56,29 @@ class Snapshots:
             self._bytes = total_bytes
             self._due.set()
 
-    def keep(self, snapshot_entries: int, trailing_entries: int) -> None:
-        """Set the numbers of entries between dumps and behind one; 0 keeps the present number."""
+    def set_retention(self, snapshot_entries: int, trailing_entries: int) -> None:
+        """Set the entries between snapshots, and the trailing entries; 0 changes nothing."""
         self._settings = replace(
             self._settings,
             snapshot_entries=snapshot_entries or self._settings.snapshot_entries,
             trailing_entries=trailing_entries or self._settings.trailing_entries,
         )
 
-    @property
-    def is_due(self) -> bool:
-        """Whether a dump is due."""
-        return self._due.is_set()
-
     def request(self) -> None:
-        """Request a dump."""
+        """Request a snapshot."""
         self._due.set()
 
     async def run(self) -> None:
-        """Take dumps whenever one is due, until cancelled. Errors: LogFailed."""
+        """Take snapshots whenever one is due, until cancelled. Errors: LogFailed."""
         while True:
             await self._due.wait()
             self._due.clear()
             await self.take()
 
     async def take(self) -> None:
-        """Take a dump now, and cut the log behind it, unless the newest dump is up to date."""
+        """Take a snapshot and compact the log, unless the newest snapshot is up to date."""
         async with self._taking:
-            meta, roster, pieces = self._take()
+            meta, roster, pieces = self._capture()
             if meta.index > self.current.meta.index:
                 await self._store(meta, roster, pieces)
                 await self._compact()
@@ -97,17 +92,17 @@ class Snapshots:
         if not await self._log.save_snapshot(stored) or meta.index <= self.current.meta.index:
             await self._log.drop(handle)
             return
-        self._mirror.create_snapshot(meta.index, meta.conf, stored.about)
+        self._cache.create_snapshot(meta.index, meta.conf, stored.about)
         log.info("raft.dump_taken", index=meta.index, pieces=count)
         await self._replace(stored)
 
-    async def received(self, stored: StoredSnapshot) -> None:
-        """Continue after a received snapshot has replaced the log and the dump."""
+    async def on_received(self, stored: StoredSnapshot) -> None:
+        """Switch to a snapshot from the leader, which has replaced the log."""
         await self._replace(stored)
 
     @asynccontextmanager
-    async def reading(self) -> AsyncIterator[tuple[StoredSnapshot, AsyncIterator[bytes]]]:
-        """Lend the dump and its pieces; keep them and the log after them until the block ends."""
+    async def pin(self) -> AsyncIterator[tuple[StoredSnapshot, AsyncIterator[bytes]]]:
+        """Yield the snapshot and its pieces; retain them and the later entries during the block."""
         stored = self.current
         self._readers[stored.handle] += 1
         self._read_index[stored.handle] = stored.meta.index
@@ -121,7 +116,7 @@ class Snapshots:
                     await self._log.drop(stored.handle)
 
     async def pieces(self, stored: StoredSnapshot) -> AsyncIterator[bytes]:
-        """Yield a dump's pieces in order."""
+        """Yield a snapshot's pieces in order."""
         for number in range(stored.pieces):
             yield await self._log.read_piece(stored.handle, number)
 
@@ -132,15 +127,15 @@ class Snapshots:
 
     async def _compact(self) -> None:
         index = self._compaction_index()
-        if index >= self._mirror.first_index():
-            term = self._mirror.term(index)
-            self._mirror.compact(index)
+        if index >= self._cache.first_index():
+            term = self._cache.term(index)
+            self._cache.compact(index)
             await self._log.compact(EntryId(index=index, term=term))
 
     def _compaction_index(self) -> int:
-        """Return the last index to delete: keep a tail, and what follows the dumps being read."""
+        """Return the last index to delete: keep a tail, and all entries after pinned snapshots."""
         end = self.current.meta.index
-        index = max(end - self._settings.trailing_entries, self._mirror.first_index() - 1)
-        while index < end and self._mirror.size_between(index, end) > self._settings.trailing_bytes:
+        index = max(end - self._settings.trailing_entries, self._cache.first_index() - 1)
+        while index < end and self._cache.size_between(index, end) > self._settings.trailing_bytes:
             index += max(1, (end - index) // 2)
         return min([index, *self._read_index.values()])

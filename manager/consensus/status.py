@@ -11,14 +11,14 @@ from manager.ports.members import RaftMember
 
 @dataclass(frozen=True, slots=True)
 class ConsensusStatus:
-    """One member's view: the core's, who leads, and the members by name.
+    """One member's view: the Raft core's status, the leader, and the members.
 
-    snapshot_index:  the last entry that the newest dump contains.
+    snapshot_index:  the last entry that the newest snapshot contains.
     """
 
     raft_id: int
     raft: MemberStatus
-    lead: LeaderState
+    leader_state: LeaderState
     members: tuple[RaftMember, ...]
     snapshot_index: int
 
@@ -34,10 +34,10 @@ class ConsensusStatus:
 
     @property
     def applied_index(self) -> int:
-        """The last entry that the state here contains."""
+        """The last entry that this member has applied."""
         return self.raft.applied
 
     @property
     def last_index(self) -> int:
-        """The last entry of the log here."""
+        """The last entry of this member's log."""
         return self.raft.last_index

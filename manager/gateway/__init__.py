@@ -1,1 +1,1 @@
-"""The managers' part of the HTTP gateway: routes, certificates, and the judge of rollouts."""
+"""The managers' part of the HTTP gateway: routes, certificates, and analysis of rollouts."""

@@ -1,4 +1,4 @@
-"""An ACME authority, reached with Certbot's `acme` library. Imported on first use."""
+"""An ACME server, reached with Certbot's `acme` library. Imported on first use."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _TRANSIENT = frozenset({"badNonce", "serverInternal", "rateLimited"})
 
 
 class AcmeClient:
-    """Fulfils `AcmeAuthority`. It registers the account with the first request that needs one."""
+    """Implements `AcmeServer`. It registers the account with the first request that needs one."""
 
     def __init__(self, settings: AcmeSettings, account_key: bytes) -> None:
         self._settings = settings
@@ -34,20 +34,20 @@ class AcmeClient:
         )
         self._network.session.mount("https://", _TrustingAdapter(settings.ca))
         # The library's errors lack the status and the headers of their response.
-        self._network.session.hooks["response"].append(self._note_response)
+        self._network.session.hooks["response"].append(self._record_response)
         self._response: requests.Response | None = None
         self._client: client.ClientV2 | None = None
 
     def place_order(self, host: str) -> str:
         """Order a certificate; return the order's address."""
-        with self._translated():
+        with self._translate_errors():
             name = messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)
             order = messages.NewOrder(identifiers=[name])
-            return self._post(self._connected().directory["newOrder"], order).headers["Location"]
+            return self._post(self._get_client().directory["newOrder"], order).headers["Location"]
 
     def read_order(self, url: str) -> OrderProgress:
         """Return an order's progress. An invalid order is a refusal, with its reason."""
-        with self._translated():
+        with self._translate_errors():
             order = messages.Order.from_json(self._post(url).json())
             if order.status == messages.STATUS_VALID:
                 return OrderProgress(OrderStatus.VALID, order.certificate)
@@ -58,71 +58,77 @@ class AcmeClient:
             return self._read_challenge(order)
 
     def answer_challenge(self, url: str) -> None:
-        """Tell the authority that it can fetch the answer to an HTTP challenge."""
-        with self._translated():
+        """Tell the ACME server that it can fetch the response to an HTTP challenge."""
+        with self._translate_errors():
             self._post(url, challenges.HTTP01Response())
 
     def finalize(self, url: str, host: str, key: bytes) -> None:
         """Request the certificate of a ready order, for a private key in PEM."""
-        with self._translated():
+        with self._translate_errors():
             request = x509.load_pem_x509_csr(crypto_util.make_csr(key, [host]))
             self._post(url, messages.CertificateRequest(csr=request))
 
     def download(self, url: str) -> bytes:
         """Return the chain of a valid order in PEM."""
-        with self._translated():
+        with self._translate_errors():
             return self._post(url).content
 
     def advise(self, pem: bytes) -> RenewalInfo:
-        """Return the authority's advice on the renewal of a certificate."""
-        with self._translated():
-            renew_at, _ = self._connected().renewal_time(pem)
+        """Return the ACME server's advice on the renewal of a certificate."""
+        with self._translate_errors():
+            renew_at, _ = self._get_client().renewal_time(pem)
             if renew_at is None:
                 return RenewalInfo()
-            pause_s = self._retry_after_s() or RenewalInfo().retry_after_s
-            return RenewalInfo(int(renew_at.timestamp()) * 10**9, pause_s)
+            retry_after_s = self._retry_after_s() or RenewalInfo().retry_after_s
+            return RenewalInfo(int(renew_at.timestamp()) * 10**9, retry_after_s)
 
     def _read_challenge(self, order: messages.Order) -> OrderProgress:
         [url] = order.authorizations
         authorization = messages.Authorization.from_json(self._post(url).json())
-        offered = [c for c in authorization.challenges if isinstance(c.chall, challenges.HTTP01)]
+        http_challenges = [
+            c for c in authorization.challenges if isinstance(c.chall, challenges.HTTP01)
+        ]
         if order.status != messages.STATUS_PENDING:
-            error = next((challenge.error for challenge in offered if challenge.error), order.error)
+            error = next(
+                (challenge.error for challenge in http_challenges if challenge.error), order.error
+            )
             reason = _describe(error) if error else "the authority has ended the order"
             raise AcmeError(reason, is_refusal=True)
         if authorization.status == messages.STATUS_PENDING:
-            if not offered:
+            if not http_challenges:
                 raise AcmeError("the authority offers no HTTP challenge", is_refusal=True)
-            if offered[0].status == messages.STATUS_PENDING:
-                return OrderProgress(OrderStatus.CHALLENGED, offered[0].uri)
+            if http_challenges[0].status == messages.STATUS_PENDING:
+                return OrderProgress(OrderStatus.CHALLENGED, http_challenges[0].uri)
         return OrderProgress(OrderStatus.WAITING, retry_after_s=self._retry_after_s())
 
-    def _connected(self) -> client.ClientV2:
+    def _get_client(self) -> client.ClientV2:
         if self._client is None:
             directory = client.ClientV2.get_directory(self._settings.directory, self._network)
             self._client = client.ClientV2(directory, self._network)
         return self._client
 
     def _post(self, url: str, body: Any = None) -> requests.Response:
-        connected = self._connected()
+        acme = self._get_client()
         if self._network.account is None:
-            self._register(connected)
-        return self._network.post(url, body, new_nonce_url=connected.directory["newNonce"])
+            self._register(acme)
+        return self._network.post(url, body, new_nonce_url=acme.directory["newNonce"])
 
-    def _register(self, connected: client.ClientV2) -> None:
+    def _register(self, acme: client.ClientV2) -> None:
         """Create the key's account, or find it and update its contact."""
-        wanted = messages.NewRegistration.from_data(
+        registration = messages.NewRegistration.from_data(
             email=self._settings.email or None, terms_of_service_agreed=True
         )
         try:
-            connected.new_account(wanted)
+            acme.new_account(registration)
         except errors.ConflictError as exists:
-            known = messages.RegistrationResource(uri=exists.location, body=messages.Registration())
-            account = connected.query_registration(known)
-            if wanted.contact and account.body.contact != wanted.contact:
-                self._post(account.uri, messages.UpdateRegistration(contact=wanted.contact))
+            resource = messages.RegistrationResource(
+                uri=exists.location, body=messages.Registration()
+            )
+            account = acme.query_registration(resource)
+            if registration.contact and account.body.contact != registration.contact:
+                self._post(account.uri, messages.UpdateRegistration(contact=registration.contact))
 
-    def _note_response(self, response: requests.Response, **_: object) -> None:
+    def _record_response(self, response: requests.Response, **_: object) -> None:
         self._response = response
 
     def _retry_after_s(self) -> float:
@@ -135,17 +141,17 @@ class AcmeClient:
             return 0.0
 
     @contextmanager
-    def _translated(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         self._response = None
         try:
             yield
         except AcmeError:
             raise
-        # The library lets any error of a malformed answer through.
+        # The library lets any error of a malformed response through.
         except Exception as error:
-            raise self._failure(error) from error
+            raise self._to_acme_error(error) from error
 
-    def _failure(self, error: Exception) -> AcmeError:
+    def _to_acme_error(self, error: Exception) -> AcmeError:
         directory = self._settings.directory
         if isinstance(error, requests.exceptions.SSLError):
             return AcmeError(
@@ -154,12 +160,12 @@ class AcmeClient:
         if isinstance(error, OSError) and not isinstance(error, requests.JSONDecodeError):
             return AcmeError(f"cannot reach {directory}: {_root_cause(error)}")
         status = 0 if self._response is None else self._response.status_code
-        is_refusal, pause_s = 400 <= status < 500 and status != 429, self._retry_after_s()
+        is_refusal, retry_after_s = 400 <= status < 500 and status != 429, self._retry_after_s()
         if isinstance(error, messages.Error):
             is_refusal = is_refusal and error.code not in _TRANSIENT
-            return AcmeError(_describe(error), is_refusal=is_refusal, retry_after_s=pause_s)
+            return AcmeError(_describe(error), is_refusal=is_refusal, retry_after_s=retry_after_s)
         reason = f"{directory} gave no ACME answer (status {status}, {type(error).__name__})"
-        return AcmeError(reason, is_refusal=is_refusal, retry_after_s=pause_s)
+        return AcmeError(reason, is_refusal=is_refusal, retry_after_s=retry_after_s)
 
 
 class _TrustingAdapter(HTTPAdapter):

@@ -1,4 +1,4 @@
-"""The requests to an ACME authority that the certificate loop needs."""
+"""The requests to an ACME server that the certificate loop needs."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from manager.gateway.core.orders import OrderProgress, RenewalInfo
 
 
 class AcmeServer(Protocol):
-    """One account at one authority. The methods block, and are called one at a time.
+    """One account at one ACME server. The methods block, and are called one at a time.
 
     Errors:  AcmeError.
     """
@@ -24,7 +24,7 @@ class AcmeServer(Protocol):
         ...
 
     def answer_challenge(self, url: str) -> None:
-        """Tell the authority that it can fetch the answer to an HTTP challenge."""
+        """Tell the ACME server that it can fetch the response to an HTTP challenge."""
         ...
 
     def finalize(self, url: str, host: str, key: bytes) -> None:
@@ -36,9 +36,9 @@ class AcmeServer(Protocol):
         ...
 
     def advise(self, pem: bytes) -> RenewalInfo:
-        """Return the authority's advice on the renewal of a certificate."""
+        """Return the ACME server's advice on the renewal of a certificate."""
         ...
 
 
 ConnectAcme: TypeAlias = Callable[[AcmeSettings, bytes], AcmeServer]
-"""Returns the authority of the settings, for an account key in PEM. It may block."""
+"""Returns the ACME server of the settings, for an account key in PEM. It may block."""

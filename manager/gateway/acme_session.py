@@ -1,4 +1,4 @@
-"""Call the ACME authority in a thread, and create the keys that it needs."""
+"""Call the ACME server in a thread, and create the keys that it needs."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from manager.gateway.core.orders import AcmeError
 
 T = TypeVar("T")
 
-_CALL_LIMIT_S = 120.0
+_CALL_TIMEOUT_S = 120.0
 
 
 def connect_acme(settings: AcmeSettings, account_key: bytes) -> AcmeServer:
-    """Return the real authority of the settings."""
+    """Return a client for the ACME server of the settings."""
     from manager.gateway.acme_client import AcmeClient  # noqa: PLC0415 - it is heavy
 
     return AcmeClient(settings, account_key)
@@ -48,7 +48,7 @@ def new_account() -> AcmeAccount:
 
 
 class AcmeSession:
-    """The connection to the authority, for one call at a time."""
+    """The connection to the ACME server, for one call at a time."""
 
     def __init__(self, connect: ConnectAcme) -> None:
         self._connect = connect
@@ -60,19 +60,19 @@ class AcmeSession:
     ) -> T:
         """Run a request and return its result. Errors: AcmeError."""
         async with self._lock:
-            # After an error the next call connects again: the authority may have lost the account,
+            # After an error the next call connects again: the server may have lost the account,
             # and an abandoned thread may still use the connection.
             key = settings, account_key
-            authority, self._idle = self._idle.get(key), {}
-            if authority is None:
-                authority = await _in_thread(partial(self._connect, settings, account_key))
-            result = await _in_thread(partial(request, authority))
-            self._idle = {key: authority}
+            server, self._idle = self._idle.get(key), {}
+            if server is None:
+                server = await _run_in_thread(partial(self._connect, settings, account_key))
+            result = await _run_in_thread(partial(request, server))
+            self._idle = {key: server}
             return result
 
 
-async def _in_thread(work: Callable[[], T]) -> T:
-    """Run work in a daemon thread: a silent authority must not delay the manager's exit."""
+async def _run_in_thread(work: Callable[[], T]) -> T:
+    """Run work in a daemon thread: a hanging server must not delay the manager's exit."""
     future: Future[T] = Future()
 
     def run() -> None:
@@ -84,9 +84,9 @@ async def _in_thread(work: Callable[[], T]) -> T:
 
     Thread(target=run, name="acme", daemon=True).start()
     try:
-        return await asyncio.wait_for(asyncio.wrap_future(future), _CALL_LIMIT_S)
+        return await asyncio.wait_for(asyncio.wrap_future(future), _CALL_TIMEOUT_S)
     except TimeoutError:
-        raise AcmeError(f"the authority gave no answer in {_CALL_LIMIT_S:.0f} s") from None
+        raise AcmeError(f"the authority gave no answer in {_CALL_TIMEOUT_S:.0f} s") from None
 
 
 def _to_pem(key: ec.EllipticCurvePrivateKey) -> bytes:

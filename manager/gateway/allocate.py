@@ -27,7 +27,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _SCHEMA = FIELDS[Node]["gateway_networks"]
-# After an update has taken a route from a network, its requests in progress may still finish.
+# After an update has removed a route from a network, its requests in progress may still finish.
 _LINGER_S = 30.0
 
 
@@ -43,7 +43,7 @@ class GatewayAllocator:
         self._waiting: set[str] = set()
 
     def on_event(self, event: StoreEvent, view: View) -> None:
-        """Schedule the nodes that a change affects. The allocation must know the change."""
+        """Schedule the nodes that a change affects. Pass the change to the allocation first."""
         is_gone = event.action is Action.REMOVE
         match event.object:
             case Task() as task if task.networks:
@@ -75,19 +75,23 @@ class GatewayAllocator:
         due, self._due = self._due | self._waiting, set()
         now_s = self._clock.now_s()
         self._linger_until_s = {id_: s for id_, s in self._linger_until_s.items() if s > now_s}
-        known, self._waiting = self._waiting, set()
+        was_waiting, self._waiting = self._waiting, set()
         changes: list[Callable[[Transaction], None]] = []
         for node in filter(None, map(view.nodes.get, sorted(due))):
-            attachments = list(self._attachments(view, node, is_quiet=node.id in known))
+            attachments = list(
+                self._allocate_attachments(view, node, is_quiet=node.id in was_waiting)
+            )
             if attachments != node.gateway_networks:
-                changes.append(partial(_store, node_id=node.id, attachments=attachments))
+                changes.append(partial(_save_attachments, node_id=node.id, attachments=attachments))
         return changes
 
-    def _attachments(self, view: View, node: Node, *, is_quiet: bool) -> Iterator[TaskNetwork]:
+    def _allocate_attachments(
+        self, view: View, node: Node, *, is_quiet: bool
+    ) -> Iterator[TaskNetwork]:
         members = (task for task in view.tasks.by(node=node.id) if is_member(task))
         needed = set(self._networks.of_node(node, members))
-        present = {attachment.network_id for attachment in node.gateway_networks}
-        if lingering := (present & self._linger_until_s.keys()) - needed:
+        attached = {attachment.network_id for attachment in node.gateway_networks}
+        if lingering := (attached & self._linger_until_s.keys()) - needed:
             self._waiting.add(node.id)
         for network_id in sorted(needed | lingering):
             if network_id not in view.networks:
@@ -105,7 +109,7 @@ class GatewayAllocator:
             yield TaskNetwork(network_id=network_id, addresses=addresses)
 
 
-def _store(tx: Transaction, node_id: str, attachments: list[TaskNetwork]) -> None:
+def _save_attachments(tx: Transaction, node_id: str, attachments: list[TaskNetwork]) -> None:
     node = tx.nodes.get(node_id)
     if node is not None:
         tx.nodes.update(replace(node, gateway_networks=attachments))

@@ -1,4 +1,4 @@
-"""The leader's loop that judges rollouts by requests, on each report of a gateway."""
+"""The leader's loop that analyses the HTTP requests of rollouts, on each report of a gateway."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class RequestAnalysisLoop:
         self._reports = reports
 
     async def run(self) -> None:
-        """Judge rollouts until cancelled."""
+        """Analyse rollouts until cancelled."""
         arrived = asyncio.Event()
         self._reports.on_report = arrived.set
         while True:

@@ -39,18 +39,18 @@ T = TypeVar("T")
 
 _MAX_WORKERS = 20
 _TICK_S = 0.25
-_LONGEST_POLL_S = 60.0
+_MAX_POLL_S = 60.0
 _RETRY_S = 10.0
 # The system clock may be set while the loop sleeps.
-_LONGEST_SLEEP_S = 60.0
+_MAX_SLEEP_S = 60.0
 # A node that never confirms must not let certificates expire.
-_NODES_LIMIT_S = 60.0
+_NODES_TIMEOUT_S = 60.0
 
 
 class CertificateLoop:
     """Starts a worker for each host name with a step that is due.
 
-    until_confirmed: waits until all nodes have applied the routes of the present state.
+    wait_confirmed: waits until all nodes have applied the routes of the current state.
     """
 
     def __init__(
@@ -59,37 +59,37 @@ class CertificateLoop:
         clock: Clock,
         now_ns: Callable[[], int],
         connect: ConnectAcme,
-        until_confirmed: Callable[[], Awaitable[None]],
+        wait_confirmed: Callable[[], Awaitable[None]],
     ) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
         self._session = AcmeSession(connect)
-        self._until_confirmed = until_confirmed
+        self._wait_confirmed = wait_confirmed
         self._due_ns: dict[str, int] = {}
         self._workers: dict[str, asyncio.Task[None]] = {}
 
     async def run(self) -> None:
         """Keep the certificates current until cancelled."""
-        kinds = SERVICES, CLUSTERS, SECRETS, CONFIGS
+        tables = SERVICES, CLUSTERS, SECRETS, CONFIGS
         try:
             await run_controller(
-                self, self._store, self._clock, *(WatchFilter(kind) for kind in kinds)
+                self, self._store, self._clock, *(WatchFilter(kind) for kind in tables)
             )
         finally:
             await cancel(*self._workers.values())
 
     def resync(self, view: View) -> None:
-        """Examine all host names again."""
+        """Schedule all host names."""
         self._due_ns = dict.fromkeys((certificate.host for certificate in view.certificates), 0)
         for service in view.services.by(label=CERTIFICATE):
-            self._note(service)
+            self._schedule_hosts(service)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Examine the host names of a changed service, or all if the settings may have changed."""
+        """Schedule the host names of a changed service, or all if the settings may have changed."""
         if isinstance(event.object, Service):
-            self._note(event.object)
-            self._note(event.old)
+            self._schedule_hosts(event.object)
+            self._schedule_hosts(event.old)
         else:
             self._due_ns = dict.fromkeys(self._due_ns, 0)
 
@@ -105,23 +105,23 @@ class CertificateLoop:
             self._due_ns[host] = 0
         for host in [host for host, due_ns in self._due_ns.items() if due_ns <= now_ns]:
             if host not in self._workers and len(self._workers) < _MAX_WORKERS:
-                self._examine(view, host, now_ns)
+                self._check_host(view, host, now_ns)
         if self._workers:
             return _TICK_S
         first_ns = min(self._due_ns.values(), default=None)
-        return NEVER if first_ns is None else min((first_ns - now_ns) / 1e9, _LONGEST_SLEEP_S)
+        return NEVER if first_ns is None else min((first_ns - now_ns) / 1e9, _MAX_SLEEP_S)
 
-    def _note(self, service: Service | None) -> None:
+    def _schedule_hosts(self, service: Service | None) -> None:
         if service is not None and CERTIFICATE in service.spec.Labels:
             self._due_ns.update(dict.fromkeys(host_names(service.spec.Labels), 0))
 
-    def _examine(self, view: View, host: str, now_ns: int) -> None:
+    def _check_host(self, view: View, host: str, now_ns: int) -> None:
         stored = view.certificates.get(certificate_id(host))
         changed_ns = last_change_ns(view, host)
         try:
             settings = acme_settings(view)
         except InvalidSpec:  # an older release stored the labels; the status reports them
-            self._due_ns[host] = now_ns + int(_LONGEST_SLEEP_S * 1e9)
+            self._due_ns[host] = now_ns + int(_MAX_SLEEP_S * 1e9)
             return
         if stored is None and changed_ns is None:
             del self._due_ns[host]
@@ -129,9 +129,9 @@ class CertificateLoop:
         certificate = stored or Certificate(id=certificate_id(host), host=host)
         step, self._due_ns[host] = orders.next_step(certificate, settings, changed_ns)
         if self._due_ns[host] <= now_ns:
-            self._workers[host] = asyncio.create_task(self._work(step, certificate, settings))
+            self._workers[host] = asyncio.create_task(self._run_worker(step, certificate, settings))
 
-    async def _work(
+    async def _run_worker(
         self, step: OrderStep, certificate: Certificate, settings: AcmeSettings
     ) -> None:
         try:
@@ -144,23 +144,23 @@ class CertificateLoop:
             await self._clock.sleep(_RETRY_S)
         except Exception:
             log.exception("loop.object_failed", kind="certificate", object_id=certificate.host)
-            await self._clock.sleep(_LONGEST_POLL_S)
+            await self._clock.sleep(_MAX_POLL_S)
 
     async def _take_step(
         self, step: OrderStep, certificate: Certificate, settings: AcmeSettings
     ) -> None:
         match step:
             case OrderStep.PLACE:
-                await self._place(certificate, settings)
+                await self._place_order(certificate, settings)
             case OrderStep.CONTINUE:
-                await self._continue(certificate, settings)
+                await self._continue_order(certificate, settings)
             case OrderStep.ASK_ADVICE:
-                await self._ask_advice(certificate, settings)
+                await self._fetch_renewal_info(certificate, settings)
             case OrderStep.DELETE:
                 await self._store.update(lambda tx: tx.certificates.remove(certificate.id))
                 log.info("certificate.deleted", host=certificate.host)
 
-    async def _place(self, certificate: Certificate, settings: AcmeSettings) -> None:
+    async def _place_order(self, certificate: Certificate, settings: AcmeSettings) -> None:
         url = await self._call(settings, lambda acme: acme.place_order(certificate.host))
         order = PendingOrder(
             url=url, directory=settings.directory, key=new_key(), placed_ns=self._now_ns()
@@ -168,8 +168,8 @@ class CertificateLoop:
         await self._save(replace(certificate, order=order))
         log.info("certificate.ordered", host=certificate.host)
 
-    async def _continue(self, certificate: Certificate, settings: AcmeSettings) -> None:
-        """Make the order's next request. Nothing is stored: the authority knows the status."""
+    async def _continue_order(self, certificate: Certificate, settings: AcmeSettings) -> None:
+        """Make the order's next request. Nothing is stored: the ACME server knows the status."""
         host, order = certificate.host, certificate.order
         assert order is not None
         progress = await self._call(settings, lambda acme: acme.read_order(order.url))
@@ -185,26 +185,26 @@ class CertificateLoop:
         elif progress.status is OrderStatus.CHALLENGED:
             await self._wait_for_nodes(host)
             await self._call(settings, lambda acme: acme.answer_challenge(progress.url))
-        # Ask less often as the order ages.
+        # Poll less often as the order ages.
         age_s = (self._now_ns() - order.placed_ns) / 1e9
-        await self._clock.sleep(min(max(progress.retry_after_s, age_s / 5), _LONGEST_POLL_S))
+        await self._clock.sleep(min(max(progress.retry_after_s, age_s / 5), _MAX_POLL_S))
 
-    async def _ask_advice(self, certificate: Certificate, settings: AcmeSettings) -> None:
+    async def _fetch_renewal_info(self, certificate: Certificate, settings: AcmeSettings) -> None:
         issued, advice = certificate.issued, RenewalInfo()
         assert issued is not None
-        with suppress(AcmeError):  # the planned time stands
+        with suppress(AcmeError):  # the planned renewal time still applies
             advice = await self._call(settings, lambda acme: acme.advise(issued.pem))
         await self._save(orders.with_renewal_info(certificate, advice, self._now_ns()))
 
     async def _wait_for_nodes(self, host: str) -> None:
         """Wait until each node answers challenges for a host name: any of them may be asked."""
 
-        async def until_ready() -> None:
+        async def wait_ready() -> None:
             while not has_gateways(self._store.view(), host):
                 await self._clock.sleep(_TICK_S)
-            await self._until_confirmed()
+            await self._wait_confirmed()
 
-        async with race(until_ready(), self._clock.sleep(_NODES_LIMIT_S)) as (ready, _):
+        async with race(wait_ready(), self._clock.sleep(_NODES_TIMEOUT_S)) as (ready, _):
             if ready.done():
                 ready.result()
             else:
@@ -213,17 +213,17 @@ class CertificateLoop:
     async def _call(self, settings: AcmeSettings, request: Callable[[AcmeServer], T]) -> T:
         account = self._store.view().acme_accounts.get(ACCOUNT_ID)
         if account is None:
-            fresh = new_account()
+            new = new_account()
             account = await self._store.update(
-                lambda tx: tx.acme_accounts.get(ACCOUNT_ID) or tx.acme_accounts.create(fresh)
+                lambda tx: tx.acme_accounts.get(ACCOUNT_ID) or tx.acme_accounts.create(new)
             )
         return await self._session.call(settings, account.key, request)
 
     async def _save(self, certificate: Certificate) -> None:
-        await self._store.update(partial(_put, certificate=certificate))
+        await self._store.update(partial(_upsert, certificate=certificate))
 
 
-def _put(tx: Transaction, certificate: Certificate) -> None:
+def _upsert(tx: Transaction, certificate: Certificate) -> None:
     if certificate.id in tx.certificates:
         tx.certificates.update(certificate)
     else:

@@ -1,4 +1,4 @@
-"""Tell a node when a stopping task has finished the requests of all gateways."""
+"""Decide when a stopping task has finished the requests of all gateways."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ _POLL_S: Final = 0.05
 
 
 class Drains:
-    """The tasks that are draining in this term of leadership; a new leader starts the time anew.
+    """The tasks that are draining in this term; a new leader restarts their timers.
 
-    has_requests: tells whether some node's gateway has requests in progress to a task.
+    has_requests: returns whether some node's gateway has requests in progress to a task.
     """
 
     def __init__(self, store: Store, clock: Clock, has_requests: Callable[[str], bool]) -> None:
@@ -27,7 +27,7 @@ class Drains:
     async def is_draining(self, task_id: str, until_s: float, *, is_settled: bool) -> bool:
         """Wait until a task may stop; return True if it still may not at `until_s`.
 
-        is_settled: all nodes know that the task is no target. Otherwise some may still send to it.
+        is_settled: all nodes know that the task is not a target. Else some may still use it.
         """
         view = self._store.view()
         drain = drain_of(view, task_id)

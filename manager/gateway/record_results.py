@@ -1,4 +1,4 @@
-"""The leader's loop that stores the final numbers of each rollout, and releases its counts."""
+"""The leader's loop that stores each rollout's final statistics, and releases its counters."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class ResultLoop:
         self._store = store
         self._clock = clock
         self._monitor = monitor
-        self._open: dict[tuple[str, int], Rollout] = {}
+        self._running: dict[tuple[str, int], Rollout] = {}
 
     async def run(self) -> None:
         """Record results until cancelled."""
@@ -36,7 +36,7 @@ class ResultLoop:
 
     def resync(self, view: View) -> None:
         """Find the rollouts in progress."""
-        self._open |= {
+        self._running |= {
             (rollout.id, rollout.canary): rollout
             for rollout in view.rollouts
             if not rollout.is_over
@@ -45,14 +45,14 @@ class ResultLoop:
     def on_event(self, event: StoreEvent) -> None:
         """Keep a rollout's last state: a replacement overwrites it in the store."""
         if not event.object.is_over:
-            self._open[event.object.id, event.object.canary] = event.object
+            self._running[event.object.id, event.object.canary] = event.object
 
     async def reconcile(self) -> float:
-        """Store the numbers of the rollouts that have ended."""
-        for key, last in [*self._open.items()]:
-            present = self._store.view().rollouts.get(last.id)
-            rollout = present if present is not None and present.canary == last.canary else last
-            if rollout is present and not rollout.is_over:
+        """Store the statistics of the rollouts that have ended."""
+        for key, last in [*self._running.items()]:
+            current = self._store.view().rollouts.get(last.id)
+            rollout = current if current is not None and current.canary == last.canary else last
+            if rollout is current and not rollout.is_over:
                 continue
             try:
                 sides, checks = self._monitor.measure_ended(rollout)
@@ -64,7 +64,7 @@ class ResultLoop:
                 raise
             except Exception:  # one rollout must not stop the others
                 log.exception("rollout.recording_failed", service_id=rollout.id)
-            del self._open[key]
+            del self._running[key]
             self._monitor.forget(rollout)
             self._monitor.board.keep_only({rollout.id for rollout in self._store.view().rollouts})
         return NEVER

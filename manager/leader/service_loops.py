@@ -28,10 +28,10 @@ def create_service_loops(
     store: Store,
     clock: Clock,
     now_ns: Callable[[], int],
-    measurements: MetricsProvider,
+    metrics_provider: MetricsProvider,
     monitor: RolloutMonitor,
 ) -> Mapping[str, Loop]:
-    """Return them by name, for one term of leadership; now_ns tells the time of day."""
+    """Return the loops of one term, by name. `now_ns` returns the wall-clock time."""
     reports, connections, board = monitor.reports, monitor.connections, monitor.board
     return {
         "orchestrate": OrchestrateLoop(store, clock, now_ns).run,
@@ -45,6 +45,6 @@ def create_service_loops(
         "requests": RequestAnalysisLoop(store, clock, reports).run,
         "connections": ConnectionAnalysisLoop(store, clock, now_ns, connections, board).run,
         "results": ResultLoop(store, clock, monitor).run,
-        "analysis": AnalysisLoop(store, clock, measurements, connections, board).run,
-        "notifications": NotificationLoop(store, clock, measurements).run,
+        "analysis": AnalysisLoop(store, clock, metrics_provider, connections, board).run,
+        "notifications": NotificationLoop(store, clock, metrics_provider).run,
     }

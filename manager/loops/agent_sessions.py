@@ -1,4 +1,4 @@
-"""Sessions of agents with this leader: who is connected, who is silent, and what each must know."""
+"""Sessions of agents with the leader: registration, heartbeats, expiry and session messages."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ log = structlog.get_logger(__name__)
 
 # A dead machine is noticed by its connection; a restarting agent is back by then.
 LOST_GRACE_S = 3.5
-_CHECK_S = 0.5
-_LEAST_S = 0.01
+_CHECK_INTERVAL_S = 0.5
+_MIN_SLEEP_S = 0.01
 _NS = 1_000_000_000
 
 
@@ -57,35 +57,35 @@ class NoSession(NotFound):
         super().__init__("the session has ended: register again")
 
 
-async def _silent(address: str) -> bool:
+async def _is_never_up(address: str) -> bool:
     del address
     return False
 
 
 class AgentSessions:
-    """Sessions of one term of leadership: made on election, closed at its loss."""
+    """Sessions of one term of leadership: created on election, closed on stepping down."""
 
     def __init__(
         self,
         node_id: str,
         store: Store,
         clock: Clock,
-        silent_managers: Callable[[], Collection[str]] = tuple,
-        answers: Callable[[str], Awaitable[bool]] = _silent,
+        unreachable_managers: Callable[[], Collection[str]] = tuple,
+        is_host_up: Callable[[str], Awaitable[bool]] = _is_never_up,
     ) -> None:
-        """Begin without sessions.
+        """Start without sessions.
 
-        silent_managers: returns the nodes whose raft members do not answer the leader.
-        answers: returns whether the machine at an address answers, with or without a daemon.
+        unreachable_managers: returns the nodes whose Raft members do not respond to the leader.
+        is_host_up: returns whether the host at an address responds, with or without a daemon.
         """
-        self._answers = answers
+        self._is_host_up = is_host_up
         self._broken: list[tuple[str, str]] = []
         self._node_id = node_id
-        self._silent_managers = silent_managers
+        self._unreachable_managers = unreachable_managers
         self._store = store
         self._clock = clock
         self._table = SessionTable(self._configured_period_s(), LOST_GRACE_S)
-        self._mail: dict[str, _Mailbox] = {}
+        self._mailboxes: dict[str, _Mailbox] = {}
         self._common: tuple[object, ClusterSessionInfo] | None = None
         self.connections = ConnectionReports()
 
@@ -98,12 +98,12 @@ class AgentSessions:
         return self._table.period_s
 
     async def run(self) -> None:
-        """Watch over the sessions until cancelled."""
-        await self._inherit()
+        """Expire sessions, and notify them of changes, until cancelled."""
+        await self._expect_live_nodes()
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._follow())
-                group.create_task(self._expire(group))
+                group.create_task(self._watch_store())
+                group.create_task(self._expire_sessions(group))
         except BaseExceptionGroup as errors:
             if (first := first_error(errors, SkepError)) is None:
                 raise
@@ -111,21 +111,21 @@ class AgentSessions:
 
     def close(self) -> None:
         """End all sessions: this manager has lost leadership."""
-        for mailbox in self._mail.values():
+        for mailbox in self._mailboxes.values():
             mailbox.close(NotLeader())
 
     async def register(self, node_id: str, arrival: Registration) -> str:
-        """Begin a node's session and return its id; its earlier session ends.
+        """Start a node's session and return its id; its earlier session ends.
 
         Errors:  NoSuchNode when the node was removed; NotDone, OutcomeUnknown.
         """
         self._store.view().nodes.need(node_id)
         session_id = new_object_id()
-        self._end(node_id)
+        self._end_session(node_id)
         self._table.register(node_id, session_id, self._clock.now_s())
-        self._mail[node_id] = _Mailbox()
+        self._mailboxes[node_id] = _Mailbox()
         # Write it even if the node looks ready: a change that marks it down may be in flight.
-        await self._write([node_id], lambda node: mark_ready(node, arrival))
+        await self._update_nodes([node_id], lambda node: mark_ready(node, arrival))
         log.info("session.registered", node_id=node_id, address=arrival.address)
         return session_id
 
@@ -138,7 +138,7 @@ class AgentSessions:
     def mark_disconnected(self, node_id: str, session_id: str) -> None:
         """Record that a session's connection broke: its agent must return soon.
 
-        If its machine still answers, the agent gets more time.
+        If its host is still up, the agent gets more time.
         """
         self._broken.append((node_id, session_id))
         self._table.mark_disconnected(node_id, session_id, self._clock.now_s())
@@ -152,10 +152,10 @@ class AgentSessions:
             raise NoSession
         log.info("session.paused", node_id=node_id)
 
-        def unless_back(node: Node) -> Node:
+        def pause_if_current(node: Node) -> Node:
             return mark_paused(node) if self._table.is_current(node_id, session_id) else node
 
-        await self._write([node_id], unless_back)
+        await self._update_nodes([node_id], pause_if_current)
 
     def has(self, node_id: str) -> bool:
         """Return whether a node has a session, even with a broken connection."""
@@ -168,32 +168,32 @@ class AgentSessions:
         if not self._table.is_current(node_id, session_id):
             raise NoSession
         if on_end is not None:
-            self._mail[node_id].on_end.append(on_end)
+            self._mailboxes[node_id].on_end.append(on_end)
 
     async def watch_session(self, node_id: str, session_id: str) -> AsyncIterator[SessionInfo]:
-        """Yield the node's information, now and after each change, while the session lasts.
+        """Yield the node's session info, now and after each change, while the session lasts.
 
         Errors:  NoSession at its end; NotLeader when leadership is lost.
         """
         if not self._table.is_current(node_id, session_id):
             raise NoSession
-        mailbox = self._mail[node_id]
+        mailbox = self._mailboxes[node_id]
         last: SessionInfo | None = None
         while True:
-            notice = self._notice(node_id)
-            if notice != last:
-                yield notice
-                last = notice
-            await mailbox.news()
+            info = self._session_info(node_id)
+            if info != last:
+                yield info
+                last = info
+            await mailbox.wait()
 
-    def _notice(self, node_id: str) -> SessionInfo:
+    def _session_info(self, node_id: str) -> SessionInfo:
         view = self._store.view()
         node = view.nodes.get(node_id)
         if node is None:
             raise NoSession
-        return build_session_info(node, self._common_of(view))
+        return build_session_info(node, self._cluster_info(view))
 
-    def _common_of(self, view: View) -> ClusterSessionInfo:
+    def _cluster_info(self, view: View) -> ClusterSessionInfo:
         """Return the information for all nodes, cached until its sources change."""
         cluster = _cluster(view)
         managers = view.nodes.by(membership="manager")
@@ -206,98 +206,104 @@ class AgentSessions:
         configured_ns = _cluster(self._store.view()).spec.Dispatcher.HeartbeatPeriod
         return (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / _NS
 
-    async def _follow(self) -> None:
+    async def _watch_store(self) -> None:
         """Notify the sessions of changes."""
         while True:
             try:
                 with self._store.watch(WatchFilter(NODES), WatchFilter(CLUSTERS)) as changes:
-                    self._tell_all()
+                    self._wake_all()
                     async for events in changes:
                         for event in events:
-                            self._take(event)
+                            self._on_event(event)
             except LaggedBehind:
                 log.warning("sessions.lagged")
 
-    def _take(self, event: StoreEvent) -> None:
+    def _on_event(self, event: StoreEvent) -> None:
         match event.object:
             case Node(id=node_id) if event.action is Action.REMOVE:
-                self._end(node_id)
+                self._end_session(node_id)
             case Node(id=node_id) as node:
                 if node.manager != (event.old and event.old.manager):
-                    self._tell_all()
-                elif node_id in self._mail:
-                    self._mail[node_id].wake()
+                    self._wake_all()
+                elif node_id in self._mailboxes:
+                    self._mailboxes[node_id].wake()
             case _:
                 self._table.change_period(self._configured_period_s())
-                self._tell_all()
+                self._wake_all()
 
-    def _tell_all(self) -> None:
-        for mailbox in self._mail.values():
+    def _wake_all(self) -> None:
+        for mailbox in self._mailboxes.values():
             mailbox.wake()
 
-    def _end(self, node_id: str) -> None:
+    def _end_session(self, node_id: str) -> None:
         self._table.remove(node_id)
-        mailbox = self._mail.pop(node_id, None)
+        mailbox = self._mailboxes.pop(node_id, None)
         if mailbox is not None:
             mailbox.close(NoSession())
 
-    async def _inherit(self) -> None:
-        """Await the nodes of the earlier leader; their state is unknown until they register."""
+    async def _expect_live_nodes(self) -> None:
+        """Wait for the previous leader's nodes; their state is unknown until they register."""
         now_s = self._clock.now_s()
         expected = [node for node in self._store.view().nodes if is_live(node)]
         for node in expected:
             self._table.wait_for(node.id, now_s, is_paused=is_paused(node))
-        await self._write_absent([node.id for node in expected], mark_unknown)
+        await self._update_absent_nodes([node.id for node in expected], mark_unknown)
 
-    async def _examine(self, node_id: str, session_id: str) -> None:
-        """Give a node more time if only its daemon ended: its containers run on."""
+    async def _probe_host(self, node_id: str, session_id: str) -> None:
+        """Give a node more time if only its daemon has exited: its containers keep running."""
         node = self._store.view().nodes.get(node_id)
-        if node is not None and await self._answers(node.status.Addr):
+        if node is not None and await self._is_host_up(node.status.Addr):
             log.info("session.machine_answers", node_id=node_id)
             self._table.mark_host_alive(node_id, session_id)
 
-    async def _expire(self, group: asyncio.TaskGroup) -> None:
+    async def _expire_sessions(self, group: asyncio.TaskGroup) -> None:
         """Mark nodes as down when their sessions expire."""
         while True:
             broken, self._broken = self._broken, []
             for node_id, session_id in broken:
                 if self._table.is_current(node_id, session_id):
-                    group.create_task(self._examine(node_id, session_id))
+                    group.create_task(self._probe_host(node_id, session_id))
             now_s = self._clock.now_s()
-            self._table.suspect(self._silent_managers(), now_s)
-            for_down = self._table.expire(now_s)
-            for node_id in for_down:
+            self._table.suspect(self._unreachable_managers(), now_s)
+            expired = self._table.expire(now_s)
+            for node_id in expired:
                 log.warning("node.down", node_id=node_id)
-                self._end(node_id)
-            await self._write_absent(for_down, mark_down)
+                self._end_session(node_id)
+            await self._update_absent_nodes(expired, mark_down)
             await self._sleep()
 
     async def _sleep(self) -> None:
         """Wait until the next check; extend all deadlines if this process was stopped."""
-        began_s = self._clock.now_s()
+        started_s = self._clock.now_s()
         due_s = self._table.next_expiry_s()
-        pause_s = _CHECK_S if due_s is None else min(max(due_s - began_s, _LEAST_S), _CHECK_S)
-        await self._clock.sleep(pause_s)
-        deaf_s = self._clock.now_s() - began_s - pause_s
-        if deaf_s > _CHECK_S:
-            log.warning("manager.was_deaf", seconds=round(deaf_s, 1))
-            self._table.extend_deadlines(deaf_s)
+        sleep_s = (
+            _CHECK_INTERVAL_S
+            if due_s is None
+            else min(max(due_s - started_s, _MIN_SLEEP_S), _CHECK_INTERVAL_S)
+        )
+        await self._clock.sleep(sleep_s)
+        stalled_s = self._clock.now_s() - started_s - sleep_s
+        if stalled_s > _CHECK_INTERVAL_S:
+            log.warning("manager.was_deaf", seconds=round(stalled_s, 1))
+            self._table.extend_deadlines(stalled_s)
 
-    async def _write_absent(
-        self, node_ids: Collection[str], become: Callable[[Node], Node]
+    async def _update_absent_nodes(
+        self, node_ids: Collection[str], update: Callable[[Node], Node]
     ) -> None:
         """Change nodes, except those that have a session when the change is committed."""
 
-        def unless_there(node: Node) -> Node:
-            return node if self._table.has(node.id) else become(node)
+        def update_if_absent(node: Node) -> Node:
+            return node if self._table.has(node.id) else update(node)
 
-        await self._write(node_ids, unless_there)
+        await self._update_nodes(node_ids, update_if_absent)
 
-    async def _write(self, node_ids: Collection[str], become: Callable[[Node], Node]) -> None:
+    async def _update_nodes(
+        self, node_ids: Collection[str], update: Callable[[Node], Node]
+    ) -> None:
         def change(tx: Transaction) -> None:
             for node_id in node_ids:
                 node = tx.nodes.get(node_id)
-                if node is not None and (after := become(node)) is not node:
+                if node is not None and (after := update(node)) is not node:
                     tx.nodes.update(after)
 
         if node_ids:
@@ -310,23 +316,23 @@ class _Mailbox:
     def __init__(self) -> None:
         self.on_end: list[Callable[[SkepError], None]] = []
         self._woken = asyncio.Event()
-        self._end: SkepError | None = None
+        self._close_reason: SkepError | None = None
 
     def wake(self) -> None:
         self._woken.set()
 
-    def close(self, why: SkepError) -> None:
-        self._end = why
+    def close(self, reason: SkepError) -> None:
+        self._close_reason = reason
         self._woken.set()
-        for tell in self.on_end:
-            tell(why)
+        for callback in self.on_end:
+            callback(reason)
 
-    async def news(self) -> None:
-        """Return when there may be news. Errors: why the session ended."""
+    async def wait(self) -> None:
+        """Return when the session info may have changed. Errors: the reason the session ended."""
         await self._woken.wait()
         self._woken.clear()
-        if self._end is not None:
-            raise self._end
+        if self._close_reason is not None:
+            raise self._close_reason
 
 
 def _cluster(view: View) -> Cluster:

@@ -29,7 +29,7 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_CHUNK = 200
+_CHUNK_SIZE = 200
 _GATEWAY_RETRY_S = 5.0
 
 
@@ -39,13 +39,13 @@ class AllocateLoop:
     def __init__(self, store: Store, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._given = Allocation(store.view())
-        self._gateways = GatewayAllocator(store.view(), self._given, clock)
+        self._allocation = Allocation(store.view())
+        self._gateways = GatewayAllocator(store.view(), self._allocation, clock)
         self._services: dict[str, None] = {}
         self._tasks: dict[str, None] = {}
         self._nodes: dict[str, None] = {}
-        self._refused: dict[str, str] = {}
-        self._refused_nodes: dict[str, str] = {}
+        self._service_errors: dict[str, str] = {}
+        self._node_errors: dict[str, str] = {}
 
     async def run(self) -> None:
         """Allocate until cancelled."""
@@ -59,42 +59,42 @@ class AllocateLoop:
 
     def resync(self, view: View) -> None:
         """Read all allocations; schedule objects that lack one."""
-        self._given = Allocation(view)
-        self._gateways = GatewayAllocator(view, self._given, self._clock)
-        self._look_at_services(view)
+        self._allocation = Allocation(view)
+        self._gateways = GatewayAllocator(view, self._allocation, self._clock)
+        self._schedule_services(view)
         self._tasks = {task.id: None for task in view.tasks if _is_new(task)}
         self._nodes = {node.id: None for node in view.nodes}
-        self._refused = {}
-        self._refused_nodes = {}
+        self._service_errors = {}
+        self._node_errors = {}
 
     def on_event(self, event: StoreEvent) -> None:
         """Record new requests, and released allocations."""
         is_gone = event.action is Action.REMOVE
         match event.object:
             case Service() as service:
-                self._take_service(service, is_gone=is_gone)
+                self._on_service_event(service, is_gone=is_gone)
             case Task() as task if is_gone or not has_same_allocations(event.old, task):
-                self._given.note_task(task, is_gone=is_gone)
+                self._allocation.note_task(task, is_gone=is_gone)
                 if not is_gone and _is_new(task):
                     self._tasks[task.id] = None
-                elif is_gone and self._refused:
-                    self._try_refused_again()
+                elif is_gone and self._service_errors:
+                    self._retry_failed()
             case Network() as network:
-                self._given.note_network(network, is_gone=is_gone)
+                self._allocation.note_network(network, is_gone=is_gone)
                 if network.spec.Ingress:
                     view = self._store.view()
-                    self._look_at_services(view)
+                    self._schedule_services(view)
                     self._nodes.update((node.id, None) for node in view.nodes)
             case Node() as node:
-                self._given.note_node(node, is_gone=is_gone)
+                self._allocation.note_node(node, is_gone=is_gone)
                 if is_gone:
-                    self._refused_nodes.pop(node.id, None)
-                elif not self._given.is_node_complete(node):
+                    self._node_errors.pop(node.id, None)
+                elif not self._allocation.is_node_complete(node):
                     self._nodes[node.id] = None
         self._gateways.on_event(event, self._store.view())
 
     async def reconcile(self) -> float:
-        """Allocate what is requested."""
+        """Allocate for the scheduled nodes, services and tasks."""
         if self._nodes:
             nodes, self._nodes = self._nodes, {}
             await self._store.batch(self._node_changes(nodes))
@@ -108,29 +108,29 @@ class AllocateLoop:
             await self._store.batch(self._task_change(chunk) for chunk in _chunks(tasks))
         return _GATEWAY_RETRY_S if self._gateways.is_waiting else NEVER
 
-    def _look_at_services(self, view: View) -> None:
+    def _schedule_services(self, view: View) -> None:
         for service in view.services:
-            if not service.is_removed and not self._given.is_complete(service):
+            if not service.is_removed and not self._allocation.is_complete(service):
                 self._services[service.id] = None
 
-    def _take_service(self, service: Service, *, is_gone: bool) -> None:
-        self._given.note_service(service, is_gone=is_gone)
+    def _on_service_event(self, service: Service, *, is_gone: bool) -> None:
+        self._allocation.note_service(service, is_gone=is_gone)
         if is_gone or service.is_removed:
-            self._refused.pop(service.id, None)
-            self._try_refused_again()
-        elif not self._given.is_complete(service):
+            self._service_errors.pop(service.id, None)
+            self._retry_failed()
+        elif not self._allocation.is_complete(service):
             self._services[service.id] = None
         else:
-            self._refused.pop(service.id, None)
-            self._wake_tasks(service.id)
+            self._service_errors.pop(service.id, None)
+            self._schedule_tasks(service.id)
 
-    def _try_refused_again(self) -> None:
-        """Retry refused requests after a release."""
-        self._services.update(dict.fromkeys(self._refused))
-        for service_id in self._refused:
-            self._wake_tasks(service_id)
+    def _retry_failed(self) -> None:
+        """Retry failed allocations after resources were released."""
+        self._services.update(dict.fromkeys(self._service_errors))
+        for service_id in self._service_errors:
+            self._schedule_tasks(service_id)
 
-    def _wake_tasks(self, service_id: str) -> None:
+    def _schedule_tasks(self, service_id: str) -> None:
         waiting = self._store.view().tasks.by(service=service_id)
         self._tasks.update((task.id, None) for task in waiting if _is_new(task))
 
@@ -139,33 +139,33 @@ class AllocateLoop:
         view = self._store.view()
         for service_id in ids:
             service = view.services.get(service_id)
-            if service is None or service.is_removed or self._given.is_complete(service):
+            if service is None or service.is_removed or self._allocation.is_complete(service):
                 continue
             try:
-                endpoint = self._given.plan_service(service)
+                endpoint = self._allocation.plan_service(service)
             except SkepError as error:
-                self._refuse(service_id, error)
-                self._wake_tasks(service_id)
+                self._record_failure(service_id, error)
+                self._schedule_tasks(service_id)
                 continue
             yield _service_change(service, endpoint)
 
-    def _refuse(self, service_id: str, error: SkepError) -> None:
-        if self._refused.get(service_id) != error.message:
+    def _record_failure(self, service_id: str, error: SkepError) -> None:
+        if self._service_errors.get(service_id) != error.message:
             log.warning("service.not_allocated", service_id=service_id, reason=error.message)
-        self._refused[service_id] = error.message
+        self._service_errors[service_id] = error.message
 
     def _node_changes(self, ids: Iterable[str]) -> Iterator[Callable[[Transaction], None]]:
         view = self._store.view()
         for node_id in ids:
             node = view.nodes.get(node_id)
-            if node is None or self._given.is_node_complete(node):
+            if node is None or self._allocation.is_node_complete(node):
                 continue
             try:
-                yield _node_change(node_id, self._given.plan_node(node))
+                yield _node_change(node_id, self._allocation.plan_node(node))
             except SkepError as error:
-                if self._refused_nodes.get(node_id) != error.message:
+                if self._node_errors.get(node_id) != error.message:
                     log.warning("node.not_allocated", node_id=node_id, reason=error.message)
-                self._refused_nodes[node_id] = error.message
+                self._node_errors[node_id] = error.message
 
     def _task_change(self, ids: list[str]) -> Callable[[Transaction], None]:
         def change(tx: Transaction) -> None:
@@ -175,9 +175,9 @@ class AllocateLoop:
                     continue
                 service = tx.services.get(task.service_id)
                 if service is not None:
-                    after = self._allocated(task, service)
+                    after = self._allocate_task(task, service)
                 elif not task.service_id:
-                    after = self._attached(task)
+                    after = self._allocate_attachment(task)
                 else:
                     continue
                 if after is not task:
@@ -185,26 +185,26 @@ class AllocateLoop:
 
         return change
 
-    def _attached(self, task: Task) -> Task:
-        """Return the attachment of a container without a service: it needs no more steps."""
+    def _allocate_attachment(self, task: Task) -> Task:
+        """Allocate the attachment of a standalone container, which is then running."""
         try:
-            attachments = self._given.plan_attachment(task)
+            attachments = self._allocation.plan_attachment(task)
         except SkepError as error:
-            return _with_reason(task, error.message)
+            return _with_error(task, error.message)
         status = replace(task.status, State=TaskState.RUNNING, Message="attached", Err="")
         return replace(task, networks=attachments, status=status)
 
-    def _allocated(self, task: Task, service: Service) -> Task:
-        if not self._given.is_complete(service):
-            return _with_reason(task, self._refused.get(service.id, ""))
+    def _allocate_task(self, task: Task, service: Service) -> Task:
+        if not self._allocation.is_complete(service):
+            return _with_error(task, self._service_errors.get(service.id, ""))
         if not needs_addresses(task, service):
-            return _with_reason(allocate_task(task, service), "")
+            return _with_error(allocate_task(task, service), "")
         try:
-            attachments = self._given.plan_task(task, service)
+            attachments = self._allocation.plan_task(task, service)
         except SkepError as error:
-            self._refuse(service.id, error)
-            return _with_reason(task, error.message)
-        return _with_reason(allocate_task(task, service, attachments), "")
+            self._record_failure(service.id, error)
+            return _with_error(task, error.message)
+        return _with_error(allocate_task(task, service, attachments), "")
 
 
 def _is_new(task: Task) -> bool:
@@ -229,13 +229,13 @@ def _node_change(node_id: str, networks: list[TaskNetwork]) -> Callable[[Transac
     return change
 
 
-def _with_reason(task: Task, reason: str) -> Task:
-    """Return a waiting task with the reason."""
+def _with_error(task: Task, reason: str) -> Task:
+    """Return a task that is still new, with the reason as its error."""
     if task.status.State is not TaskState.NEW or task.status.Err == reason:
         return task
     return replace(task, status=replace(task.status, Err=reason))
 
 
 def _chunks(ids: list[str]) -> Iterator[list[str]]:
-    for start in range(0, len(ids), _CHUNK):
-        yield ids[start : start + _CHUNK]
+    for start in range(0, len(ids), _CHUNK_SIZE):
+        yield ids[start : start + _CHUNK_SIZE]

@@ -1,4 +1,4 @@
-"""Rollouts are analysed while a share is held: Prometheus and a webhook are asked."""
+"""Analyse rollouts while a step holds its share: run smoke tests, queries and the webhook."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _NS = 1e9
-_WHOLE = 100
-GOOD = Verdict()
-_SMOKE_PAUSE_S = 0.5
+_FULL_SHARE = 100
+PASSED = Verdict()
+_SMOKE_POLL_S = 0.5
 
 
 class AnalysisLoop:
@@ -57,13 +57,13 @@ class AnalysisLoop:
         self,
         store: Store,
         clock: Clock,
-        measurements: MetricsProvider,
+        metrics_provider: MetricsProvider,
         connections: ConnectionReports,
         board: CheckResultCache,
     ) -> None:
         self._store = store
         self._clock = clock
-        self._measurements = measurements
+        self._metrics_provider = metrics_provider
         self._connections = connections
         self._board = board
         self._due_s: dict[str, float] = {}
@@ -73,7 +73,7 @@ class AnalysisLoop:
         await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
     def resync(self, view: View) -> None:
-        """Find the rollouts that are analysed now; a new step is checked at once."""
+        """Find the rollouts that are analysed now; a new step is checked immediately."""
         watched = [
             rollout.id
             for rollout in view.rollouts
@@ -82,7 +82,7 @@ class AnalysisLoop:
             # A global service's share grows while a step starts, which can take long.
             and (may_fail(rollout) if rollout.is_global else is_watched(rollout))
         ]
-        self._due_s = {each: self._due_s.get(each, 0.0) for each in watched}
+        self._due_s = {service_id: self._due_s.get(service_id, 0.0) for service_id in watched}
 
     def on_event(self, event: StoreEvent) -> None:
         """Record a rollout's progress, or a correction of its checks."""
@@ -96,7 +96,7 @@ class AnalysisLoop:
     async def reconcile(self) -> float:
         """Run the analyses that are due; return the seconds until the next one."""
         now_s = self._clock.now_s()
-        due = [each for each, due_s in self._due_s.items() if due_s <= now_s]
+        due = [service_id for service_id, due_s in self._due_s.items() if due_s <= now_s]
         await asyncio.gather(*map(self._analyse, due))
         return min(self._due_s.values(), default=NEVER) - self._clock.now_s()
 
@@ -104,12 +104,12 @@ class AnalysisLoop:
         view = self._store.view()
         rollout = view.rollouts.get(service_id)
         if rollout is None or rollout.analysis is None:
-            return  # it went on since it was due
+            return  # the rollout has changed since it was due
         self._due_s[service_id] = self._clock.now_s() + rollout.analysis.interval_ns / _NS
         try:
             verdict = await self._evaluate(view, rollout, rollout.analysis)
             if verdict is None:
-                self._due_s[service_id] = self._clock.now_s() + _SMOKE_PAUSE_S
+                self._due_s[service_id] = self._clock.now_s() + _SMOKE_POLL_S
                 return
             if why := verdict.failure or verdict.inconclusive:
                 log.warning("rollout.analysed", service_id=service_id, why=to_line(why))
@@ -129,35 +129,38 @@ class AnalysisLoop:
                 await self._store.update(
                     partial(start_smoke_test, rollout=rollout, name=analysis.smoke)
                 )
-            if smoke != GOOD:
+            if smoke != PASSED:
                 return smoke
         try:
-            return await self._verdict(view, rollout, analysis)
+            return await self._run_checks(view, rollout, analysis)
         except Exception as error:  # the rollout pauses with a reason, instead of hanging
             log.exception("rollout.analysis_failed", service_id=rollout.id)
             return Verdict(
                 inconclusive=f"the checks ended with an internal error: {type(error).__name__}"
             )
 
-    async def _verdict(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict:
+    async def _run_checks(self, view: View, rollout: Rollout, analysis: Analysis) -> Verdict:
         """Run all checks, record their results, and return their common verdict."""
         service = view.services.need(rollout.id)
-        asked = [self._check(view, rollout, analysis, check) for check in analysis.checks]
+        pending = [self._check(view, rollout, analysis, check) for check in analysis.checks]
         if analysis.webhook:
-            asked.append(self._call_webhook(view, service, rollout, analysis))
-        outcomes = [tolerate(outcome, rollout) for outcome in await asyncio.gather(*asked)]
-        present = self._store.view().rollouts.get(rollout.id)
-        if present is not None and present.analysis == analysis:
+            pending.append(self._call_webhook(view, service, rollout, analysis))
+        outcomes = [tolerate(outcome, rollout) for outcome in await asyncio.gather(*pending)]
+        current = self._store.view().rollouts.get(rollout.id)
+        if current is not None and current.analysis == analysis:
             for outcome in outcomes:
                 self._board.record(rollout, outcome.result)
         return combine(
-            [*(outcome.verdict for outcome in outcomes), self._connected(rollout, analysis)]
+            [
+                *(outcome.verdict for outcome in outcomes),
+                self._connection_verdict(rollout, analysis),
+            ]
         )
 
-    def _connected(self, rollout: Rollout, analysis: Analysis) -> Verdict:
-        """Return how connections do, of which there are none without traffic."""
+    def _connection_verdict(self, rollout: Rollout, analysis: Analysis) -> Verdict:
+        """Return the verdict on connections; without traffic there are none to fail."""
         if analysis.connections is None or not rollout.share:
-            return GOOD
+            return PASSED
         early = Verdict(is_early=analysis.connections.is_required)
         return self._connections.verdicts.get(rollout.id, early)
 
@@ -165,7 +168,7 @@ class AnalysisLoop:
         self, view: View, rollout: Rollout, analysis: Analysis, check: Check
     ) -> CheckOutcome:
         name = result_name(check)
-        if rollout.share == _WHOLE and uses_stable(check):
+        if rollout.share == _FULL_SHARE and uses_stable(check):
             return skipped_outcome(name, "the old tasks have no traffic to compare with")
         service = view.services.need(rollout.id)
         new, old = (
@@ -177,7 +180,7 @@ class AnalysisLoop:
                 credentials = read_credentials(
                     view, service.spec.Labels, analysis.prometheus_secret
                 )
-                value = await self._measurements.query(
+                value = await self._metrics_provider.query(
                     analysis.prometheus, with_tasks(query, new, old), credentials
                 )
             except SkepError as error:
@@ -203,7 +206,9 @@ class AnalysisLoop:
         }
         try:
             credentials = read_credentials(view, service.spec.Labels, analysis.webhook_secret)
-            refusal = await self._measurements.call_webhook(analysis.webhook, payload, credentials)
+            refusal = await self._metrics_provider.call_webhook(
+                analysis.webhook, payload, credentials
+            )
         except SkepError as error:
             return inconclusive_outcome(WEBHOOK, f"webhook: {error.message}")
         return webhook_outcome(refusal)

@@ -1,4 +1,4 @@
-"""Rollouts are judged by failed connections to their new tasks, which nodes report."""
+"""Analyse rollouts by the failed connections to their new tasks, which nodes report."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_LOOK_AGAIN_S = 2.0
+_POLL_S = 2.0
 
 
 class ConnectionAnalysisLoop:
-    """Runs while this manager leads. now_ns tells the leader's time of day."""
+    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
 
     def __init__(
         self,
@@ -50,20 +50,20 @@ class ConnectionAnalysisLoop:
         self._trials: dict[str, ConnectionStats] = {}
 
     async def run(self) -> None:
-        """Judge rollouts until cancelled."""
+        """Analyse rollouts until cancelled."""
         await run_controller(self, self._store, self._clock, WatchFilter(ROLLOUTS))
 
     def resync(self, view: View) -> None:
-        """Find the services whose connections count; a new state of a rollout is a new trial."""
-        counted = [
+        """Find the services whose connections are counted; restart the counts in each new state."""
+        watched = [
             rollout
             for rollout in view.rollouts
             if not rollout.is_over and rollout.analysis is not None and rollout.analysis.connections
         ]
-        self._reports.services = tuple(rollout.id for rollout in counted)
+        self._reports.services = tuple(rollout.id for rollout in watched)
         judged = {
             rollout.id: rollout.since_ns
-            for rollout in counted
+            for rollout in watched
             if is_watched(rollout) and rollout.share
         }
         for service_id, trial in [*self._trials.items()]:
@@ -79,7 +79,7 @@ class ConnectionAnalysisLoop:
         self.resync(self._store.view())
 
     async def reconcile(self) -> float:
-        """Judge each rollout by what is known now."""
+        """Evaluate each rollout with the latest counts."""
         for service_id in self._reports.services:
             try:
                 await self._judge(service_id)
@@ -87,7 +87,7 @@ class ConnectionAnalysisLoop:
                 raise
             except Exception:  # one rollout must not stop the others
                 log.exception("rollout.judging_failed", service_id=service_id)
-        return _LOOK_AGAIN_S if self._reports.services else NEVER
+        return _POLL_S if self._reports.services else NEVER
 
     async def _judge(self, service_id: str) -> None:
         view = self._store.view()
@@ -97,13 +97,13 @@ class ConnectionAnalysisLoop:
         if rollout.analysis is None or rollout.analysis.connections is None:
             return
         now_ns = self._now_ns()
-        found = _sides(view, rollout, rollout.analysis, now_ns)
+        groups = _group_tasks(view, rollout, rollout.analysis, now_ns)
         tally = self._reports.tallies.setdefault((service_id, rollout.canary), ConnectionTally())
-        tally.add(self._reports, found, rollout.share, now_ns)
+        tally.add(self._reports, groups, rollout.share, now_ns)
         trial = self._trials.get(service_id)
         if trial is None or trial.since_ns != rollout.since_ns:
             return
-        verdict = trial.judge(rollout.analysis, self._reports, found, now_ns)
+        verdict = trial.judge(rollout.analysis, self._reports, groups, now_ns)
         self._board.record(rollout, trial.result(rollout.analysis.connections))
         self._reports.verdicts[service_id] = verdict
         if verdict.failure:
@@ -111,12 +111,12 @@ class ConnectionAnalysisLoop:
             await self._store.update(partial(apply_verdict, rollout=rollout, verdict=verdict))
 
 
-def _sides(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> TaskSides:
+def _group_tasks(view: View, rollout: Rollout, analysis: Analysis, now_ns: int) -> TaskSides:
     new, old = split_sides(view, view.services.need(rollout.id))
-    grown_ns = now_ns - analysis.interval_ns
-    grown = frozenset(task.id for task in new if 0 < task.running_ns <= grown_ns)
+    warmed_up_ns = now_ns - analysis.interval_ns
+    warmed_up = frozenset(task.id for task in new if 0 < task.running_ns <= warmed_up_ns)
     return TaskSides(
-        new=grown,
-        young=frozenset(task.id for task in new) - grown,
+        new=warmed_up,
+        young=frozenset(task.id for task in new) - warmed_up,
         old=frozenset(task.id for task in old),
     )

@@ -1,7 +1,7 @@
-"""Run a leader's loop on the store: first on everything, then on each change.
+"""Run a control loop on the store: resync first, then process each change.
 
-A loop keeps only state that it can read from the store again. When it starts on another manager,
-or has fallen behind, it looks at everything.
+A controller keeps only state that it can read from the store again. It resyncs when it starts on
+another manager, or when its watch has fallen behind.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ NEVER = float("inf")
 
 
 class Controller(Protocol):
-    """The steps of a loop. Only `act` may await."""
+    """The steps of a control loop. Only `reconcile` may await."""
 
     def resync(self, view: View) -> None:
-        """Start again from the store's present state."""
+        """Rebuild the controller's state from the store."""
         ...
 
     def on_event(self, event: StoreEvent) -> None:
@@ -36,47 +36,47 @@ class Controller(Protocol):
         ...
 
     async def reconcile(self) -> float:
-        """Do the work that is due; return the seconds until the next work without a change."""
+        """Do the work that is due; return the seconds after which to be called again."""
         ...
 
 
 async def run_controller(
-    follower: Controller, store: Store, clock: Clock, *matches: WatchFilter[Any]
+    controller: Controller, store: Store, clock: Clock, *matches: WatchFilter[Any]
 ) -> None:
-    """Pass changes to a follower and let it act, until cancelled.
+    """Pass changes to a controller and let it reconcile, until cancelled.
 
-    An idle follower acts at once; changes that arrive while it acts are passed on together.
+    An idle controller reconciles immediately; changes that arrive meanwhile are passed on together.
     """
     while True:
         try:
             with store.watch(*matches) as changes:
-                follower.resync(store.view())
+                controller.resync(store.view())
                 while True:
-                    pause_s = await follower.reconcile()
-                    if pause_s > 0:
-                        for event in await _news(changes, clock, pause_s):
-                            follower.on_event(event)
+                    delay_s = await controller.reconcile()
+                    if delay_s > 0:
+                        for event in await _wait_for_events(changes, clock, delay_s):
+                            controller.on_event(event)
                     else:
                         await asyncio.sleep(0)
                     for events in iter(changes.poll, []):
                         for event in events:
-                            follower.on_event(event)
+                            controller.on_event(event)
         except LaggedBehind as error:
-            log.warning("loop.lagged", loop=type(follower).__name__, reason=error.message)
+            log.warning("loop.lagged", loop=type(controller).__name__, reason=error.message)
 
 
-async def _news(changes: WatchStream, clock: Clock, pause_s: float) -> list[StoreEvent]:
-    """Return the next changes; [] if there are none within the pause."""
-    if pause_s == NEVER:
+async def _wait_for_events(changes: WatchStream, clock: Clock, delay_s: float) -> list[StoreEvent]:
+    """Return the next changes; [] if there are none within the delay."""
+    if delay_s == NEVER:
         return await anext(changes)
     # The pending read is over on return, so that nobody else reads the changes.
-    return await wait_first(_next(changes), _nothing_after(clock, pause_s))
+    return await wait_first(_next_events(changes), _no_events_after(clock, delay_s))
 
 
-async def _next(changes: WatchStream) -> list[StoreEvent]:
+async def _next_events(changes: WatchStream) -> list[StoreEvent]:
     return await anext(changes)
 
 
-async def _nothing_after(clock: Clock, pause_s: float) -> list[StoreEvent]:
-    await clock.sleep(pause_s)
+async def _no_events_after(clock: Clock, delay_s: float) -> list[StoreEvent]:
+    await clock.sleep(delay_s)
     return []

@@ -1,4 +1,4 @@
-"""Run jobs by their timetables."""
+"""Run jobs on their cron schedules."""
 
 from __future__ import annotations
 
@@ -30,74 +30,74 @@ _STOPPED = "schedule stopped: "
 
 
 class CronJobLoop:
-    """Runs while this manager leads. now_ns tells the leader's time of day."""
+    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
 
     def __init__(self, store: Store, clock: Clock, now_ns: Callable[[], int]) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
-        self._timetables: dict[str, CronSchedule] = {}
+        self._schedules: dict[str, CronSchedule] = {}
         self._to_report: set[str] = set()
 
     async def run(self) -> None:
-        """Begin runs until cancelled."""
+        """Start runs until cancelled."""
         await run_controller(
             self, self._store, self._clock, WatchFilter(SERVICES), WatchFilter(TASKS)
         )
 
     def resync(self, view: View) -> None:
-        """Read all timetables."""
-        self._timetables = {}
+        """Read all schedules."""
+        self._schedules = {}
         for service in view.services:
-            self._take(service)
+            self._update_schedule(service)
 
     def on_event(self, event: StoreEvent) -> None:
         """Update a changed service; a run may wait for the end of a task."""
         if isinstance(event.object, Service):
-            self._take(event.object)
+            self._update_schedule(event.object)
 
-    def _take(self, service: Service) -> None:
-        found, problem = _read(service)
-        if problem != _shown_problem(service):
+    def _update_schedule(self, service: Service) -> None:
+        schedule, problem = _parse_schedule(service)
+        if problem != _reported_problem(service):
             self._to_report.add(service.id)
             if problem:
                 log.warning("schedule.stopped", service_id=service.id, reason=problem)
-        if found is None:
-            self._timetables.pop(service.id, None)
+        if schedule is None:
+            self._schedules.pop(service.id, None)
         else:
-            self._timetables[service.id] = found
+            self._schedules[service.id] = schedule
 
     async def reconcile(self) -> float:
-        """Begin the runs that are due; return the seconds until the next one."""
+        """Start the runs that are due; return the seconds until the next one."""
         while self._to_report:
             service_id = self._to_report.pop()
             with isolate("service", service_id):
-                await self._store.update(_report(service_id))
-        pause_s, now_ns = NEVER, self._now_ns()
-        for service_id, timetable in [*self._timetables.items()]:
+                await self._store.update(_report_change(service_id))
+        delay_s, now_ns = NEVER, self._now_ns()
+        for service_id, schedule in [*self._schedules.items()]:
             wait_s = RETRY_S
             with isolate("service", service_id):
-                wait_s = await self._run_if_due(service_id, timetable, now_ns)
+                wait_s = await self._run_if_due(service_id, schedule, now_ns)
             if not wait_s:
                 return 0.0
-            pause_s = min(pause_s, wait_s)
-        return pause_s
+            delay_s = min(delay_s, wait_s)
+        return delay_s
 
-    async def _run_if_due(self, service_id: str, timetable: CronSchedule, now_ns: int) -> float:
-        """Return the seconds until a job's next run; 0 if this call began or skipped one."""
+    async def _run_if_due(self, service_id: str, schedule: CronSchedule, now_ns: int) -> float:
+        """Return the seconds until a job's next run; 0 if this call started or skipped one."""
         service = self._store.view().services.get(service_id)
         if service is None or service.job is None:
             return NEVER
-        moment_ns = due_ns(timetable, service.job, now_ns)
-        if moment_ns > now_ns:
-            return (moment_ns - now_ns) / _NS
-        if moment_ns and await self._store.update(_begin(service_id, timetable)):
+        next_ns = due_ns(schedule, service.job, now_ns)
+        if next_ns > now_ns:
+            return (next_ns - now_ns) / _NS
+        if next_ns and await self._store.update(_start_run_change(service_id, schedule)):
             return 0.0
         return NEVER
 
 
-def _read(service: Service) -> tuple[CronSchedule | None, str]:
-    """Return a job's timetable, or why this manager cannot read it.
+def _parse_schedule(service: Service) -> tuple[CronSchedule | None, str]:
+    """Return a job's cron schedule, or why this manager cannot read it.
 
     An older release may have stored any text, and another manager may know more time zones.
     """
@@ -109,17 +109,19 @@ def _read(service: Service) -> tuple[CronSchedule | None, str]:
         return None, _STOPPED + error.reason
 
 
-def _shown_problem(service: Service) -> str:
+def _reported_problem(service: Service) -> str:
     message = "" if service.update_status is None else service.update_status.Message
     return message if message.startswith(_STOPPED) else ""
 
 
-def _report(service_id: str) -> Callable[[Transaction], None]:
-    """Return a change that shows a timetable's problem in the job's status, or clears it."""
+def _report_change(service_id: str) -> Callable[[Transaction], None]:
+    """Return a change that shows a schedule's problem in the job's status, or clears it."""
 
     def change(tx: Transaction) -> None:
         service = tx.services.get(service_id)
-        if service is None or (problem := _read(service)[1]) == _shown_problem(service):
+        if service is None or (problem := _parse_schedule(service)[1]) == _reported_problem(
+            service
+        ):
             return
         status = UpdateStatus(
             State=UpdateState.PAUSED.value, StartedAt=to_api_time(tx.now_ns), Message=problem
@@ -129,8 +131,8 @@ def _report(service_id: str) -> Callable[[Transaction], None]:
     return change
 
 
-def _begin(service_id: str, timetable: CronSchedule) -> Callable[[Transaction], bool]:
-    """Return a change that begins a run or skips it, and returns whether it did either."""
+def _start_run_change(service_id: str, schedule: CronSchedule) -> Callable[[Transaction], bool]:
+    """Return a change that starts a run or skips it, and returns whether it did either."""
 
     def change(tx: Transaction) -> bool:
         service = tx.services.get(service_id)
@@ -141,7 +143,7 @@ def _begin(service_id: str, timetable: CronSchedule) -> Callable[[Transaction], 
             task.job_iteration == run.iteration and task.status.State <= TaskState.RUNNING
             for task in tx.tasks.by(service=service_id)
         )
-        after = next_run(timetable, run, is_going=is_going, now_ns=tx.now_ns)
+        after = next_run(schedule, run, is_going=is_going, now_ns=tx.now_ns)
         if after == run:
             return False
         tx.services.update(replace(service, job=after))

@@ -1,49 +1,49 @@
-"""A schedule: each subject once, at its earliest requested time, after its rest."""
+"""A delaying work queue: each key is due once, at its earliest time, after its cooldown."""
 
 from __future__ import annotations
 
 from manager.loops.controller import NEVER
 
-# A subject rests for this many times as long as its last check took, while changes accumulate.
-_REST = 4.0
-# Shorter checks cause no rest.
-_SHORT_S = 0.001
+# A key cools down for this many times as long as its last run took, while changes accumulate.
+_COOLDOWN_FACTOR = 4.0
+# Shorter runs cause no cooldown.
+_MIN_DURATION_S = 0.001
 
 
 class DelayQueue:
-    """Subjects with the moments when they are due. Units: seconds of the loop's clock."""
+    """Keys with the times at which they are due, in seconds of the loop's clock."""
 
     def __init__(self) -> None:
         self._due: dict[str, float] = {}
-        self._rests: dict[str, float] = {}
+        self._cooldowns: dict[str, float] = {}
 
-    def add(self, subject: str, at_s: float = 0.0) -> None:
-        """Schedule a subject for this moment, or for an earlier one set before."""
-        known = self._due.get(subject)
-        if known is None or at_s < known:
-            self._due[subject] = at_s
+    def add(self, key: str, at_s: float = 0.0) -> None:
+        """Schedule a key for this time, unless it is due earlier already."""
+        due_s = self._due.get(key)
+        if due_s is None or at_s < due_s:
+            self._due[key] = at_s
 
-    def take(self, now_s: float) -> list[str]:
-        """Remove and return the subjects that are due."""
+    def pop_due(self, now_s: float) -> list[str]:
+        """Remove and return the keys that are due."""
         due = [
-            subject
-            for subject, at_s in self._due.items()
-            if at_s <= now_s and self._rests.get(subject, 0.0) <= now_s
+            key
+            for key, at_s in self._due.items()
+            if at_s <= now_s and self._cooldowns.get(key, 0.0) <= now_s
         ]
-        for subject in due:
-            del self._due[subject]
-            self._rests.pop(subject, None)
+        for key in due:
+            del self._due[key]
+            self._cooldowns.pop(key, None)
         return due
 
-    def rest(self, subject: str, began_s: float, now_s: float) -> None:
-        """Let a subject rest after a check that took so long."""
-        if now_s - began_s >= _SHORT_S:
-            self._rests[subject] = now_s + (now_s - began_s) * _REST
+    def cool_down(self, key: str, started_s: float, now_s: float) -> None:
+        """Delay a key in proportion to the duration of the run that has just ended."""
+        if now_s - started_s >= _MIN_DURATION_S:
+            self._cooldowns[key] = now_s + (now_s - started_s) * _COOLDOWN_FACTOR
 
-    def pause_s(self, now_s: float) -> float:
-        """Return the seconds until the next subject is due."""
+    def delay_s(self, now_s: float) -> float:
+        """Return the seconds until the next key is due."""
         first = min(
-            (max(at_s, self._rests.get(subject, 0.0)) for subject, at_s in self._due.items()),
+            (max(at_s, self._cooldowns.get(key, 0.0)) for key, at_s in self._due.items()),
             default=NEVER,
         )
         return max(first - now_s, 0.0)

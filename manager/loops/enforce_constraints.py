@@ -1,4 +1,4 @@
-"""Enforce constraints on running tasks: a node that no longer fits loses them."""
+"""Enforce placement constraints: stop the tasks on a node that no longer satisfies them."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class ConstraintEnforcerLoop:
         if not self._changed:
             return NEVER
         changed, self._changed = self._changed, {}
-        rejected = await self._store.batch(_change(node_id) for node_id in changed)
+        rejected = await self._store.batch(_enforce_change(node_id) for node_id in changed)
         for node_id, count in zip(changed, rejected, strict=True):
             if count:
                 log.info("node.no_longer_fits", node_id=node_id, tasks=count)
@@ -67,7 +67,7 @@ def _service_of(tx: Transaction, service_id: str) -> Service | None:
     return None if rollout is not None and rollout.is_global else tx.services.get(service_id)
 
 
-def _change(node_id: str) -> Callable[[Transaction], int]:
+def _enforce_change(node_id: str) -> Callable[[Transaction], int]:
     def change(tx: Transaction) -> int:
         node: Node | None = tx.nodes.get(node_id)
         if node is None:

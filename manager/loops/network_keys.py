@@ -21,11 +21,11 @@ log = structlog.get_logger(__name__)
 
 _NS = 1_000_000_000
 # The system clock may be set while the loop sleeps.
-_LONGEST_S = 60.0
+_MAX_SLEEP_S = 60.0
 
 
 class NetworkKeyLoop:
-    """Runs while this manager leads. now_ns: the time of day; new_secret: returns random bytes."""
+    """Runs while this manager leads. now_ns: the wall clock; new_secret: returns random bytes."""
 
     def __init__(
         self,
@@ -46,10 +46,10 @@ class NetworkKeyLoop:
         )
 
     def resync(self, view: View) -> None:
-        """Do nothing: each act reads the present state."""
+        """Do nothing: `reconcile` reads the current state."""
 
     def on_event(self, event: StoreEvent) -> None:
-        """Do nothing: each act reads the present state."""
+        """Do nothing: `reconcile` reads the current state."""
 
     async def reconcile(self) -> float:
         """Rotate the keys if that is due; return the seconds until the next check."""
@@ -57,32 +57,34 @@ class NetworkKeyLoop:
         cluster = next(iter(view.clusters), None)
         if cluster is None:
             return NEVER
-        left_s = _left_s(cluster, self._now_ns(), is_needed=_is_needed(view))
+        left_s = _seconds_until_due(cluster, self._now_ns(), is_needed=_is_needed(view))
         if left_s > 0:
-            return min(left_s, _LONGEST_S) if left_s != NEVER else NEVER
-        await self._change(is_worn=False)
+            return min(left_s, _MAX_SLEEP_S) if left_s != NEVER else NEVER
+        await self._rotate(is_worn=False)
         return 0.0
 
     async def renew(self) -> None:
         """Rotate the keys early, unless they have just changed: a node has exhausted its own."""
-        await self._change(is_worn=True)
+        await self._rotate(is_worn=True)
 
-    async def _change(self, *, is_worn: bool) -> None:
+    async def _rotate(self, *, is_worn: bool) -> None:
         secrets = [self._new_secret() for _ in range(KEYRING_SIZE)]
-        clock = await self._store.update(lambda tx: _change(tx, secrets, is_worn=is_worn))
+        clock = await self._store.update(lambda tx: _rotate_if_due(tx, secrets, is_worn=is_worn))
         log.info("network_keys.changed", clock=clock, is_worn=is_worn)
 
 
-def _change(tx: Transaction, secrets: Sequence[bytes], *, is_worn: bool) -> int:
+def _rotate_if_due(tx: Transaction, secrets: Sequence[bytes], *, is_worn: bool) -> int:
     cluster = next(iter(tx.clusters))
     is_needed = _is_needed(tx)
-    if _left_s(cluster, tx.now_ns, is_needed=is_needed, is_worn=is_worn) <= 0:
+    if _seconds_until_due(cluster, tx.now_ns, is_needed=is_needed, is_worn=is_worn) <= 0:
         cluster = rotate_keys(cluster, tx.now_ns, secrets, is_needed=is_needed)
         tx.clusters.update(cluster)
     return cluster.network_key_clock
 
 
-def _left_s(cluster: Cluster, now_ns: int, *, is_needed: bool, is_worn: bool = False) -> float:
+def _seconds_until_due(
+    cluster: Cluster, now_ns: int, *, is_needed: bool, is_worn: bool = False
+) -> float:
     at_ns = due_ns(cluster, is_needed=is_needed, is_worn=is_worn)
     return NEVER if at_ns == NEVER_NS else (at_ns - now_ns) / _NS
 

@@ -40,15 +40,15 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-# Actions in one change of the store, and actions that are collected before it is made.
-_CHUNK = 100
-_ENOUGH = 1000
+# Actions per transaction, and actions that are collected before they are committed.
+_CHUNK_SIZE = 100
+_MAX_ACTIONS = 1000
 _NS = 1e9
-_SETTLED = frozenset({UpdateState.COMPLETED.value, UpdateState.ROLLBACK_COMPLETED.value})
+_FINISHED_STATES = frozenset({UpdateState.COMPLETED.value, UpdateState.ROLLBACK_COMPLETED.value})
 
 
 class OrchestrateLoop:
-    """Runs while this manager leads. now_ns tells the time of day."""
+    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
 
     def __init__(
         self,
@@ -61,12 +61,12 @@ class OrchestrateLoop:
         self._clock = clock
         self._now_ns = now_ns
         self._new_id = new_id
-        self._agenda = DelayQueue()
+        self._queue = DelayQueue()
         self._nodes: dict[str, Node] = {}
-        self._has_node_news = False
-        self._moving_version = -1
-        self._moving: dict[str, bool] = {}
-        self._ordered: set[str] = set()
+        self._have_nodes_changed = False
+        self._updating_cache_version = -1
+        self._updating_cache: dict[str, bool] = {}
+        self._dependents: set[str] = set()
 
     async def run(self) -> None:
         """Reconcile services until cancelled."""
@@ -80,30 +80,30 @@ class OrchestrateLoop:
 
     def resync(self, view: View) -> None:
         """Read all nodes; schedule all services, removed ones with tasks included."""
-        self._agenda = DelayQueue()
+        self._queue = DelayQueue()
         self._nodes = {node.id: node for node in view.nodes}
-        self._ordered = set()
+        self._dependents = set()
         for service in view.services:
-            self._take_service(service)
+            self._on_service_event(service)
         for task in view.tasks:
             if task.service_id:
-                self._agenda.add(task.service_id)
+                self._queue.add(task.service_id)
 
     def on_event(self, event: StoreEvent) -> None:
         """Schedule the services that a change may affect."""
         match event.object:
             case Service() as service:
-                self._take_service(service)
+                self._on_service_event(service)
             case Task() as task:
-                if self._ordered and _may_let_others_start(event.old, task):
-                    for service_id in self._ordered:
-                        self._agenda.add(service_id)
-                if task.service_id in self._ordered or (
-                    task.service_id and self._matters(event.action, event.old, task)
+                if self._dependents and _may_unblock_dependents(event.old, task):
+                    for service_id in self._dependents:
+                        self._queue.add(service_id)
+                if task.service_id in self._dependents or (
+                    task.service_id and self._is_relevant(event.action, event.old, task)
                 ):
-                    self._agenda.add(task.service_id)
+                    self._queue.add(task.service_id)
             case Node() as node:
-                self._take_node(event.action, event.old, node)
+                self._on_node_event(event.action, event.old, node)
             case Cluster() as cluster:
                 if event.old is None or default_rebalance_policy(
                     event.old
@@ -112,23 +112,23 @@ class OrchestrateLoop:
 
     async def reconcile(self) -> float:
         """Reconcile the services that are due."""
-        if self._has_node_news:
-            self._has_node_news = False
-            self._add_services_that_follow_nodes()
+        if self._have_nodes_changed:
+            self._have_nodes_changed = False
+            self._enqueue_node_dependent_services()
         changes: list[Callable[[Transaction], None]] = []
         planned: list[str] = []
-        due = self._agenda.take(self._clock.now_s())
-        for place, service_id in enumerate(due):
+        due = self._queue.pop_due(self._clock.now_s())
+        for position, service_id in enumerate(due):
             with isolate("service", service_id, self._retry):
                 changes += self._plan(service_id)
                 planned.append(service_id)
-            if len(changes) * _CHUNK >= _ENOUGH:
-                for rest in due[place + 1 :]:
-                    self._agenda.add(rest)
+            if len(changes) * _CHUNK_SIZE >= _MAX_ACTIONS:
+                for remaining_id in due[position + 1 :]:
+                    self._queue.add(remaining_id)
                 break
         if changes:
             await self._commit(changes, planned)
-        return self._agenda.pause_s(self._clock.now_s())
+        return self._queue.delay_s(self._clock.now_s())
 
     async def _commit(
         self, changes: list[Callable[[Transaction], None]], service_ids: list[str]
@@ -138,77 +138,80 @@ class OrchestrateLoop:
             await self._store.batch(changes)
         except Unavailable:
             raise
-        except Exception:  # the culprit fails again, and is logged then
+        except Exception:  # the faulty service fails again, and is logged then
             for service_id in service_ids:
                 with isolate("service", service_id, self._retry):
                     await self._store.batch(self._plan(service_id))
 
     def _retry(self, service_id: str) -> None:
-        self._agenda.add(service_id, self._clock.now_s() + RETRY_S)
+        self._queue.add(service_id, self._clock.now_s() + RETRY_S)
 
     def _plan(self, service_id: str) -> Iterable[Callable[[Transaction], None]]:
         """Return the changes that are due for a service."""
-        began_s = self._clock.now_s()
+        started_s = self._clock.now_s()
         view = self._store.view()
-        stored, seen = view.services.get(service_id), service_view(view, service_id, self._nodes)
-        if stored is None and not seen.tasks:
+        stored, snapshot = (
+            view.services.get(service_id),
+            service_view(view, service_id, self._nodes),
+        )
+        if stored is None and not snapshot.tasks:
             return []
         now_ns = self._now_ns()
-        plan = reconcile(seen, now_ns, self._new_id)
+        plan = reconcile(snapshot, now_ns, self._new_id)
         now_s = self._clock.now_s()
-        self._agenda.rest(service_id, began_s, now_s)
+        self._queue.cool_down(service_id, started_s, now_s)
         if plan.wake_ns:
-            self._agenda.add(service_id, now_s + max(plan.wake_ns - now_ns, 0) / _NS)
+            self._queue.add(service_id, now_s + max(plan.wake_ns - now_ns, 0) / _NS)
         if plan.actions:
             log.debug("service.reconciled", service_id=service_id, actions=len(plan.actions))
-        return [_change(service_id, stored, chunk) for chunk in _chunks(plan.actions)]
+        return [_actions_change(service_id, stored, chunk) for chunk in _chunks(plan.actions)]
 
-    def _matters(self, action: Change, old: Task | None, task: Task) -> bool:
+    def _is_relevant(self, action: Change, old: Task | None, task: Task) -> bool:
         """Return whether a task's change may require work on its service.
 
         Most changes are steps of a starting task, or this loop's own.
         """
         if action is Change.REMOVE:
-            return self._is_over(task)
+            return self._is_service_removed(task)
         before = old.status.State if old is not None else TaskState.NEW
         state = task.status.State
         if state is before:
             return False
         if state > TaskState.RUNNING:
-            return task.desired_state <= TaskState.COMPLETE or self._is_awaited(task)
+            return task.desired_state <= TaskState.COMPLETE or self._has_waiting_successor(task)
         if state is TaskState.ASSIGNED and task.desired_state is TaskState.READY:
-            return self._awaits(task)
+            return self._must_wait_for_predecessor(task)
         if state is not TaskState.RUNNING:
             return False
-        return self._is_updating(task.service_id) or self._has_predecessor(task)
+        return self._is_updating(task.service_id) or self._has_running_predecessor(task)
 
-    def _has_predecessor(self, task: Task) -> bool:
+    def _has_running_predecessor(self, task: Task) -> bool:
         """Return whether an older task runs until this one does; its update may be over by now."""
         return any(
             other.id != task.id and other.desired_state is TaskState.RUNNING
-            for other in self._slot_of(task)
+            for other in self._tasks_in_slot(task)
         )
 
-    def _is_over(self, task: Task) -> bool:
+    def _is_service_removed(self, task: Task) -> bool:
         """Return whether this may have been the last task of a service that is being removed."""
         service = self._store.view().services.get(task.service_id)
         return service is not None and service.is_removed
 
-    def _is_awaited(self, task: Task) -> bool:
+    def _has_waiting_successor(self, task: Task) -> bool:
         """Return whether another task in READY waits for this one's end."""
-        return any(each.desired_state is TaskState.READY for each in self._slot_of(task))
+        return any(other.desired_state is TaskState.READY for other in self._tasks_in_slot(task))
 
-    def _awaits(self, task: Task) -> bool:
+    def _must_wait_for_predecessor(self, task: Task) -> bool:
         """Return whether a newly assigned task must wait for another of its slot.
 
         It does not wait for a task on another node that is down.
         """
         return any(
-            each.desired_state > TaskState.COMPLETE and each.status.State <= TaskState.RUNNING
-            for each in self._slot_of(task)
+            other.desired_state > TaskState.COMPLETE and other.status.State <= TaskState.RUNNING
+            for other in self._tasks_in_slot(task)
         )
 
-    def _slot_of(self, task: Task) -> list[Task]:
+    def _tasks_in_slot(self, task: Task) -> list[Task]:
         rows = self._store.view().tasks
         if task.slot:
             return rows.by(slot=slot_key(task.service_id, task.slot))
@@ -217,35 +220,37 @@ class OrchestrateLoop:
     def _is_updating(self, service_id: str) -> bool:
         """Return whether a service's tasks are being replaced or moved; cached per state."""
         view = self._store.view()
-        if view.version != self._moving_version:
-            self._moving_version, self._moving = view.version, {}
-        known = self._moving.get(service_id)
-        if known is None:
-            known = self._moving[service_id] = _is_updating(view, view.services.get(service_id))
-        return known
+        if view.version != self._updating_cache_version:
+            self._updating_cache_version, self._updating_cache = view.version, {}
+        is_updating = self._updating_cache.get(service_id)
+        if is_updating is None:
+            is_updating = self._updating_cache[service_id] = _is_updating(
+                view, view.services.get(service_id)
+            )
+        return is_updating
 
-    def _take_service(self, service: Service) -> None:
+    def _on_service_event(self, service: Service) -> None:
         """Schedule a service, and services that may depend on it."""
         if DEPENDS_ON in service.spec.Labels:
-            self._ordered.add(service.id)
+            self._dependents.add(service.id)
         else:
-            self._ordered.discard(service.id)
-        for service_id in (service.id, *self._ordered):
-            self._agenda.add(service_id)
+            self._dependents.discard(service.id)
+        for service_id in (service.id, *self._dependents):
+            self._queue.add(service_id)
 
-    def _take_node(self, action: Change, old: Node | None, node: Node) -> None:
+    def _on_node_event(self, action: Change, old: Node | None, node: Node) -> None:
         if action is Change.REMOVE:
             self._nodes.pop(node.id, None)
         else:
             self._nodes[node.id] = node
         if action is Change.UPDATE and old is not None and is_equivalent(old, node):
             return
-        self._has_node_news = True
+        self._have_nodes_changed = True
         for task in self._store.view().tasks.by(node=node.id):
             if task.service_id:
-                self._agenda.add(task.service_id)
+                self._queue.add(task.service_id)
 
-    def _add_services_that_follow_nodes(self) -> None:
+    def _enqueue_node_dependent_services(self) -> None:
         """Schedule services that depend on nodes: global, rebalanced, or with tasks on a lost node.
 
         Such a task stays on its node while it fits no other.
@@ -254,12 +259,12 @@ class OrchestrateLoop:
         for node in filter(is_away, self._nodes.values()):
             for task in view.tasks.by(node=node.id):
                 if task.service_id and task.desired_state <= TaskState.COMPLETE:
-                    self._agenda.add(task.service_id)
+                    self._queue.add(task.service_id)
         for service in view.services:
             mode = service.spec.Mode
             is_global = mode.Global is not None or mode.GlobalJob is not None
             if is_global or is_rebalanced(view, service):
-                self._agenda.add(service.id)
+                self._queue.add(service.id)
 
 
 def is_equivalent(before: Node, after: Node) -> bool:
@@ -272,7 +277,7 @@ def is_equivalent(before: Node, after: Node) -> bool:
     )
 
 
-def _may_let_others_start(old: Task | None, task: Task) -> bool:
+def _may_unblock_dependents(old: Task | None, task: Task) -> bool:
     """Return whether a task has just become healthy or complete."""
     is_over = task.status.State is TaskState.COMPLETE
     was_over = old is not None and old.status.State is TaskState.COMPLETE
@@ -283,30 +288,30 @@ def _is_updating(view: View, service: Service | None) -> bool:
     if service is None:
         return False
     status = service.update_status
-    if status is not None and status.State not in _SETTLED and not status.CompletedAt:
+    if status is not None and status.State not in _FINISHED_STATES and not status.CompletedAt:
         return True
     return bool(aborted_ns(view, service)) or is_rebalanced(view, service)
 
 
 def _chunks(actions: list[Action]) -> Iterator[list[Action]]:
-    for start in range(0, len(actions), _CHUNK):
-        yield actions[start : start + _CHUNK]
+    for start in range(0, len(actions), _CHUNK_SIZE):
+        yield actions[start : start + _CHUNK_SIZE]
 
 
-def _change(
+def _actions_change(
     service_id: str, planned: Service | None, actions: list[Action]
 ) -> Callable[[Transaction], None]:
     """Return a change that carries out these actions if the service is unchanged."""
 
     def change(tx: Transaction) -> None:
-        if _is_same(planned, tx.services.get(service_id)):
+        if _is_unchanged(planned, tx.services.get(service_id)):
             for action in actions:
                 apply_action(tx, action)
 
     return change
 
 
-def _is_same(planned: Service | None, service: Service | None) -> bool:
+def _is_unchanged(planned: Service | None, service: Service | None) -> bool:
     if planned is None or service is None:
         return planned is service
     return (

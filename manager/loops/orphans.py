@@ -27,66 +27,66 @@ from process.times import to_api_time
 log = structlog.get_logger(__name__)
 
 ORPHANED = "task orphaned: its node is gone"
-# Time for which a node may be down before its tasks are given up.
-_PATIENCE_S = 24 * 3600.0
+# Time for which a node may be down before its tasks are orphaned.
+_DOWN_TIMEOUT_S = 24 * 3600.0
 # Clocks may be wrong about how long a node was down: each new leader waits at least this long.
-_LEAST_PATIENCE_S = 600.0
+_MIN_DOWN_TIMEOUT_S = 600.0
 _NS = 1_000_000_000
 
 
 class OrphanLoop:
-    """Runs while this manager leads. now_ns tells the time of day."""
+    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
 
     def __init__(self, store: Store, clock: Clock, now_ns: Callable[[], int]) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
-        self._given_up: dict[str, float] = {}
+        self._deadlines_s: dict[str, float] = {}
 
     async def run(self) -> None:
-        """Give up tasks until cancelled."""
+        """Orphan tasks until cancelled."""
         await run_controller(self, self._store, self._clock, WatchFilter(NODES))
 
     def resync(self, view: View) -> None:
-        """Wait for all nodes that are down, from their last change; give up removed nodes."""
-        self._given_up = {}
+        """Set deadlines for nodes that are down, from their last change, and for removed nodes."""
+        self._deadlines_s = {}
         for node in view.nodes:
             if node.status.State == NodeState.DOWN:
                 down_s = max(self._now_ns() - node.meta.updated_ns, 0) / _NS
-                self._give_up_in(node.id, max(_PATIENCE_S - down_s, _LEAST_PATIENCE_S))
+                self._set_deadline(node.id, max(_DOWN_TIMEOUT_S - down_s, _MIN_DOWN_TIMEOUT_S))
         for task in view.tasks:
             if task.node_id and task.node_id not in view.nodes and _may_run(task):
-                self._give_up_in(task.node_id, 0)
+                self._set_deadline(task.node_id, 0)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Begin or end waiting for a node."""
+        """Set or clear a node's deadline."""
         node: Node = event.object
         if event.action is Action.REMOVE:
-            self._given_up[node.id] = self._clock.now_s()
+            self._deadlines_s[node.id] = self._clock.now_s()
         elif node.status.State != NodeState.DOWN:
-            self._given_up.pop(node.id, None)
-        elif node.id not in self._given_up:
-            self._give_up_in(node.id, _PATIENCE_S)
+            self._deadlines_s.pop(node.id, None)
+        elif node.id not in self._deadlines_s:
+            self._set_deadline(node.id, _DOWN_TIMEOUT_S)
 
     async def reconcile(self) -> float:
-        """Give up the tasks of nodes that were down for too long."""
+        """Orphan the tasks of nodes that were down for too long."""
         now_s = self._clock.now_s()
-        for node_id in [each for each, at_s in self._given_up.items() if at_s <= now_s]:
-            del self._given_up[node_id]
-            with isolate("node", node_id, lambda failed: self._give_up_in(failed, RETRY_S)):
-                if count := await self._store.update(_change(node_id)):
+        for node_id in [down_id for down_id, at_s in self._deadlines_s.items() if at_s <= now_s]:
+            del self._deadlines_s[node_id]
+            with isolate("node", node_id, lambda failed: self._set_deadline(failed, RETRY_S)):
+                if count := await self._store.update(_orphan_change(node_id)):
                     log.warning("tasks.orphaned", node_id=node_id, tasks=count)
-        return min(self._given_up.values(), default=NEVER) - now_s
+        return min(self._deadlines_s.values(), default=NEVER) - now_s
 
-    def _give_up_in(self, node_id: str, seconds: float) -> None:
-        self._given_up[node_id] = self._clock.now_s() + seconds
+    def _set_deadline(self, node_id: str, seconds: float) -> None:
+        self._deadlines_s[node_id] = self._clock.now_s() + seconds
 
 
 def _may_run(task: Task) -> bool:
     return TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
 
 
-def _change(node_id: str) -> Callable[[Transaction], int]:
+def _orphan_change(node_id: str) -> Callable[[Transaction], int]:
     def change(tx: Transaction) -> int:
         node = tx.nodes.get(node_id)
         if node is not None and node.status.State != NodeState.DOWN:

@@ -1,4 +1,4 @@
-"""Send nodes the members of their overlay networks, and the changes."""
+"""Send each node the state of its overlay networks: members, services, weights and keys."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ from process.notifier import Notifier
 from process.tasks import race
 
 # Time that a committed change may take to be queued for the nodes.
-_TAKEN_IN_S = 0.01
-_LOOK_AGAIN_S = 0.05
+_QUEUE_DELAY_S = 0.01
+_POLL_S = 0.05
 
 
 class OverlayLoop:
@@ -64,9 +64,9 @@ class OverlayLoop:
 
     async def run(self) -> None:
         """Send changes to nodes until cancelled."""
-        kinds = TASKS, SERVICES, NETWORKS, NODES, CLUSTERS, SECRETS, CERTIFICATES, ACME_ACCOUNTS
+        tables = TASKS, SERVICES, NETWORKS, NODES, CLUSTERS, SECRETS, CERTIFICATES, ACME_ACCOUNTS
         await run_controller(
-            self, self._store, self._clock, *(WatchFilter(table) for table in kinds)
+            self, self._store, self._clock, *(WatchFilter(table) for table in tables)
         )
 
     def resync(self, view: View) -> None:
@@ -74,34 +74,34 @@ class OverlayLoop:
         ingress = [network.id for network in view.networks if network.spec.Ingress]
         self._ingress_id = ingress[0] if ingress else ""
         for outbox in self._outboxes.values():
-            outbox.send_everything()
+            outbox.request_full_sync()
 
     def on_event(self, event: StoreEvent) -> None:
         """Queue a change for the nodes that need it."""
         if not isinstance(event.object, Task):
             for affected in affected_services(self._store.view(), event):
-                self._note(dirty_by_service(affected, self._ingress_id))
+                self._enqueue(dirty_by_service(affected, self._ingress_id))
         match event.object:
             case Task() as task:
                 is_gone = event.action is Action.REMOVE
-                self._note(dirty_by_task(event.old, task, is_gone=is_gone), task.node_id)
+                self._enqueue(dirty_by_task(event.old, task, is_gone=is_gone), task.node_id)
             case Service() as service:
-                self._note(dirty_by_service(service, self._ingress_id))
+                self._enqueue(dirty_by_service(service, self._ingress_id))
                 if event.old is not None:
-                    self._note(dirty_by_service(event.old, self._ingress_id))
+                    self._enqueue(dirty_by_service(event.old, self._ingress_id))
             case Network() as network:
                 if network.spec.Ingress:
                     self.resync(self._store.view())
                 else:
-                    self._note({network.id: DirtySet()})
+                    self._enqueue({network.id: DirtySet()})
             case Node() as node:
                 is_gone = event.action is Action.REMOVE
                 before, after = (node, None) if is_gone else (event.old, node)
-                self._note(dirty_by_gateway(before, after), node.id)
-                self._take_node(None if is_gone else event.old, node)
+                self._enqueue(dirty_by_gateway(before, after), node.id)
+                self._on_node_event(None if is_gone else event.old, node)
             case Cluster() as cluster if keys_of(cluster) != keys_of(event.old):
                 networks = self._store.view().networks
-                self._note(
+                self._enqueue(
                     {network.id: DirtySet() for network in networks if is_encrypted(network)}
                 )
 
@@ -111,7 +111,7 @@ class OverlayLoop:
             outbox.wake()
         return NEVER
 
-    def check(self, node_id: str, session_id: str) -> None:
+    def check_session(self, node_id: str, session_id: str) -> None:
         """Refuse callers without a session. Errors: NoSession."""
         self._sessions.attach(node_id, session_id)
 
@@ -130,34 +130,34 @@ class OverlayLoop:
     def _has_requests(self, task_id: str) -> bool:
         return any(task_id in outbox.draining for outbox in self._outboxes.values())
 
-    async def wait_settled(self, node_id: str, session_id: str, limit_s: float) -> bool:
-        """Wait until all nodes have confirmed the present state; False if that takes too long.
+    async def wait_settled(self, node_id: str, session_id: str, timeout_s: float) -> bool:
+        """Wait until all nodes have confirmed the current state; False if that takes too long.
 
         Errors:  NoSession.
         """
         self._sessions.attach(node_id, session_id)
-        async with race(self.wait_confirmed(), self._clock.sleep(limit_s)) as (confirmed, _):
+        async with race(self.wait_confirmed(), self._clock.sleep(timeout_s)) as (confirmed, _):
             return confirmed.done()
 
     async def wait_confirmed(self) -> None:
-        """Wait until all nodes have confirmed the present state, however long that takes."""
-        # By now committed changes are queued, or will be in the next turns of the loop.
-        await self._clock.sleep(_TAKEN_IN_S)
+        """Wait until all nodes have confirmed the current state, however long that takes."""
+        # By now committed changes are queued, or will be in the next iterations of the loop.
+        await self._clock.sleep(_QUEUE_DELAY_S)
         nodes = [node.id for node in self._store.view().nodes]
-        await asyncio.gather(*(self._until_it_knows(node) for node in nodes))
+        await asyncio.gather(*(self._wait_node_confirmed(node) for node in nodes))
 
-    async def _until_it_knows(self, node_id: str) -> None:
+    async def _wait_node_confirmed(self, node_id: str) -> None:
         # Nodes register with a new leader one by one, and send traffic to the task until they have
         # its update. So does a node with a broken connection, until it is back or marked as down.
         while True:
             node = self._store.view().nodes.get(node_id)
-            is_missed = node is not None and is_awaited(node)
-            outbox = None if is_missed else self._outboxes.get(node_id)
+            is_reconnecting = node is not None and is_awaited(node)
+            outbox = None if is_reconnecting else self._outboxes.get(node_id)
             if outbox is not None and await outbox.wait_confirmed():
                 return
-            if not is_missed and not self._sessions.has(node_id):
+            if not is_reconnecting and not self._sessions.has(node_id):
                 return
-            await self._clock.sleep(_LOOK_AGAIN_S)
+            await self._clock.sleep(_POLL_S)
 
     async def changes(
         self, node_id: str, session_id: str, *, takes_targets: bool = True
@@ -175,22 +175,22 @@ class OverlayLoop:
             while True:
                 outbox.sent = OverlayAssignments(node_id, takes_targets=takes_targets)
                 yield outbox.next_update({}, self._store.view(), is_complete=True)
-                while (touched := await outbox.news()) is not None:
-                    news = outbox.next_update(touched, self._store.view())
-                    if news.networks or news.keys is not None:
-                        yield news
+                while (touched := await outbox.next_batch()) is not None:
+                    update = outbox.next_update(touched, self._store.view())
+                    if update.networks or update.keys is not None:
+                        yield update
         finally:
             outbox.end()
             if self._outboxes.get(node_id) is outbox:
                 del self._outboxes[node_id]
 
-    def _note(self, touched: Mapping[str, DirtySet], node_id: str = "") -> None:
+    def _enqueue(self, touched: Mapping[str, DirtySet], node_id: str = "") -> None:
         if not touched:
             return
         for own_id, outbox in self._outboxes.items():
             outbox.add(touched, is_own=own_id == node_id)
 
-    def _take_node(self, old: Node | None, node: Node) -> None:
+    def _on_node_event(self, old: Node | None, node: Node) -> None:
         has_moved = old is None or (
             old.data_path_address != node.data_path_address or old.networks != node.networks
         )
@@ -199,23 +199,23 @@ class OverlayLoop:
         touched = dirty_by_node(self._store.view(), node, has_moved=has_moved)
         if self._ingress_id and has_moved:
             touched.setdefault(self._ingress_id, DirtySet()).members.add(node.id)
-        self._note(touched, node.id)
+        self._enqueue(touched, node.id)
 
 
 class _Outbox:
-    """Updates to send on one stream, each once. None: everything."""
+    """The updates to send on one stream, without duplicates."""
 
     def __init__(self) -> None:
         self.sent: OverlayAssignments | None = None
         self.draining: frozenset[str] = frozenset()
         self._touched: dict[str, DirtySet] = {}
-        self._is_all = False
-        self._end: SkepError | None = None
+        self._needs_full_sync = False
+        self._close_reason: SkepError | None = None
         self._woken = asyncio.Event()
         self._sent = 0
         self._confirmed = 0
-        self._noted = 0
-        self._taken = 0
+        self._queued = 0
+        self._dequeued = 0
         self._is_over = False
         self._changed = Notifier()
 
@@ -245,10 +245,10 @@ class _Outbox:
 
     async def wait_confirmed(self) -> bool:
         """Wait until the node has confirmed all updates queued so far; False if its stream ends."""
-        noted = self._noted
+        queued = self._queued
         while not self._sent and not self._is_over:
             await self._changed.wait()
-        while self._taken < noted and not self._is_over:
+        while self._dequeued < queued and not self._is_over:
             await self._changed.wait()
         sent = self._sent
         while self._confirmed < sent and not self._is_over:
@@ -256,33 +256,30 @@ class _Outbox:
         return not self._is_over
 
     def add(self, touched: Mapping[str, DirtySet], *, is_own: bool) -> None:
-        for network_id, each in touched.items():
+        for network_id, objects in touched.items():
             if is_own or (self.sent is not None and self.sent.has(network_id)):
-                self._touched.setdefault(network_id, DirtySet()).add(each)
-                self._note()
+                self._touched.setdefault(network_id, DirtySet()).add(objects)
+                self._queued += 1
 
-    def send_everything(self) -> None:
-        self._is_all = True
-        self._note()
+    def request_full_sync(self) -> None:
+        self._needs_full_sync = True
+        self._queued += 1
 
     def wake(self) -> None:
-        if self._taken < self._noted:
+        if self._dequeued < self._queued:
             self._woken.set()
 
-    def _note(self) -> None:
-        self._noted += 1
-
-    def close(self, why: SkepError) -> None:
-        self._end = why
+    def close(self, reason: SkepError) -> None:
+        self._close_reason = reason
         self._woken.set()
 
-    async def news(self) -> dict[str, DirtySet] | None:
-        """Return the updates to send, once there are some. Errors: why the session ended."""
+    async def next_batch(self) -> dict[str, DirtySet] | None:
+        """Wait for objects to send; None means a full sync. Errors: why the session ended."""
         await self._woken.wait()
         self._woken.clear()
-        if self._end is not None:
-            raise self._end
+        if self._close_reason is not None:
+            raise self._close_reason
         touched, self._touched = self._touched, {}
-        is_all, self._is_all = self._is_all, False
-        self._taken = self._noted
-        return None if is_all else touched
+        needs_full_sync, self._needs_full_sync = self._needs_full_sync, False
+        self._dequeued = self._queued
+        return None if needs_full_sync else touched

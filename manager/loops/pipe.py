@@ -15,24 +15,24 @@ class ReaderStalled(Exception):
 class Pipe:
     """Holds about `limit_bytes`; writers to a full pipe wait, for a limited time."""
 
-    def __init__(self, limit_bytes: int, patience_s: float) -> None:
+    def __init__(self, limit_bytes: int, timeout_s: float) -> None:
         self._limit_bytes = limit_bytes
-        self._patience_s = patience_s
+        self._timeout_s = timeout_s
         self._pieces: deque[bytes] = deque()
-        self._held_bytes = 0
+        self._buffered_bytes = 0
         self._is_ended = False
         self._changed = Notifier()
 
     async def write(self, piece: bytes) -> None:
-        """Add a piece, waiting for room. Errors: Stalled."""
+        """Add a piece, waiting for space. Errors: Stalled."""
         try:
-            async with asyncio.timeout(self._patience_s):
-                while self._held_bytes >= self._limit_bytes and not self._is_ended:
+            async with asyncio.timeout(self._timeout_s):
+                while self._buffered_bytes >= self._limit_bytes and not self._is_ended:
                     await self._changed.wait()
         except TimeoutError as error:
             raise ReaderStalled from error
         self._pieces.append(piece)
-        self._held_bytes += len(piece)
+        self._buffered_bytes += len(piece)
         self._changed.notify()
 
     def end(self) -> None:
@@ -48,6 +48,6 @@ class Pipe:
             await self._changed.wait()
         data = b"".join(self._pieces)
         self._pieces.clear()
-        self._held_bytes = 0
+        self._buffered_bytes = 0
         self._changed.notify()
         return data

@@ -21,7 +21,7 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_ASK_AGAIN_S = 2.0
+_POLL_S = 2.0
 
 
 class SchemaLoop:
@@ -45,18 +45,18 @@ class SchemaLoop:
     async def run(self) -> None:
         """Raise the schema when all managers are ready, until cancelled."""
         while (written := self._store.view().schema) < self._newest:
-            readable = await self._readable(written)
+            readable = await self._common_schema(written)
             if readable > written:
                 await self._store.update(partial(Transaction.raise_schema, schema=readable))
                 log.info("schema.raised", before=written, now=readable)
             else:
-                await self._clock.sleep(_ASK_AGAIN_S)
+                await self._clock.sleep(_POLL_S)
         await asyncio.Event().wait()
 
-    async def _readable(self, written: int) -> int:
+    async def _common_schema(self, written: int) -> int:
         """Return the newest schema that all managers read, as far as they can be asked."""
         members = self._members.list_local()
-        schemas = await asyncio.gather(*(self._schema_of(member, written) for member in members))
+        schemas = await asyncio.gather(*(self._query_schema(member, written) for member in members))
         behind = tuple(
             member.node_id
             for member, schema in zip(members, schemas, strict=True)
@@ -67,8 +67,8 @@ class SchemaLoop:
             log.info("schema.waits", written=written, newest=self._newest, managers=behind)
         return min((*schemas, self._newest))
 
-    async def _schema_of(self, member: RaftMember, written: int) -> int:
-        """Return the newest schema that a manager reads; a silent one reads the present one."""
+    async def _query_schema(self, member: RaftMember, written: int) -> int:
+        """Return the newest schema that a manager reads; the current one if it is unreachable."""
         own = self._statuses.local_status()
         if member.raft_id == own.raft_id:
             return own.schema

@@ -1,4 +1,4 @@
-"""Delete ended tasks: those of removed services, and history beyond its limit."""
+"""The task reaper: delete terminated tasks of removed services, and history beyond its limit."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from process.clock import Clock
 
 # Deletion is not urgent: ended tasks are collected for this long.
 _DELAY_S = 0.1
-_CHUNK = 100
+_CHUNK_SIZE = 100
 
 
 class ReapLoop:
@@ -35,7 +35,7 @@ class ReapLoop:
     def __init__(self, store: Store, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._agenda = DelayQueue()
+        self._queue = DelayQueue()
 
     async def run(self) -> None:
         """Delete tasks until cancelled."""
@@ -44,15 +44,15 @@ class ReapLoop:
 
     def resync(self, view: View) -> None:
         """Schedule all services that have tasks."""
-        self._agenda = DelayQueue()
+        self._queue = DelayQueue()
         for task in view.tasks:
-            self._agenda.add(task.service_id)
+            self._queue.add(task.service_id)
 
     def on_event(self, event: StoreEvent) -> None:
         """Schedule services whose tasks may have ended."""
         match event.object:
             case Task() as task:
-                if event.action is not Action.REMOVE and _may_be_over(event.old, task):
+                if event.action is not Action.REMOVE and _may_be_deletable(event.old, task):
                     self._add(task.service_id)
             case Service(id=service_id) if event.action is not Action.CREATE:
                 self._add(service_id)
@@ -62,26 +62,26 @@ class ReapLoop:
 
     async def reconcile(self) -> float:
         """Delete the tasks that are due."""
-        for service_id in self._agenda.take(self._clock.now_s()):
+        for service_id in self._queue.pop_due(self._clock.now_s()):
             with isolate("service", service_id, self._retry):
                 await self._reap(service_id)
-        return self._agenda.pause_s(self._clock.now_s())
+        return self._queue.delay_s(self._clock.now_s())
 
     async def _reap(self, service_id: str) -> None:
-        began_s = self._clock.now_s()
-        found = reap(service_view(self._store.view(), service_id, {}))
-        self._agenda.rest(service_id, began_s, self._clock.now_s())
-        if found:
-            await self._store.batch(map(_change, _chunks(found)))
+        started_s = self._clock.now_s()
+        actions = reap(service_view(self._store.view(), service_id, {}))
+        self._queue.cool_down(service_id, started_s, self._clock.now_s())
+        if actions:
+            await self._store.batch(map(_delete_change, _chunks(actions)))
 
     def _retry(self, service_id: str) -> None:
-        self._agenda.add(service_id, self._clock.now_s() + RETRY_S)
+        self._queue.add(service_id, self._clock.now_s() + RETRY_S)
 
     def _add(self, service_id: str) -> None:
-        self._agenda.add(service_id, self._clock.now_s() + _DELAY_S)
+        self._queue.add(service_id, self._clock.now_s() + _DELAY_S)
 
 
-def _may_be_over(old: Task | None, task: Task) -> bool:
+def _may_be_deletable(old: Task | None, task: Task) -> bool:
     """Return whether a change may allow a task to be deleted."""
     if old is None:
         return False
@@ -89,13 +89,13 @@ def _may_be_over(old: Task | None, task: Task) -> bool:
     return has_ended or task.desired_state is not old.desired_state
 
 
-def _chunks(found: list[DeleteTask]) -> Iterator[list[DeleteTask]]:
-    for start in range(0, len(found), _CHUNK):
-        yield found[start : start + _CHUNK]
+def _chunks(actions: list[DeleteTask]) -> Iterator[list[DeleteTask]]:
+    for start in range(0, len(actions), _CHUNK_SIZE):
+        yield actions[start : start + _CHUNK_SIZE]
 
 
-def _change(actions: list[DeleteTask]) -> Callable[[Transaction], None]:
-    """Return a change that deletes tasks. They have ended for good: states only move forward."""
+def _delete_change(actions: list[DeleteTask]) -> Callable[[Transaction], None]:
+    """Return a change that deletes tasks. They cannot run again: states only move forward."""
 
     def change(tx: Transaction) -> None:
         for action in actions:

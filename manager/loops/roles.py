@@ -60,30 +60,30 @@ class RoleLoop:
         Refused steps are repeated later.
         """
         members = await self._members.list_from_leader()
-        has_done = False
+        has_progressed = False
         for action in plan(_candidates(self._store.view(), members), members, self._node_id):
             try:
-                await self._do(action)
+                await self._apply(action)
             except (Conflict, QuorumLoss, Unavailable) as error:
                 log.info("roles.postponed", action=repr(action), reason=error.message)
             else:
                 # After transferring leadership this manager has nothing more to do.
-                has_done = not isinstance(action, TransferLeadership)
-        return has_done
+                has_progressed = not isinstance(action, TransferLeadership)
+        return has_progressed
 
-    async def _do(self, action: UpdateNode | RemoveMember | TransferLeadership) -> None:
+    async def _apply(self, action: UpdateNode | RemoveMember | TransferLeadership) -> None:
         match action:
             case UpdateNode(node_id=node_id):
-                await self._rewrite(node_id)
+                await self._update_node(node_id)
             case RemoveMember(raft_id=raft_id, node_id=node_id):
                 log.info("roles.removing_member", node_id=node_id)
                 await self._members.remove(raft_id)
-                await self._dismiss(node_id)
+                await self._mark_demoted(node_id)
             case TransferLeadership():
                 log.info("roles.handing_over")
                 await self._members.transfer_leadership()
 
-    async def _dismiss(self, node_id: str) -> None:
+    async def _mark_demoted(self, node_id: str) -> None:
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)
             if node is not None and (after := demote(node)) != node:
@@ -91,7 +91,7 @@ class RoleLoop:
 
         await self._store.update(change)
 
-    async def _rewrite(self, node_id: str) -> None:
+    async def _update_node(self, node_id: str) -> None:
         members = {member.node_id: member for member in self._members.list_local()}
 
         def change(tx: Transaction) -> None:
@@ -103,13 +103,13 @@ class RoleLoop:
 
 
 def _candidates(view: View, members: Iterable[RaftMember]) -> list[Node]:
-    """Return the nodes that are managers, should be, or are raft members; others need no step."""
+    """Return the nodes that are managers, should be, or are Raft members; others need no step."""
     managers = NodeRole.MANAGER.value
-    known = (view.nodes.get(member.node_id) for member in members)
-    found = (
+    member_nodes = (view.nodes.get(member.node_id) for member in members)
+    nodes = (
         *view.nodes.by(role=managers),
         *view.nodes.by(wanted_role=managers),
         *view.nodes.by(membership="manager"),
-        *(node for node in known if node is not None),
+        *(node for node in member_nodes if node is not None),
     )
-    return [*{node.id: node for node in found}.values()]
+    return [*{node.id: node for node in nodes}.values()]

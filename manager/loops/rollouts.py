@@ -1,4 +1,4 @@
-"""Take rollouts from step to step, and abort them when new tasks fail."""
+"""Advance rollouts from step to step, and abort them when new tasks fail."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _NS = 1e9
 
 
 class RolloutLoop:
-    """Runs while this manager leads. now_ns tells the leader's time of day."""
+    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
 
     def __init__(
         self, store: Store, clock: Clock, now_ns: Callable[[], int], reports: GatewayReports
@@ -48,7 +48,7 @@ class RolloutLoop:
         self._active: dict[str, None] = {}
 
     async def run(self) -> None:
-        """Lead rollouts until cancelled."""
+        """Advance rollouts until cancelled."""
         matches = (
             WatchFilter(ROLLOUTS),
             WatchFilter(SERVICES),
@@ -62,22 +62,22 @@ class RolloutLoop:
         self._active = {rollout.id: None for rollout in view.rollouts if not rollout.is_over}
 
     def on_event(self, event: StoreEvent) -> None:
-        """Record a rollout that began or ended."""
+        """Record a rollout that started or ended."""
         if isinstance(event.object, Rollout):
             self.resync(self._store.view())
 
     async def reconcile(self) -> float:
-        """Take each rollout as far as it can go now."""
-        pause_s = NEVER
+        """Advance each rollout as far as possible."""
+        delay_s = NEVER
         for service_id in self._active:
             try:
-                pause_s = min(pause_s, await self._advance(service_id))
+                delay_s = min(delay_s, await self._advance(service_id))
             except Unavailable:
                 raise
             except Exception:  # one rollout must not stop the others
                 log.exception("rollout.failed", service_id=service_id)
-                pause_s = min(pause_s, _RETRY_S)
-        return pause_s
+                delay_s = min(delay_s, _RETRY_S)
+        return delay_s
 
     async def _advance(self, service_id: str) -> float:
         """Take one rollout's next step if it is due; return the seconds until the next check."""
@@ -98,9 +98,9 @@ class RolloutLoop:
 
 
 def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
-    """Return how the tasks of a service are that is in a rollout.
+    """Return the desired and ready new tasks of a rollout, and a failure if too many failed.
 
-    So many new tasks may fail as the service says for any update: none, where it says nothing.
+    The update policy's MaxFailureRatio sets how many may fail; by default, none.
     """
     service = view.services.need(rollout.id)
     new, _ = split_sides(view, service)
@@ -118,9 +118,11 @@ def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
     return TaskCounts(
         replicas=replicas,
         ready=ready,
-        failure=_why(min(failed, key=lambda each: each.ended_ns)) if are_too_many else "",
+        failure=_describe_failure(min(failed, key=lambda task: task.ended_ns))
+        if are_too_many
+        else "",
     )
 
 
-def _why(task: Task) -> str:
+def _describe_failure(task: Task) -> str:
     return f"{task.name} failed: {task.status.Err or task.status.Message}"

@@ -28,8 +28,8 @@ from pki.tls_info import tls_info
 log = structlog.get_logger(__name__)
 
 # Changes are collected for this long before the next check: in a rotation every node has some.
-_PAUSE_S = 0.1
-_REMEMBERED = 20_000
+_DEBOUNCE_S = 0.1
+_CACHE_SIZE = 20_000
 
 
 class RootRotationLoop:
@@ -47,14 +47,14 @@ class RootRotationLoop:
         while True:
             with (
                 suppress(LaggedBehind),
-                self._store.watch(WatchFilter(CLUSTERS), WatchFilter(NODES)) as news,
+                self._store.watch(WatchFilter(CLUSTERS), WatchFilter(NODES)) as changes,
             ):
                 self._root = None
                 await self.reconcile(())
-                async for events in news:
-                    await asyncio.sleep(_PAUSE_S)
-                    more = (event for some in iter(news.poll, []) for event in some)
-                    changed = {event.object.id for event in (*events, *more) if _may_matter(event)}
+                async for events in changes:
+                    await asyncio.sleep(_DEBOUNCE_S)
+                    more = (event for batch in iter(changes.poll, []) for event in batch)
+                    changed = {event.object.id for event in (*events, *more) if _is_relevant(event)}
                     if changed:
                         await self.reconcile(changed)
 
@@ -70,19 +70,21 @@ class RootRotationLoop:
         root = cluster.root
         if root != self._root:
             self._root, self._waiting = root, set()
-            found = self._progress(view.nodes, root)
+            status = self._progress(view.nodes, root)
         else:
-            nodes = [node for each in changed if (node := view.nodes.get(each)) is not None]
-            found = self._progress(nodes, root)
+            nodes = [node for node_id in changed if (node := view.nodes.get(node_id)) is not None]
+            status = self._progress(nodes, root)
             self._waiting.difference_update(changed)
-        self._waiting.update(found.waiting)
-        if found.to_renew:
-            log.info("rotation.asking", nodes=len(found.to_renew))
-            await self._store.batch(self._asking(each, root) for each in found.to_renew)
+        self._waiting.update(status.waiting)
+        if status.to_renew:
+            log.info("rotation.asking", nodes=len(status.to_renew))
+            await self._store.batch(
+                self._renewal_change(node_id, root) for node_id in status.to_renew
+            )
         elif root.rotation is not None and not self._waiting:
             await self._finish(root)
 
-    def _asking(self, node_id: str, root: RootCA) -> Callable[[Transaction], None]:
+    def _renewal_change(self, node_id: str, root: RootCA) -> Callable[[Transaction], None]:
         certificate = signer_of(root).certificate
 
         def change(tx: Transaction) -> None:
@@ -93,17 +95,17 @@ class RootRotationLoop:
         return change
 
     async def _finish(self, root: RootCA) -> None:
-        following = complete_rotation(self._issuer, root)
+        new_root = complete_rotation(self._issuer, root)
 
         def change(tx: Transaction) -> bool:
             cluster = get_cluster(tx.clusters)
             is_due = cluster.root == root and not self._progress(tx.nodes, root).waiting
             if is_due:
-                tx.clusters.update(replace(cluster, root=following))
+                tx.clusters.update(replace(cluster, root=new_root))
             return is_due
 
         if await self._store.update(change):
-            log.info("rotation.finished", digest=following.digest)
+            log.info("rotation.finished", digest=new_root.digest)
 
     def _progress(self, nodes: Iterable[Node], root: RootCA) -> RotationProgress:
         certificate = signer_of(root).certificate
@@ -111,18 +113,18 @@ class RootRotationLoop:
         return check_progress(nodes, key, lambda node: self._is_issued(certificate, node))
 
     def _is_issued(self, certificate: str, node: Node) -> bool:
-        """Return whether a root signed a node's certificate; answers are cached."""
+        """Return whether a root signed a node's certificate; results are cached."""
         key = certificate, node.certificate.certificate
         if not key[1]:
             return False
         if key not in self._issued:
-            if len(self._issued) >= _REMEMBERED:
+            if len(self._issued) >= _CACHE_SIZE:
                 self._issued.clear()
             self._issued[key] = self._issuer.has_issued(*key)
         return self._issued[key]
 
 
-def _may_matter(event: StoreEvent) -> bool:
+def _is_relevant(event: StoreEvent) -> bool:
     """Return whether a change may affect a rotation: roots, certificates, or a node's trust."""
     old, new = event.old, event.object
     if isinstance(new, Cluster):

@@ -26,17 +26,17 @@ from process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 
-_CHUNK = 100
+_CHUNK_SIZE = 100
 
 
 class ScheduleLoop:
-    """Runs while this manager leads. now_ns tells the time of day."""
+    """Runs while this manager leads. `now_ns` returns the wall-clock time."""
 
     def __init__(self, store: Store, clock: Clock, now_ns: Callable[[], int]) -> None:
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
-        self._scheduler = Scheduler(self._slot_of)
+        self._scheduler = Scheduler(self._tasks_in_slot)
         self._round: Iterator[list[Decision]] = iter(())
 
     async def run(self) -> None:
@@ -45,7 +45,7 @@ class ScheduleLoop:
 
     def resync(self, view: View) -> None:
         """Read all nodes and tasks."""
-        self._scheduler = Scheduler(self._slot_of)
+        self._scheduler = Scheduler(self._tasks_in_slot)
         self._round = iter(())
         now_ns = self._now_ns()
         for node in view.nodes:
@@ -77,16 +77,21 @@ class ScheduleLoop:
         await self._commit(decisions)
         return 0.0
 
-    def _slot_of(self, task: Task) -> list[Task]:
+    def _tasks_in_slot(self, task: Task) -> list[Task]:
         if not task.service_id or not task.slot:
             return []
         return self._store.view().tasks.by(slot=slot_key(task.service_id, task.slot))
 
     async def _commit(self, decisions: list[Decision]) -> None:
-        chunks = [decisions[at : at + _CHUNK] for at in range(0, len(decisions), _CHUNK)]
-        refused = await self._store.batch(_change(chunk, self._scheduler.node) for chunk in chunks)
+        chunks = [
+            decisions[start : start + _CHUNK_SIZE]
+            for start in range(0, len(decisions), _CHUNK_SIZE)
+        ]
+        stale = await self._store.batch(
+            _decisions_change(chunk, self._scheduler.node) for chunk in chunks
+        )
         view = self._store.view()
-        for task_id in (each for chunk in refused for each in chunk):
+        for task_id in (stale_id for chunk in stale for stale_id in chunk):
             task = view.tasks.get(task_id)
             if task is None:
                 self._scheduler.remove_task(task_id)
@@ -94,17 +99,17 @@ class ScheduleLoop:
                 self._scheduler.forget(task)
 
 
-def _change(
-    decisions: list[Decision], known: Callable[[str], Node | None]
+def _decisions_change(
+    decisions: list[Decision], cached_node: Callable[[str], Node | None]
 ) -> Callable[[Transaction], list[str]]:
     """Return a change that commits decisions, and returns the tasks of outdated decisions.
 
-    known: returns a node as the scheduler has seen it.
+    cached_node: returns a node as the scheduler has seen it.
     """
 
     def change(tx: Transaction) -> list[str]:
-        refused = []
-        recheck = Recheck(known)
+        stale = []
+        recheck = Recheck(cached_node)
         for decision in decisions:
             task = tx.tasks.get(decision.task_id)
             if isinstance(decision, Unplaced):
@@ -112,16 +117,16 @@ def _change(
                     status = replace(task.status, Err=decision.reason)
                     tx.tasks.update(replace(task, status=status))
             elif recheck.is_still_valid(task, tx.nodes.get(decision.node_id)):
-                assert task is not None, "nothing holds of a task that is gone"
-                tx.tasks.update(_assigned(task, decision, tx.now_ns))
+                assert task is not None, "no decision is valid for a deleted task"
+                tx.tasks.update(_assign(task, decision, tx.now_ns))
             else:
-                refused.append(decision.task_id)
-        return refused
+                stale.append(decision.task_id)
+        return stale
 
     return change
 
 
-def _assigned(task: Task, decision: Assignment, now_ns: int) -> Task:
+def _assign(task: Task, decision: Assignment, now_ns: int) -> Task:
     return replace(
         task,
         node_id=decision.node_id,

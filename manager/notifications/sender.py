@@ -23,8 +23,8 @@ log = structlog.get_logger(__name__)
 
 MAX_ATTEMPTS: Final = 8
 _BACKOFF: Final = Backoff(first_s=1.0, longest_s=60.0)
-_NUMBERS_POLLS: Final = 10
-_NUMBERS_POLL_S: Final = 0.1
+_STATISTICS_POLLS: Final = 10
+_STATISTICS_POLL_S: Final = 0.1
 
 
 class NotificationSender:
@@ -39,7 +39,7 @@ class NotificationSender:
     async def run(self) -> None:
         """Return once the queue is empty. Errors: Unavailable, after the loss of leadership."""
         while queue := self._queue():
-            await self._await_numbers(queue[0])
+            await self._wait_for_statistics(queue[0])
             error = await self._deliver(queue[0])
             await self._store.update(
                 partial(
@@ -52,7 +52,7 @@ class NotificationSender:
         return [] if rollout is None else rollout.notifications
 
     def _result(self, notification: Notification) -> RolloutResult | None:
-        """Return the result of the rollout that a notification ends, once it has numbers."""
+        """Return the result of the rollout that a notification ends, once it has statistics."""
         rollout = self._store.view().rollouts.get(self._service_id)
         results = rollout.history if rollout is not None and notification.state.is_final else []
         return next(
@@ -60,12 +60,12 @@ class NotificationSender:
             None,
         )
 
-    async def _await_numbers(self, notification: Notification) -> None:
-        """Wait briefly: the leader stores the numbers, if it has any, after a rollout's end."""
-        for _ in range(_NUMBERS_POLLS):
+    async def _wait_for_statistics(self, notification: Notification) -> None:
+        """Wait briefly: the leader stores any statistics a moment after a rollout's end."""
+        for _ in range(_STATISTICS_POLLS):
             if not notification.state.is_final or self._result(notification) is not None:
                 return
-            await self._clock.sleep(_NUMBERS_POLL_S)
+            await self._clock.sleep(_STATISTICS_POLL_S)
 
     async def _deliver(self, notification: Notification) -> str:
         """Send a notification, with retries; return why it was given up, "" after success."""
@@ -87,7 +87,7 @@ class NotificationSender:
         return reason
 
     async def _send(self, notification: Notification) -> None:
-        """Make one attempt with the present labels, so that a correction applies to retries."""
+        """Make one attempt with the current labels, so that a correction applies to retries."""
         view = self._store.view()
         service = view.services.get(self._service_id)
         settings = None if service is None else labels.receiver_labels(view, service)

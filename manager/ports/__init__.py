@@ -1,1 +1,1 @@
-"""Protocols of what the manager's code needs from outside."""
+"""Protocols for the manager's dependencies: disk, network, keys and consensus."""

@@ -19,14 +19,14 @@ class BackupHeader(Struct, frozen=True):
 
 
 class BackupCodec(Protocol):
-    """Encrypts states with an operator's key or a new one, and decrypts them."""
+    """Encrypts a snapshot with an operator's key or a new one, and decrypts it."""
 
     def seal(
-        self, about: BackupHeader, pieces: Iterable[bytes], known: str = ""
+        self, header: BackupHeader, pieces: Iterable[bytes], existing_key: str = ""
     ) -> tuple[str, Iterator[bytes]]:
-        """Return the key in the form for operators, and the bytes of the backup.
+        """Return the key in text form, and the bytes of the backup.
 
-        Creates a key if none is known.
+        Creates a key unless `existing_key` is given.
         Errors:  BadBackupKey.
         """
         ...

@@ -8,7 +8,7 @@ from api.errors import Internal
 
 
 class DecryptionFailed(Internal):
-    """The data cannot be decrypted: wrong key, wrong place, or damaged."""
+    """The data cannot be decrypted: wrong key, wrong associated data, or damaged."""
 
     def __init__(self) -> None:
         super().__init__("sealed data does not open: it is damaged, or was sealed by another key")
@@ -18,7 +18,7 @@ class Cipher(Protocol):
     """Authenticated encryption; thread-safe.
 
     Decryption needs the same `associated` bytes, which reveals a record that was moved to another
-    one's place.
+    location.
     """
 
     def seal(self, plain: bytes, associated: bytes) -> bytes:

@@ -1,4 +1,4 @@
-"""Sign certificates, with the cluster's own key or by an external authority."""
+"""Sign certificates, with the cluster's own key or by an external CA."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pki.certificates import Identity
 
 @dataclass(frozen=True, slots=True)
 class RootKeyPair:
-    """A single root certificate in normalised PEM, and its key; "" with an external authority."""
+    """A single root certificate in normalised PEM, and its key; "" with an external CA."""
 
     certificate: str
     key: str = field(default="", repr=False)
@@ -30,7 +30,7 @@ class Issuer(Protocol):
     def validate_root(self, certificate: str, key: str) -> RootKeyPair:
         """Return a user's root in normalised form; `key` may be "".
 
-        Errors:  InvalidSpec with the reason: no certificate or several, no authority, not
+        Errors:  InvalidSpec with the reason: no certificate or several, not a CA, not
                  self-signed, expires within a year, or the key does not match.
         """
         ...
@@ -62,19 +62,19 @@ class Issuer(Protocol):
 
 
 class ExternalIssuer(Protocol):
-    """Requests certificates from external authorities, trying each URL until one signs."""
+    """Requests certificates from external CAs, trying each URL until one signs."""
 
     async def issue(
-        self, authorities: Sequence[ExternalCA], root: str, request: bytes, identity: Identity
+        self, cas: Sequence[ExternalCA], root: str, request: bytes, identity: Identity
     ) -> bytes:
-        """Return an authority's PEM chain, after checking its key, identity and root.
+        """Return a CA's PEM chain, after checking its key, identity and root.
 
-        Errors:  ExternalIssuerFailed, with each authority's answer.
+        Errors:  ExternalIssuerFailed, with each CA's response.
         """
         ...
 
-    async def cross_sign(self, authorities: Sequence[ExternalCA], new: str, old: RootCA) -> str:
-        """Return the new root's name and key, certified by the old root's authorities.
+    async def cross_sign(self, cas: Sequence[ExternalCA], new: str, old: RootCA) -> str:
+        """Return the new root's name and key, certified by the old root's CAs.
 
         Errors:  ExternalIssuerFailed.
         """

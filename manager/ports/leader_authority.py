@@ -8,12 +8,12 @@ from protos.skep.v1.ca_pb2 import IssueNodeCertificateRequest, IssueNodeCertific
 
 
 class LeaderCA(Protocol):
-    """Forwards requests to the leader's authority."""
+    """Forwards requests to the leader's CA."""
 
     async def issue(
         self, address: str, request: IssueNodeCertificateRequest
     ) -> IssueNodeCertificateResponse:
-        """Return the leader's answer; the request names the node that it is for.
+        """Return the leader's response; the request names the node that it is for.
 
         Errors:  the leader's; Unavailable if it cannot be reached.
         """

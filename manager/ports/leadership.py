@@ -19,7 +19,7 @@ class ApiRequest:
 
 @dataclass(frozen=True, slots=True)
 class ApiResponse:
-    """The complete answer to a request."""
+    """The complete response to a request."""
 
     status: int
     headers: tuple[tuple[bytes, bytes], ...]
@@ -27,7 +27,7 @@ class ApiResponse:
 
 
 class Leadership(Protocol):
-    """What a manager knows of the cluster's leader."""
+    """A manager's view of the cluster's leadership."""
 
     @property
     def is_leader(self) -> bool:

@@ -1,4 +1,4 @@
-"""The log of consensus on disk."""
+"""Durable storage of the Raft log and its snapshot."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ class LogDamaged(Internal):
 
 @dataclass(frozen=True, slots=True)
 class StoredSnapshot:
-    """A complete dump of the applied state on disk; index 0 and no pieces if there is none.
+    """A complete snapshot of the applied state on disk; index 0 and no pieces if there is none.
 
-    about:   the driver's metadata, opaque here.
+    about:   application metadata (the encoded roster), opaque here.
     handle:  identifies its pieces for `read_piece`.
     """
 
@@ -34,7 +34,7 @@ class StoredSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class StoredLog:
-    """Everything that a start needs, in memory; the snapshot's pieces are read one by one.
+    """The content of the log at a start. The snapshot's pieces are read separately.
 
     start:   the entry before the first of `entries`: compacted, but its term is still known.
     """
@@ -81,7 +81,7 @@ class RaftStorage(Protocol):
         ...
 
     async def write_piece(self, handle: int, number: int, piece: bytes) -> None:
-        """Store a piece; numbers start at 0. A restart deletes pieces that were not kept."""
+        """Store a piece; numbers start at 0. A restart deletes pieces of unsaved snapshots."""
         ...
 
     async def drop(self, handle: int) -> None:

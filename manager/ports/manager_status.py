@@ -10,7 +10,7 @@ from msgspec import Struct
 class LocalStatus(Struct, frozen=True, kw_only=True):
     """A manager's own status.
 
-    `leader` is a raft id, 0 for none; `schema` is the newest store schema that the manager reads.
+    `leader` is a Raft id, 0 for none; `schema` is the newest store schema that the manager reads.
     """
 
     node_id: str

@@ -1,4 +1,4 @@
-"""Metrics."""
+"""The manager's Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Protocol
 
 @dataclass(frozen=True, slots=True)
 class Gauge:
-    """A present quantity: its values, by the values of its labels."""
+    """A gauge with its help text, and a value for each combination of labels."""
 
     name: str
     text: str
@@ -18,7 +18,7 @@ class Gauge:
 
 
 class Metrics(Protocol):
-    """Collects measurements."""
+    """Collects metrics."""
 
     def observe_write(self, seconds: float) -> None:
         """Record a durable write of the log."""
@@ -28,6 +28,6 @@ class Metrics(Protocol):
         """Record the outcome of a proposal (committed, dropped, unknown) and its duration."""
         ...
 
-    def render(self, more: Iterable[Gauge] = ()) -> bytes:
-        """Return all measurements and these gauges in Prometheus' format."""
+    def render(self, extra_gauges: Iterable[Gauge] = ()) -> bytes:
+        """Return all metrics and these gauges in Prometheus' format."""
         ...

@@ -1,4 +1,4 @@
-"""Servers that a rollout talks to: Prometheus, a webhook, a receiver of notifications."""
+"""External servers of a rollout: Prometheus, a webhook, and a receiver of notifications."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from manager.core.credentials import HttpCredentials
 
 
 class MetricsProvider(Protocol):
-    """Sends queries over HTTP. All calls raise Unavailable, with the reason, without an answer."""
+    """Sends HTTP requests. Without a response, each call raises Unavailable with the reason."""
 
     async def query(self, server: str, query: str, credentials: HttpCredentials) -> float | None:
-        """Return the present value of a query; None if there is no data.
+        """Return the current value of a query; None if there is no data.
 
         Errors:  InvalidArgument if the server refuses the query.
         """
@@ -21,7 +21,7 @@ class MetricsProvider(Protocol):
     async def call_webhook(
         self, webhook: str, rollout: Mapping[str, object], credentials: HttpCredentials
     ) -> str:
-        """Send a rollout to a webhook; return its refusal in words, "" if it approves."""
+        """Send a rollout to a webhook; return why it rejects, "" if it approves."""
         ...
 
     async def notify(

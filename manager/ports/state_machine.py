@@ -9,7 +9,7 @@ from typing import Protocol
 class StateMachine(Protocol):
     """A state that depends on the log alone: equal entries give equal states on all managers.
 
-    Calls come from the event loop. Only `load`, and the iterator that `dump` returns, run in a
+    Calls come from the event loop. Only `load`, and the iterator that `snapshot` returns, run in a
     thread, while entries are applied and the state is read. An error from `apply` or `load` stops
     the manager.
     """
@@ -19,13 +19,13 @@ class StateMachine(Protocol):
         ...
 
     def snapshot(self) -> Iterator[bytes]:
-        """Return the present state in pieces of at most about 1 MiB."""
+        """Return the current state in pieces of at most about 1 MiB."""
         ...
 
     def load(self, pieces: Iterable[bytes]) -> Callable[[int], None]:
-        """Read a dump without changing the state; runs in a thread.
+        """Read a snapshot without changing the state; runs in a thread.
 
-        The returned function, called on the event loop, installs the dump as the state at a log
+        The returned function, called on the event loop, installs the snapshot as the state at a log
         index.
         """
         ...

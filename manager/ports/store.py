@@ -1,4 +1,4 @@
-"""The replicated store, for verbs and loops."""
+"""The replicated store, for operations and loops."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ class WatchStream(Protocol):
 
 
 class Store(Protocol):
-    """Reads cost nothing; writes run on the leader."""
+    """Reads are local and immediate; writes run on the leader."""
 
     def view(self) -> View:
-        """Return the present state; later commits do not change it."""
+        """Return the current state; later commits do not change it."""
         ...
 
     def states_since(self, table: Table[Stored], object_id: str, version: int) -> list[Stored]:

@@ -42,7 +42,7 @@ class TransportEvents(Protocol):
         ...
 
     def on_removed(self) -> None:
-        """Another member answered that this one was removed."""
+        """Another member reported that this one was removed."""
         ...
 
 
@@ -62,7 +62,7 @@ class RaftTransport(Protocol):
         ...
 
     async def send_snapshot(self, message: Message, pieces: AsyncIterator[bytes]) -> None:
-        """Send a message of kind SNAPSHOT and the dump; return once the receiver has stored it.
+        """Send a message of kind SNAPSHOT and the snapshot; return once the receiver has stored it.
 
         Errors:  SnapshotNotSent.
         """

@@ -1,1 +1,1 @@
-"""The manager's HTTP routes: each parses a request, calls one verb and renders the answer."""
+"""The manager's HTTP routes: each parses a request, calls one operation and renders the result."""

@@ -1,4 +1,4 @@
-"""Environments that routes pass to the verbs, set on the app by the root."""
+"""Environments that routes pass to the operations. The wiring sets them on the application."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ Cluster = Annotated[ClusterEnv, Depends(_from_app("cluster_env"))]
 Manager = Annotated[ManagerEnv, Depends(_from_app("manager_env"))]
 
 
-async def _ask(request: Request) -> Callable[[ApiRequest], Awaitable[ApiResponse]]:
+async def _own_api(request: Request) -> Callable[[ApiRequest], Awaitable[ApiResponse]]:
     return partial(serve_own, request.app)
 
 
-OwnApi = Annotated[Callable[[ApiRequest], Awaitable[ApiResponse]], Depends(_ask)]
+OwnApi = Annotated[Callable[[ApiRequest], Awaitable[ApiResponse]], Depends(_own_api)]

@@ -72,6 +72,8 @@ def _write_of(request: Request, body: bytes, view: View) -> WriteRequest:
     is_rollback = request.query_params.getlist("rollback") == ["previous"]
     if match is None or not body or (is_rollback and match[1] == "services" and match[2]):
         return WriteRequest(path)
-    nouns, ref = match.groups()
-    stored = getattr(view, nouns).lookup(ref) if ref else []
-    return WriteRequest(path, _DECODERS[nouns](body), stored[0].spec if len(stored) == 1 else None)
+    collection, ref = match.groups()
+    stored = getattr(view, collection).lookup(ref) if ref else []
+    return WriteRequest(
+        path, _DECODERS[collection](body), stored[0].spec if len(stored) == 1 else None
+    )

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from http import HTTPStatus
 
-from starlette.requests import Request as HttpRequest
+from starlette.requests import Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from api.errors import NotFound, SkepError, Unavailable
@@ -21,12 +21,12 @@ from process.tasks import race
 
 # An election takes a second or two; a longer wait means that there is no quorum.
 LEADER_WAIT_S = 4.0
-# Changes take milliseconds; this limit is for a leader that accepts requests but never answers.
-FORWARD_LIMIT_S = 30.0
-# The answer may still arrive after another leader is known.
-_LAST_WORD_S = 0.5
-_PAUSE_S = 0.05
-_LEADER_READ_LIMIT_S = 3.0
+# Changes take milliseconds; this limit is for a leader that accepts requests but never responds.
+_FORWARD_TIMEOUT_S = 30.0
+# The response may still arrive after another leader is known.
+_LATE_RESPONSE_S = 0.5
+_RETRY_S = 0.05
+_LEADER_READ_TIMEOUT_S = 3.0
 
 FORWARDED = "forwarded"
 IS_STALE = "is_stale"
@@ -41,9 +41,9 @@ class ForwardedState:
 
 READS = frozenset({"GET", "HEAD"})
 # Requests about this manager itself, served with or without a leader.
-_OWN = ("/health/", "/metrics", "/cluster/", "/info", "/swarm/unlock", "/swarm/leave")
-_OWN_EXCEPTIONS = frozenset({"/cluster/traefik", "/swarm/unlockkey", "/cluster/gateway"})
-# Reads to which the leader adds numbers from its memory.
+_LOCAL_PATHS = ("/health/", "/metrics", "/cluster/", "/info", "/swarm/unlock", "/swarm/leave")
+_LOCAL_EXCEPTIONS = frozenset({"/cluster/traefik", "/swarm/unlockkey", "/cluster/gateway"})
+# Reads to which the leader adds statistics from its memory.
 _LEADER_READS = re.compile(r"/services/[^/]+/rollouts?|/cluster/gateway")
 
 
@@ -55,7 +55,7 @@ class LeaderProxy:
     A request with `ForwardedState` in its scope's state comes from another manager and is never
     forwarded again: two managers that each take the other for the leader would pass it back and
     forth.
-    is_upgraded: whether every manager is new enough to know the numbers of rollouts.
+    is_upgraded: whether every manager is new enough to keep the statistics of rollouts.
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class LeaderProxy:
         forwarded: ForwardedState | None = scope["state"].get(FORWARDED)
         if forwarded is not None:
             await self._serve_forwarded(forwarded, scope, receive, send)
-        elif _is_own(scope["path"]):
+        elif _is_local(scope["path"]):
             await self._app(scope, receive, send)
         elif scope["method"] == "GET" and _LEADER_READS.fullmatch(scope["path"]):
             await self._read_from_leader(scope, receive, send)
@@ -105,13 +105,13 @@ class LeaderProxy:
         except Unavailable:
             await self._serve_stale(scope, receive, send)
             return
-        reply, address = None, self._leadership.leader_address
+        response, address = None, self._leadership.leader_address
         if address is not None and not self._leadership.is_leader and self._is_upgraded():
             with suppress(SkepError, TimeoutError):
-                async with asyncio.timeout(_LEADER_READ_LIMIT_S):
-                    reply = await self._ask(address, _request(scope, b""))
-        if reply is not None and reply.status == HTTPStatus.OK:
-            await _send_reply(send, reply)
+                async with asyncio.timeout(_LEADER_READ_TIMEOUT_S):
+                    response = await self._forward(address, _to_api_request(scope, b""))
+        if response is not None and response.status == HTTPStatus.OK:
+            await _send_response(send, response)
         else:
             await self._app(scope, receive, send)
 
@@ -123,61 +123,63 @@ class LeaderProxy:
             raise NoLeader from error
 
     async def _write(self, scope: Scope, receive: Receive, send: Send) -> None:
-        body = await read_body(HttpRequest(scope, receive))
+        body = await read_body(Request(scope, receive))
         loop = asyncio.get_running_loop()
         deadline = loop.time() + LEADER_WAIT_S
         while True:
             try:
                 await self._attempt(scope, body, receive, send)
             except NotDone as error:
-                if loop.time() + _PAUSE_S > deadline:
+                if loop.time() + _RETRY_S > deadline:
                     raise NoLeader from error
-                await asyncio.sleep(_PAUSE_S)
+                await asyncio.sleep(_RETRY_S)
             else:
                 return
 
     async def _attempt(self, scope: Scope, body: bytes, receive: Receive, send: Send) -> None:
-        """Serve a write on the present leader. Errors: NotDone, OutcomeUnknown."""
+        """Serve a write on the current leader. Errors: NotDone, OutcomeUnknown."""
         if self._leadership.is_leader:
             await self._app(scope, replay(body, receive), send)
             return
         address = self._leadership.leader_address
         if address is None:
             raise NotLeader
-        await _send_reply(send, await self._ask(address, _request(scope, body)))
+        await _send_response(send, await self._forward(address, _to_api_request(scope, body)))
 
-    async def _ask(self, address: str, request: ApiRequest) -> ApiResponse:
-        """Return the leader's answer; give up when another manager leads.
+    async def _forward(self, address: str, request: ApiRequest) -> ApiResponse:
+        """Return the leader's response; give up when another manager leads.
 
-        Errors:  NotDone; OutcomeUnknown without an answer.
+        Errors:  NotDone; OutcomeUnknown without a response.
         """
-        if not await self._unless_lost(address, self._leader.connect(address), patience_s=0):
+        if not await self._run_while_leader(address, self._leader.connect(address), grace_s=0):
             raise NotLeader
-        asked = asyncio.ensure_future(self._leader.forward(address, request))
-        if not await self._unless_lost(address, asked, patience_s=_LAST_WORD_S):
+        forwarding = asyncio.ensure_future(self._leader.forward(address, request))
+        if not await self._run_while_leader(address, forwarding, grace_s=_LATE_RESPONSE_S):
             raise OutcomeUnknown
-        return asked.result()
+        return forwarding.result()
 
-    async def _unless_lost(self, address: str, work: Awaitable[object], patience_s: float) -> bool:
+    async def _run_while_leader(
+        self, address: str, work: Awaitable[object], grace_s: float
+    ) -> bool:
         """Run the work; return whether it finished before the leader was lost.
 
-        patience_s: how long it may continue after that.
+        grace_s: how long it may continue after that.
         Errors:  those of the work.
         """
-        lost = asyncio.wait_for(self._leadership.wait_leader_lost(address), FORWARD_LIMIT_S)
+        lost = asyncio.wait_for(self._leadership.wait_leader_lost(address), _FORWARD_TIMEOUT_S)
         async with race(work, lost) as (task, _):
             if not task.done():
-                await asyncio.wait((task,), timeout=patience_s)
+                await asyncio.wait((task,), timeout=grace_s)
             if task.done():
                 task.result()
             return task.done()
 
 
-def _is_own(path: str) -> bool:
-    return path.startswith(_OWN) and path not in _OWN_EXCEPTIONS
+def _is_local(path: str) -> bool:
+    return path.startswith(_LOCAL_PATHS) and path not in _LOCAL_EXCEPTIONS
 
 
-def _request(scope: Scope, body: bytes) -> ApiRequest:
+def _to_api_request(scope: Scope, body: bytes) -> ApiRequest:
     """Return the original request, with its API version."""
     version = spell(scope["state"]["api_version"])
     return ApiRequest(
@@ -191,19 +193,19 @@ def _request(scope: Scope, body: bytes) -> ApiRequest:
 
 def replay(body: bytes, receive: Receive) -> Receive:
     """Return a `receive` that first yields the body in one piece, then all further messages."""
-    is_given = False
+    is_body_sent = False
 
     async def replayed() -> Message:
-        nonlocal is_given
-        if is_given:
+        nonlocal is_body_sent
+        if is_body_sent:
             return await receive()
-        is_given = True
+        is_body_sent = True
         return {"type": "http.request", "body": body, "more_body": False}
 
     return replayed
 
 
-async def _send_reply(send: Send, reply: ApiResponse) -> None:
-    headers = list(reply.headers)
-    await send({"type": "http.response.start", "status": reply.status, "headers": headers})
-    await send({"type": "http.response.body", "body": reply.body, "more_body": False})
+async def _send_response(send: Send, response: ApiResponse) -> None:
+    headers = list(response.headers)
+    await send({"type": "http.response.start", "status": response.status, "headers": headers})
+    await send({"type": "http.response.body", "body": response.body, "more_body": False})

@@ -1,4 +1,4 @@
-"""Serve requests that do not come from a socket by the same application."""
+"""Call the HTTP application in-process, for forwarded requests and the manager's own."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ async def serve_forwarded(app: ASGIApp, request: ApiRequest) -> ApiResponse:
     Errors:  NotDone if this manager does not lead, or lost leadership before it did anything.
     """
     forwarded = ForwardedState()
-    reply = await _serve(app, request, {FORWARDED: forwarded})
+    response = await _serve(app, request, {FORWARDED: forwarded})
     if forwarded.not_done is not None:
         raise forwarded.not_done
-    return reply
+    return response
 
 
 async def serve_own(app: ASGIApp, request: ApiRequest) -> ApiResponse:
@@ -31,12 +31,12 @@ async def _serve(app: ASGIApp, request: ApiRequest, state: dict[str, object]) ->
     call = _Call(request.body)
     await app(_scope(request, state), call.receive, call.send)
     if (task := asyncio.current_task()) is not None and task.cancelling():
-        raise asyncio.CancelledError  # the application takes it for a client that left
-    return call.reply()
+        raise asyncio.CancelledError  # the application treats it as a client that disconnected
+    return call.response()
 
 
 class _Call:
-    """One request and its answer, in ASGI's form."""
+    """One request and its response, in ASGI's form."""
 
     def __init__(self, body: bytes) -> None:
         self._body = body
@@ -54,7 +54,7 @@ class _Call:
         else:
             self._chunks.append(message.get("body", b""))
 
-    def reply(self) -> ApiResponse:
+    def response(self) -> ApiResponse:
         return ApiResponse(self._status, self._headers, b"".join(self._chunks))
 
 

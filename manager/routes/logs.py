@@ -25,21 +25,21 @@ router = APIRouter()
 @router.get("/services/{ref}/logs")
 async def get_service_logs(request: Request, ref: str, query: Query, env: Cluster) -> Response:
     """Stream the logs of a service's tasks: 400 without a stream, 404 if there is none."""
-    return _answer(request, read_service_logs(env, ref, _options(query)))
+    return _stream_response(request, read_service_logs(env, ref, _parse_options(query)))
 
 
 @router.get("/tasks/{ref}/logs")
 async def get_task_logs(request: Request, ref: str, query: Query, env: Cluster) -> Response:
     """Stream a task's log: 400 without a stream, 404 if there is none."""
-    return _answer(request, read_task_logs(env, ref, _options(query)))
+    return _stream_response(request, read_task_logs(env, ref, _parse_options(query)))
 
 
-def _answer(request: Request, reading: LogStream) -> Response:
-    media_type = stream_media_type(tty=reading.has_terminal, version=version_of(request))
-    return StreamAnswer(reading.pieces, media_type=media_type)
+def _stream_response(request: Request, stream: LogStream) -> Response:
+    media_type = stream_media_type(tty=stream.has_terminal, version=version_of(request))
+    return StreamAnswer(stream.pieces, media_type=media_type)
 
 
-def _options(query: Arguments) -> LogOptions:
+def _parse_options(query: Arguments) -> LogOptions:
     return LogOptions(
         follow=query.boolean("follow"),
         stdout=query.boolean("stdout"),

@@ -20,7 +20,7 @@ from manager.routes.envs import Cluster
 
 router = APIRouter()
 
-_WITH_STATUS = 1, 52
+_STATUS_SINCE = 1, 52
 
 
 @router.get("/networks")
@@ -40,9 +40,9 @@ async def post_network(
 @router.get("/networks/{ref}")
 async def get_network(ref: str, env: Cluster, query: Query, request: Request) -> Answer:
     """Show one network of the cluster; its status only from API 1.52 on."""
-    shown = await inspect_network(env, ref, is_verbose=query.boolean("verbose"))
-    has_status = version_of(request) >= _WITH_STATUS
-    return Answer(shown if has_status else replace(shown, Status=UNSET))
+    network = await inspect_network(env, ref, is_verbose=query.boolean("verbose"))
+    has_status = version_of(request) >= _STATUS_SINCE
+    return Answer(network if has_status else replace(network, Status=UNSET))
 
 
 @router.delete("/networks/{ref}")

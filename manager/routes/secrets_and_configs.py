@@ -34,44 +34,44 @@ _TEMPLATING_SINCE = (1, 37)
 router = APIRouter()
 
 
-def _serve(kind: ContentKind[Any]) -> None:
-    noun = kind.table.kind
-    nouns = f"/{noun}s"
+def _add_routes(kind: ContentKind[Any]) -> None:
+    resource = kind.table.kind
+    prefix = f"/{resource}s"
     sent_spec = body(kind.spec)
 
-    @router.get(nouns)
+    @router.get(prefix)
     async def get_all(env: Cluster, query: Query) -> Answer:
         """List the objects."""
         return Answer(await list_contents(env, kind, query.filters()))
 
-    @router.post(f"{nouns}/create")
+    @router.post(f"{prefix}/create")
     async def post(env: Cluster, request: Request, spec: Any = sent_spec) -> Answer:
         """Create an object: 409 if its name is taken."""
         check_and_log_labels(spec.Labels, Place.SECRET)
         if spec.Templating is not None and version_of(request) < _TEMPLATING_SINCE:
             raise InvalidArgument(
-                f"{noun} templating is not supported on the specified API version: "
+                f"{resource} templating is not supported on the specified API version: "
                 f"{spell(version_of(request))}"
             )
         return Answer(await create_contents(env, kind, spec), status=201)
 
-    @router.get(f"{nouns}/{{ref}}")
+    @router.get(f"{prefix}/{{ref}}")
     async def get_one(ref: str, env: Cluster) -> Answer:
         """Show an object."""
         return Answer(await inspect_contents(env, kind, ref))
 
-    @router.delete(f"{nouns}/{{ref}}")
+    @router.delete(f"{prefix}/{{ref}}")
     async def delete(ref: str, env: Cluster) -> Empty:
         """Remove an object: 400 while services use it."""
         await remove_contents(env, kind, ref)
         return Empty()
 
-    @router.post(f"{nouns}/{{ref}}/update")
+    @router.post(f"{prefix}/{{ref}}/update")
     async def post_update(
         ref: str, env: Cluster, query: Query, request: Request, spec: Any = sent_spec
     ) -> Empty:
         """Replace an object's labels. New content creates a version, if the object allows this."""
-        version = version_argument(noun, query)
+        version = version_argument(resource, query)
         stored = [old.spec.Labels for old in env.store.view().rows(kind.table).lookup(ref)]
         check_and_log_labels(spec.Labels, Place.SECRET, stored)
         if spec.Data and spec.Labels.get(ROTATE) == "auto":
@@ -80,7 +80,7 @@ def _serve(kind: ContentKind[Any]) -> None:
             await update_contents(env, kind, ref, version, spec)
         return Empty(200)
 
-    @router.post(f"{nouns}/{{ref}}/rotate")
+    @router.post(f"{prefix}/{{ref}}/rotate")
     async def post_rotate(
         ref: str,
         env: Cluster,
@@ -88,9 +88,9 @@ def _serve(kind: ContentKind[Any]) -> None:
         version: Annotated[ContentVersion, body(ContentVersion)],
     ) -> Answer:
         """Create a new version under the same name."""
-        found = await rotate_contents(env, kind, ref, version.Data, author_of(request))
-        return Answer(found)
+        rotation = await rotate_contents(env, kind, ref, version.Data, author_of(request))
+        return Answer(rotation)
 
 
 for _kind in (SECRET, CONFIG):
-    _serve(_kind)
+    _add_routes(_kind)

@@ -30,8 +30,8 @@ router = APIRouter()
 async def get_services(env: Cluster, query: Query, request: Request) -> Answer:
     """List services."""
     with_status = version_of(request) >= STATUS_SINCE and query.strict_boolean("status")
-    found = await list_services(env, query.filters(), with_status=with_status)
-    return Answer(found)
+    services = await list_services(env, query.filters(), with_status=with_status)
+    return Answer(services)
 
 
 @router.post("/services/create")

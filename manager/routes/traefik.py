@@ -1,4 +1,4 @@
-"""Configuration for proxies in front of services."""
+"""Traefik's HTTP provider: dynamic configuration for a Traefik in front of services."""
 
 from __future__ import annotations
 

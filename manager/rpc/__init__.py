@@ -1,1 +1,1 @@
-"""gRPC services for peers and agents: each method decodes, calls one verb and encodes."""
+"""gRPC services for peers and agents: each method decodes, calls one operation and encodes."""

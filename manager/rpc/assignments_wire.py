@@ -19,7 +19,7 @@ from protos.skep.v1.dispatcher_pb2 import (
 )
 
 # A message ends with the item that exceeds this size; an item has at most 1.5 MB.
-_PIECE_BYTES = 1_000_000
+_MESSAGE_BYTES = 1_000_000
 # Much more than a task's status needs, and much less than a change of the store may have.
 _STATUS_LIMIT_BYTES = 256 << 10
 _ENCODER = msgspec.msgpack.Encoder()
@@ -37,7 +37,7 @@ def change_to_wire(change: AssignmentChange, *, is_complete: bool) -> Iterator[A
     """Yield one or more messages for a change."""
     message, size_bytes = AssignmentsMessage(complete=is_complete), 0
     for item in change.items:
-        if size_bytes > _PIECE_BYTES:
+        if size_bytes > _MESSAGE_BYTES:
             message.more_follows = True
             yield message
             message, size_bytes = AssignmentsMessage(complete=is_complete), 0

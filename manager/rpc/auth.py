@@ -27,7 +27,7 @@ from protos.errors import code_of, details_of, metadata_of
 
 log = structlog.get_logger(__name__)
 
-_KNOWN_LIMIT = 4096  # peers remembered; a cluster of that many nodes costs a few MB
+_PEER_CACHE_SIZE = 4096  # a cluster of that many nodes costs a few MB
 _caller: ContextVar[Identity] = ContextVar("caller")
 
 _Handler: TypeAlias = "grpc.RpcMethodHandler[Any, Any]"
@@ -38,10 +38,10 @@ class NotAllowed(Forbidden):
 
 
 class NodeLookup(Protocol):
-    """The guard's view of the cluster's nodes; answers come from memory."""
+    """The state of nodes that authorization needs, read from memory."""
 
     def is_removed(self, node_id: str) -> bool:
-        """Whether the node was removed from the cluster, so that its certificate is void."""
+        """Whether the node was removed from the cluster, so that its certificate is revoked."""
         ...
 
     def is_worker(self, node_id: str) -> bool:
@@ -50,7 +50,7 @@ class NodeLookup(Protocol):
 
 
 def caller() -> Identity:
-    """Return the caller of the present call; JOINING for a joining node."""
+    """Return the caller of the current call; JOINING for a joining node."""
     return _caller.get()
 
 
@@ -60,37 +60,37 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
     def __init__(
         self,
         cluster_id: str,
-        members: NodeLookup,
+        nodes: NodeLookup,
         trust: Trust,
         methods: Mapping[str, frozenset[CertificateRole]] = METHODS,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
         self._cluster_id = cluster_id
-        self._members = members
+        self._nodes = nodes
         self._trust = trust
         self._methods = methods
         self._now = now
-        self._known: dict[tuple[bytes, bytes], AuthenticatedPeer] = {}
-        self._behind: dict[str, _Handler] = {}
+        self._peers: dict[tuple[bytes, bytes], AuthenticatedPeer] = {}
+        self._handlers: dict[str, _Handler] = {}
 
     def set_trust(self, trust: Trust) -> None:
-        """Judge all further calls by these roots and tokens, also on open connections."""
+        """Check all further calls against these roots and tokens, also on open connections."""
         self._trust = trust
-        self._known.clear()
+        self._peers.clear()
 
     async def intercept_service(
         self,
         continuation: Callable[[grpc.HandlerCallDetails], Awaitable[_Handler]],
         handler_call_details: grpc.HandlerCallDetails,
     ) -> _Handler:
-        """Return the method's handler behind the guard's check."""
+        """Return the method's handler, wrapped in the authorization check."""
         handler = await continuation(handler_call_details)
         if handler is None:
-            return handler  # no such method: the library answers UNIMPLEMENTED
+            return handler  # no such method: the library returns UNIMPLEMENTED
         method = handler_call_details.method
-        guarded = self._behind.get(method)
+        guarded = self._handlers.get(method)
         if guarded is None:
-            guarded = self._behind[method] = self._guarded(handler, method)
+            guarded = self._handlers[method] = self._wrap(handler, method)
         return guarded
 
     def identify(self, context: grpc.aio.ServicerContext[Any, Any], method: str) -> Identity:
@@ -102,8 +102,11 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
         return identity
 
     def _identity(self, context: grpc.aio.ServicerContext[Any, Any]) -> Identity:
-        shown = context.auth_context()
-        pem, chain = _joined(shown, "x509_pem_cert"), _joined(shown, "x509_pem_cert_chain")
+        auth_context = context.auth_context()
+        pem, chain = (
+            _auth_property(auth_context, "x509_pem_cert"),
+            _auth_property(auth_context, "x509_pem_cert_chain"),
+        )
         if not pem:
             raise BadCertificate("the connection shows no certificate")
         peer = self._peer(pem, chain)
@@ -114,43 +117,43 @@ class AuthInterceptor(grpc.aio.ServerInterceptor):  # type: ignore[type-arg]  # 
             return identity
         if identity.cluster_id != self._cluster_id:
             raise BadCertificate("the certificate is of another cluster")
-        if self._members.is_removed(identity.node_id):
+        if self._nodes.is_removed(identity.node_id):
             raise NodeRemoved(identity.node_id)
-        if identity.role is CertificateRole.MANAGER and self._members.is_worker(identity.node_id):
+        if identity.role is CertificateRole.MANAGER and self._nodes.is_worker(identity.node_id):
             return Identity(identity.node_id, CertificateRole.WORKER, identity.cluster_id)
         return identity
 
     def _peer(self, pem: bytes, chain: bytes) -> AuthenticatedPeer:
-        peer = self._known.get((pem, chain))
+        peer = self._peers.get((pem, chain))
         if peer is None:
             peer = authenticate_peer(pem, chain, self._trust)
-            if len(self._known) >= _KNOWN_LIMIT:
-                self._known.clear()
-            self._known[pem, chain] = peer
+            if len(self._peers) >= _PEER_CACHE_SIZE:
+                self._peers.clear()
+            self._peers[pem, chain] = peer
         return peer
 
-    def _guarded(self, handler: _Handler, method: str) -> _Handler:
+    def _wrap(self, handler: _Handler, method: str) -> _Handler:
         """Return a handler of the same kind that checks the caller first."""
-        call = cast("Callable[[Any, Any], Any]", _behaviour(handler))
+        call = cast("Callable[[Any, Any], Any]", _handler_function(handler))
 
-        async def one(request: Any, context: Any) -> Any:
+        async def unary(request: Any, context: Any) -> Any:
             try:
                 _caller.set(self.identify(context, method))
                 return await call(request, context)
             except SkepError as error:
                 await _abort(context, error)
 
-        async def many(request: Any, context: Any) -> AsyncIterator[Any]:
+        async def streaming(request: Any, context: Any) -> AsyncIterator[Any]:
             try:
                 _caller.set(self.identify(context, method))
-                async with aclosing(call(request, context)) as answers:
-                    async for answer in answers:
-                        yield answer
+                async with aclosing(call(request, context)) as responses:
+                    async for response in responses:
+                        yield response
             except SkepError as error:
                 await _abort(context, error)
 
-        behaviour = many if handler.response_streaming else one
-        return _KINDS[handler.request_streaming, handler.response_streaming](
+        behaviour = streaming if handler.response_streaming else unary
+        return _HANDLER_FACTORIES[handler.request_streaming, handler.response_streaming](
             behaviour, handler.request_deserializer, handler.response_serializer
         )
 
@@ -159,7 +162,7 @@ async def _abort(context: grpc.aio.ServicerContext[Any, Any], error: SkepError) 
     await context.abort(code_of(error), details_of(error), metadata_of(error))
 
 
-_KINDS: Mapping[tuple[bool, bool], Callable[..., _Handler]] = {
+_HANDLER_FACTORIES: Mapping[tuple[bool, bool], Callable[..., _Handler]] = {
     (False, False): grpc.unary_unary_rpc_method_handler,
     (False, True): grpc.unary_stream_rpc_method_handler,
     (True, False): grpc.stream_unary_rpc_method_handler,
@@ -167,11 +170,11 @@ _KINDS: Mapping[tuple[bool, bool], Callable[..., _Handler]] = {
 }
 
 
-def _joined(shown: Mapping[str, Iterable[bytes]], key: str) -> bytes:
-    return b"".join(shown.get(key, ()))
+def _auth_property(auth_context: Mapping[str, Iterable[bytes]], key: str) -> bytes:
+    return b"".join(auth_context.get(key, ()))
 
 
-def _behaviour(handler: _Handler) -> object:
+def _handler_function(handler: _Handler) -> object:
     """Return the handler's function."""
     return (
         handler.unary_unary or handler.unary_stream or handler.stream_unary or handler.stream_stream

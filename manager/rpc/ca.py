@@ -1,4 +1,4 @@
-"""Requests of nodes to the cluster's authority, joining ones included."""
+"""Requests of nodes to the cluster's CA, joining ones included."""
 
 from __future__ import annotations
 
@@ -57,12 +57,12 @@ class CAService(CAServicer):
 
         Errors:  InvalidJoinToken, NotAMember, BadSigningRequest, NoLeader.
         """
-        asker = _asker(request)
+        requester = _requester(request)
         if not self._leadership.is_leader:
-            return await self._hand_on(request, asker)
-        if asker.role is not CertificateRole.JOIN:
+            return await self._forward_to_leader(request, requester)
+        if requester.role is not CertificateRole.JOIN:
             return _to_wire(
-                await renew_certificate(self._env, request.signing_request, asker.node_id)
+                await renew_certificate(self._env, request.signing_request, requester.node_id)
             )
         if not request.token:
             raise InvalidJoinToken
@@ -88,40 +88,44 @@ class CAService(CAServicer):
     async def GetUnlockKey(
         self, request: GetUnlockKeyRequest, context: Context
     ) -> GetUnlockKeyResponse:
-        """Return the key that opens locked managers; "" if managers do not lock."""
+        """Return the unlock key; "" if autolock is off."""
         await self._leadership.read_barrier()
         key = get_cluster(self._env.store.view().clusters).unlock_key
         return GetUnlockKeyResponse(unlock_key=unlock_key_text(key) if key else "")
 
-    async def _hand_on(
-        self, request: IssueNodeCertificateRequest, asker: Identity
+    async def _forward_to_leader(
+        self, request: IssueNodeCertificateRequest, requester: Identity
     ) -> IssueNodeCertificateResponse:
         address = self._leadership.leader_address
         if address is None or request.HasField("on_behalf_of"):
             raise NoLeader  # already forwarded once: leadership is changing
         request.on_behalf_of.CopyFrom(
-            OnBehalfOf(node_id=asker.node_id, role=asker.role, cluster_id=asker.cluster_id)
+            OnBehalfOf(
+                node_id=requester.node_id, role=requester.role, cluster_id=requester.cluster_id
+            )
         )
         return await self._leader.issue(address, request)
 
 
-def _asker(request: IssueNodeCertificateRequest) -> Identity:
+def _requester(request: IssueNodeCertificateRequest) -> Identity:
     """Return the requesting node; only managers may ask for another one.
 
     Errors:  Forbidden, InvalidArgument.
     """
-    mine = caller()
+    identity = caller()
     if not request.HasField("on_behalf_of"):
-        return mine
-    if mine.role is not CertificateRole.MANAGER:
+        return identity
+    if identity.role is not CertificateRole.MANAGER:
         raise Forbidden("managers alone may ask on behalf of others")
-    named = request.on_behalf_of
+    subject = request.on_behalf_of
     try:
-        role = CertificateRole(named.role)
+        role = CertificateRole(subject.role)
     except ValueError:
         raise InvalidArgument("a request on behalf of nobody") from None
     return (
-        JOINING if role is CertificateRole.JOIN else Identity(named.node_id, role, named.cluster_id)
+        JOINING
+        if role is CertificateRole.JOIN
+        else Identity(subject.node_id, role, subject.cluster_id)
     )
 
 

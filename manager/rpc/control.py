@@ -28,22 +28,22 @@ class ManagerControlService(ControlServicer):
 
     async def Forward(self, request: HttpRequest, context: Any) -> HttpResponse:
         """Serve a request of the HTTP API. Errors: NotDone when this manager does not lead."""
-        reply = await self._serve(
+        response = await self._serve(
             ApiRequest(
                 method=request.method,
                 path=request.path,
                 query=request.query.encode("latin-1", "replace"),
-                headers=tuple(_pairs(request.headers)),
+                headers=tuple(_decode_headers(request.headers)),
                 body=request.body,
             )
         )
         return HttpResponse(
-            status=reply.status,
+            status=response.status,
             headers=[
                 Header(name=name.decode("latin-1"), value=value.decode("latin-1"))
-                for name, value in reply.headers
+                for name, value in response.headers
             ],
-            body=reply.body,
+            body=response.body,
         )
 
     async def Status(self, request: StatusRequest, context: Any) -> StatusResponse:
@@ -61,6 +61,6 @@ class ManagerControlService(ControlServicer):
         )
 
 
-def _pairs(headers: Iterable[Header]) -> Iterable[tuple[bytes, bytes]]:
+def _decode_headers(headers: Iterable[Header]) -> Iterable[tuple[bytes, bytes]]:
     for header in headers:
         yield header.name.encode("latin-1", "replace"), header.value.encode("latin-1", "replace")

@@ -55,8 +55,8 @@ _AVAILABILITIES = {
 class DispatcherService(DispatcherServicer):
     """Serves agents while this manager leads; otherwise refers them to the leader.
 
-    sessions: those of the present term; None while another manager leads.
-    tasks:    as sessions.
+    sessions: those of the current term; None while another manager leads.
+    tasks:    the dispatch loop of that term, or None.
     leader:   the leader's address, None if unknown.
     """
 
@@ -73,10 +73,10 @@ class DispatcherService(DispatcherServicer):
     async def Session(
         self, request: SessionRequest, context: Context
     ) -> AsyncIterator[SessionMessage]:
-        """Register the caller's node, and send it information until the session ends."""
+        """Register the caller's node, and send it session messages until the session ends."""
         sessions = self._sessions()
         if sessions is None:
-            yield SessionMessage(leader=self._elsewhere())
+            yield SessionMessage(leader=self._leader_redirect())
             return
         node_id = caller().node_id
         arrival = Registration(
@@ -86,8 +86,8 @@ class DispatcherService(DispatcherServicer):
         )
         session_id = await sessions.register(node_id, arrival)
         try:
-            async for notice in sessions.watch_session(node_id, session_id):
-                yield _to_wire(notice, session_id, sessions.period_s)
+            async for info in sessions.watch_session(node_id, session_id):
+                yield _to_wire(info, session_id, sessions.period_s)
         finally:
             sessions.mark_disconnected(node_id, session_id)
 
@@ -121,7 +121,7 @@ class DispatcherService(DispatcherServicer):
 
         Errors:  NoSession, NotLeader.
         """
-        tasks = self._led()
+        tasks = self._require_dispatch()
         async for change, is_complete in tasks.assignments(caller().node_id, request.session_id):
             for message in change_to_wire(change, is_complete=is_complete):
                 yield message
@@ -134,32 +134,32 @@ class DispatcherService(DispatcherServicer):
         Errors:  NoSession, NotLeader; NotSeen, ForeignTask.
         """
         reports = [(update.task_id, status_from_wire(update.status)) for update in request.updates]
-        await self._led().report(caller().node_id, request.session_id, reports)
+        await self._require_dispatch().report(caller().node_id, request.session_id, reports)
         return UpdateTaskStatusResponse()
 
-    def _led(self) -> DispatchLoop:
+    def _require_dispatch(self) -> DispatchLoop:
         tasks = self._tasks()
         if tasks is None:
             raise NotLeader
         return tasks
 
-    def _elsewhere(self) -> Manager:
+    def _leader_redirect(self) -> Manager:
         leader = self._leader()
         if leader is None:
             raise NoLeader
         return _manager_to_wire(leader)
 
 
-def _to_wire(notice: SessionInfo, session_id: str, period_s: float) -> SessionMessage:
-    common = notice.cluster
+def _to_wire(info: SessionInfo, session_id: str, period_s: float) -> SessionMessage:
+    common = info.cluster
     return SessionMessage(
         session_id=session_id,
         heartbeat_period_ms=round(period_s * 1000),
         managers=[_manager_to_wire(peer) for peer in common.managers],
-        role=_ROLES[notice.role],
+        role=_ROLES[info.role],
         root_certificates=common.roots.encode(),
-        renew_certificate=notice.renew,
-        availability=_AVAILABILITIES[Availability(notice.availability)],
+        renew_certificate=info.renew,
+        availability=_AVAILABILITIES[Availability(info.availability)],
     )
 
 

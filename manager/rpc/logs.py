@@ -1,4 +1,4 @@
-"""Logs of tasks: nodes receive orders and send output; other managers read it."""
+"""Task logs: nodes receive subscriptions and publish output; other managers read it."""
 
 from __future__ import annotations
 
@@ -43,43 +43,43 @@ class LogsService(LogsServicer):
     async def Read(self, request: LogsRequest, context: Context) -> AsyncIterator[LogsPiece]:
         """Send the requested logs. Errors: NotLeader."""
         selection = LogSelector(frozenset(request.service_ids), frozenset(request.task_ids))
-        known = positions_from_wire(request.positions)
-        reading = self._led().read(selection, from_wire(request.options), known)
-        async for passage in reading:
-            data, moved = passage.data, positions_to_wire(passage.positions)
+        start_positions = positions_from_wire(request.positions)
+        chunks = self._require_broker().read(selection, from_wire(request.options), start_positions)
+        async for chunk in chunks:
+            data, positions = chunk.data, positions_to_wire(chunk.positions)
             for start in range(0, len(data), _PIECE_BYTES):
                 is_last = start + _PIECE_BYTES >= len(data)
                 piece = data[start : start + _PIECE_BYTES]
-                yield LogsPiece(data=piece, positions=moved if is_last else [])
+                yield LogsPiece(data=piece, positions=positions if is_last else [])
 
     async def Listen(
         self, request: LogsListenRequest, context: Context
     ) -> AsyncIterator[LogsOrder]:
-        """Send the caller's node its orders for logs. Errors: NoSession, NotLeader."""
-        async for order in self._led().listen(caller().node_id, request.session_id):
-            yield _to_wire(order)
+        """Send log subscriptions to the caller's node. Errors: NoSession, NotLeader."""
+        async for message in self._require_broker().listen(caller().node_id, request.session_id):
+            yield _to_wire(message)
 
     async def Publish(
         self, requests: AsyncIterator[LogsPublishRequest], context: Context
     ) -> LogsPublishResponse:
-        """Receive output of the caller's node for one reading. Errors: NobodyReads, NotLeader."""
-        await self._led().take_sent(caller().node_id, _pieces(requests))
+        """Receive log output from the caller's node. Errors: NobodyReads, NotLeader."""
+        await self._require_broker().publish(caller().node_id, _pieces(requests))
         return LogsPublishResponse()
 
-    def _led(self) -> LogBroker:
+    def _require_broker(self) -> LogBroker:
         broker = self._broker()
         if broker is None:
             raise NotLeader
         return broker
 
 
-def _to_wire(order: SubscriptionMessage) -> LogsOrder:
+def _to_wire(message: SubscriptionMessage) -> LogsOrder:
     return LogsOrder(
-        reading_id=order.reading_id,
-        options=to_wire(order.options),
-        task_ids=order.task_ids,
-        close=order.is_close,
-        positions=positions_to_wire(order.positions),
+        reading_id=message.reading_id,
+        options=to_wire(message.options),
+        task_ids=message.task_ids,
+        close=message.is_close,
+        positions=positions_to_wire(message.positions),
     )
 
 

@@ -25,11 +25,11 @@ from protos.skep.v1.overlay_pb2_grpc import OverlayServicer
 
 Context = grpc.aio.ServicerContext[Any, Any]
 # Members and services per message, which keeps it well below gRPC's limit.
-_PIECE = 2000
-# So many bytes of certificates count as one service.
+_ITEMS_PER_MESSAGE = 2000
+# This many bytes of certificates count as one service.
 _SERVICE_BYTES = 500
 # The longest wait for other nodes that a node may request.
-_LONGEST_S = 30.0
+_MAX_WAIT_S = 30.0
 
 
 class OverlayRpcService(OverlayServicer):
@@ -56,7 +56,7 @@ class OverlayRpcService(OverlayServicer):
 
         Errors:  NoSession, NotLeader.
         """
-        loop = self._led()
+        loop = self._require_loop()
         changes = loop.changes(
             caller().node_id, request.session_id, takes_targets=request.takes_targets
         )
@@ -66,14 +66,14 @@ class OverlayRpcService(OverlayServicer):
 
     async def Confirm(self, request: wire.ConfirmRequest, context: Context) -> wire.ConfirmResponse:
         """Record that the caller's node has applied its updates. Errors: NoSession, NotLeader."""
-        self._led().confirm(
+        self._require_loop().confirm(
             caller().node_id, request.session_id, request.sequence, request.draining
         )
         return wire.ConfirmResponse()
 
     async def Report(self, request: wire.ReportRequest, context: Context) -> wire.ReportResponse:
         """Record the report of the caller's gateway. Errors: NoSession, NotLeader, Unsupported."""
-        self._led().check(caller().node_id, request.session_id)
+        self._require_loop().check_session(caller().node_id, request.session_id)
         reports = self._reports()
         if reports is None:
             raise NotLeader
@@ -81,25 +81,25 @@ class OverlayRpcService(OverlayServicer):
         return wire.ReportResponse()
 
     async def Settled(self, request: wire.SettledRequest, context: Context) -> wire.SettledResponse:
-        """Return when all nodes have the present state, and the task has finished its requests.
+        """Return when all nodes have the current state, and the task has finished its requests.
 
         Errors:  NoSession, NotLeader.
         """
-        loop, began_s = self._led(), self._clock.now_s()
-        limit_s = min(request.limit_ms / 1000, _LONGEST_S)
-        is_settled = await loop.wait_settled(caller().node_id, request.session_id, limit_s)
+        loop, started_s = self._require_loop(), self._clock.now_s()
+        timeout_s = min(request.limit_ms / 1000, _MAX_WAIT_S)
+        is_settled = await loop.wait_settled(caller().node_id, request.session_id, timeout_s)
         is_draining = await loop.drains.is_draining(
-            request.task_id, began_s + limit_s, is_settled=is_settled
+            request.task_id, started_s + timeout_s, is_settled=is_settled
         )
-        self._led()  # a former leader no longer hears of requests
+        self._require_loop()  # a former leader has no current request counts
         return wire.SettledResponse(settled=is_settled, draining=is_draining)
 
     async def Attach(self, request: wire.AttachRequest, context: Context) -> wire.AttachResponse:
-        """Give a container of the caller's node a place on a network.
+        """Attach a container of the caller's node to a network.
 
         Errors:  NoSession, NotLeader; those of `attach`.
         """
-        self._led().check(caller().node_id, request.session_id)
+        self._require_loop().check_session(caller().node_id, request.session_id)
         network, addresses = await attach(
             self._store,
             self._clock,
@@ -114,12 +114,12 @@ class OverlayRpcService(OverlayServicer):
 
         Errors:  NoSession, NotLeader.
         """
-        # Refuse late calls of a closed session: their list is older than the present addresses.
-        self._led().check(caller().node_id, request.session_id)
-        kept = {
+        # Refuse late calls of a closed session: their list is older than the current addresses.
+        self._require_loop().check_session(caller().node_id, request.session_id)
+        in_use = {
             (attachment.container_id, attachment.network_id) for attachment in request.attachments
         }
-        await prune_attachments(self._store, caller().node_id, kept)
+        await prune_attachments(self._store, caller().node_id, in_use)
         return wire.KeepResponse()
 
     async def RenewKeys(
@@ -129,14 +129,14 @@ class OverlayRpcService(OverlayServicer):
 
         Errors:  NoSession, NotLeader.
         """
-        self._led().check(caller().node_id, request.session_id)
+        self._require_loop().check_session(caller().node_id, request.session_id)
         keys = self._keys()
         if keys is None:
             raise NotLeader
         await keys.renew()
         return wire.RenewKeysResponse()
 
-    def _led(self) -> OverlayLoop:
+    def _require_loop(self) -> OverlayLoop:
         loop = self._loop()
         if loop is None:
             raise NotLeader
@@ -144,8 +144,8 @@ class OverlayRpcService(OverlayServicer):
 
 
 def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
-    """Yield an update in pieces; the last one has keys and number."""
-    pieces = [*_pieces(update.networks)]
+    """Yield an update in pieces; the last one has the keys and the sequence number."""
+    pieces = [*_split_changes(update.networks)]
     for number, piece in enumerate(pieces, start=1):
         is_last = number == len(pieces)
         message = to_wire(
@@ -160,57 +160,59 @@ def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
         yield message
 
 
-def _pieces(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpdate]]:
+def _split_changes(changes: Iterable[NetworkUpdate]) -> Iterator[list[NetworkUpdate]]:
     """Yield an update in parts, at least one; a large change of one network is split."""
     piece: list[NetworkUpdate] = []
     size = 0
     for change in changes:
-        for part in chain.from_iterable(map(_cut_certificates, _cut(change))):
-            own = len(part.members) + sum(map(_size, part.services)) + len(part.targets) + 1
-            if piece and size + own > _PIECE:
+        for part in chain.from_iterable(map(_split_by_certificates, _split_by_members(change))):
+            part_size = (
+                len(part.members) + sum(map(_item_count, part.services)) + len(part.targets) + 1
+            )
+            if piece and size + part_size > _ITEMS_PER_MESSAGE:
                 yield piece
                 piece, size = [], 0
             piece.append(part)
-            size += own
+            size += part_size
     yield piece
 
 
-def _size(service: OverlayService) -> int:
+def _item_count(service: OverlayService) -> int:
     certificates = () if service.http is None else service.http.certificates
     return 1 + sum(len(certificate.pem) for certificate in certificates) // _SERVICE_BYTES
 
 
-def _cut_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
+def _split_by_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
     """Split a change by its services if their certificates are too large for one message.
 
     Other services are never split: older nodes would take the first part for the whole network.
     """
     start = size = 0
-    for at, service in enumerate(change.services):
-        if size > _PIECE:
+    for position, service in enumerate(change.services):
+        if size > _ITEMS_PER_MESSAGE:
             yield NetworkUpdate(
                 network_id=change.network_id,
                 network=change.network,
                 members=change.members,
-                services=change.services[start:at],
+                services=change.services[start:position],
             )
-            change, start, size = replace(change, network=None, members=()), at, 0
-        size += _size(service) - 1
+            change, start, size = replace(change, network=None, members=()), position, 0
+        size += _item_count(service) - 1
     yield replace(change, services=change.services[start:])
 
 
-def _cut(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
+def _split_by_members(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
     """Split a change by its members; the last part has everything else."""
     members = change.members
-    if len(members) <= _PIECE:
+    if len(members) <= _ITEMS_PER_MESSAGE:
         yield change
         return
     yield NetworkUpdate(
-        network_id=change.network_id, network=change.network, members=members[:_PIECE]
+        network_id=change.network_id, network=change.network, members=members[:_ITEMS_PER_MESSAGE]
     )
-    for start in range(_PIECE, len(members), _PIECE):
-        part = members[start : start + _PIECE]
-        if start + _PIECE < len(members):
+    for start in range(_ITEMS_PER_MESSAGE, len(members), _ITEMS_PER_MESSAGE):
+        part = members[start : start + _ITEMS_PER_MESSAGE]
+        if start + _ITEMS_PER_MESSAGE < len(members):
             yield NetworkUpdate(network_id=change.network_id, members=part)
         else:
             yield replace(change, network=None, members=part)

@@ -20,7 +20,7 @@ from protos.skep.v1.raft_pb2 import (
 )
 from protos.skep.v1.raft_pb2_grpc import RaftServicer
 
-_PIECE_LIMIT_S = 30.0
+_PIECE_TIMEOUT_S = 30.0
 
 
 def calling_node() -> str:
@@ -40,7 +40,7 @@ class RaftService(RaftServicer):
         sender = 0
         async for request in requests:
             if not sender:
-                sender = self._greet(request.HasField("greeting"), request.greeting)
+                sender = self._accept_stream(request.HasField("greeting"), request.greeting)
             elif request.messages:
                 self._inbound.receive(sender, [from_wire(message) for message in request.messages])
         return StepResponse()
@@ -48,26 +48,28 @@ class RaftService(RaftServicer):
     async def SendSnapshot(
         self, chunks: AsyncIterator[SnapshotChunk], context: Any
     ) -> SnapshotResponse:
-        """Receive a snapshot; answer when it is on disk."""
-        first = await _next(chunks)
+        """Receive a snapshot; respond when it is on disk."""
+        first = await _next_chunk(chunks)
         if first is None or not first.HasField("message"):
             raise InvalidArgument("the first chunk of a snapshot must hold its message")
-        sender = self._greet(first.HasField("greeting"), first.greeting)
+        sender = self._accept_stream(first.HasField("greeting"), first.greeting)
         message: Message = from_wire(first.message)
-        await self._inbound.receive_snapshot(sender, message, _pieces(chunks))
+        await self._inbound.receive_snapshot(sender, message, _read_pieces(chunks))
         return SnapshotResponse()
 
-    def _greet(self, has_greeting: bool, greeting: Greeting) -> int:
+    def _accept_stream(self, has_greeting: bool, greeting: Greeting) -> int:
         if not has_greeting or not greeting.sender:
             raise InvalidArgument("a stream of raft messages must begin with a greeting")
-        self._inbound.greet(greeting.sender, greeting.receiver, greeting.address, self._node_id())
+        self._inbound.accept_stream(
+            greeting.sender, greeting.receiver, greeting.address, self._node_id()
+        )
         return greeting.sender
 
 
-async def _pieces(chunks: AsyncIterator[SnapshotChunk]) -> AsyncIterator[bytes]:
+async def _read_pieces(chunks: AsyncIterator[SnapshotChunk]) -> AsyncIterator[bytes]:
     """Yield the pieces. Errors: InvalidArgument when some are missing, Expired when none come."""
     count = 0
-    while (chunk := await _next(chunks)) is not None:
+    while (chunk := await _next_chunk(chunks)) is not None:
         if chunk.pieces or not chunk.piece:
             if chunk.pieces != count:
                 raise InvalidArgument(f"{chunk.pieces} pieces were sent, {count} arrived")
@@ -77,9 +79,9 @@ async def _pieces(chunks: AsyncIterator[SnapshotChunk]) -> AsyncIterator[bytes]:
     raise InvalidArgument("the stream of a snapshot ended early")
 
 
-async def _next(chunks: AsyncIterator[SnapshotChunk]) -> SnapshotChunk | None:
+async def _next_chunk(chunks: AsyncIterator[SnapshotChunk]) -> SnapshotChunk | None:
     try:
-        async with asyncio.timeout(_PIECE_LIMIT_S):
+        async with asyncio.timeout(_PIECE_TIMEOUT_S):
             return await anext(chunks, None)
     except TimeoutError as error:
         raise Expired("the pieces of a snapshot stopped coming") from error

@@ -55,7 +55,7 @@ def to_wire(message: Message) -> pb.RaftMessage:
 
 
 def from_wire(wire: pb.RaftMessage) -> Message:
-    """Return the message. Errors: MessageRefused when its kind is none that crosses the wire."""
+    """Return the message. Errors: MessageRefused for an unknown or local-only kind."""
     try:
         kind = MessageKind(wire.kind)
         entries = tuple(_entry(entry) for entry in wire.entries)

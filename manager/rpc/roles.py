@@ -39,4 +39,4 @@ METHODS: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.CA/NodeCertificateStatus": _ALL,
     "/skep.v1.CA/GetUnlockKey": _MANAGERS,
 }
-"""Full method name → roles whose certificate opens it."""
+"""Full method name → the roles that may call it."""

@@ -50,7 +50,7 @@ class SwitchableApp:
         self.app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve a request with the present application."""
+        """Serve a request with the current application."""
         await self.app(scope, receive, send)
 
 
@@ -114,7 +114,7 @@ async def serve_grpc(
     services: GrpcServices, address: str, tls_state: TlsState
 ) -> AsyncIterator[None]:
     """Serve peers and agents on host:port while the block runs. Errors: CannotListen."""
-    server = grpc.aio.server(interceptors=[tls_state.guard], options=SERVER_OPTIONS)
+    server = grpc.aio.server(interceptors=[tls_state.interceptor], options=SERVER_OPTIONS)
     services.add_to(server)
     try:
         port = server.add_secure_port(address, tls_state.tls.credentials())

@@ -16,15 +16,18 @@ def collect_gauges(consensus: Consensus, store: ReplicatedStore) -> Iterable[Gau
     status = consensus.status()
     plain = {
         "skep_raft_term": ("Current Raft term.", status.term),
-        "skep_raft_is_leader": ("1 while this manager leads.", status.lead.is_own),
+        "skep_raft_is_leader": ("1 while this manager leads.", status.leader_state.is_own),
         "skep_raft_has_leader": (
             "1 while this manager knows of a leader.",
-            status.lead.leader != 0,
+            status.leader_state.leader != 0,
         ),
         "skep_raft_commit_index": ("The last committed entry.", status.commit_index),
         "skep_raft_applied_index": ("The last entry in the state.", status.applied_index),
         "skep_raft_last_index": ("The last entry of the log.", status.last_index),
-        "skep_raft_snapshot_index": ("The last entry of the newest dump.", status.snapshot_index),
+        "skep_raft_snapshot_index": (
+            "The last entry of the newest snapshot.",
+            status.snapshot_index,
+        ),
         "skep_raft_members": ("Managers, learners included.", len(status.members)),
         "skep_store_version": ("The log index of the last change.", store.view().version),
     }

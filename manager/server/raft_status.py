@@ -15,7 +15,7 @@ from process.version import own_version
 
 
 class RaftStatusView:
-    """Fulfils `Members`, `Statuses` and `LeadershipTerms`."""
+    """Implements `Members`, `Statuses` and `LeadershipTerms`."""
 
     def __init__(self, node_id: str, consensus: Consensus, client: ManagerClient) -> None:
         self._node_id = node_id
@@ -55,7 +55,7 @@ class RaftStatusView:
             node_id=self._node_id,
             raft_id=status.raft_id,
             term=status.term,
-            leader=status.lead.leader,
+            leader=status.leader_state.leader,
             commit_index=status.commit_index,
             applied_index=status.applied_index,
             version=own_version(),
@@ -68,7 +68,7 @@ class RaftStatusView:
 
     def leader(self) -> WeightedPeer | None:
         """Return the leader's address for agents; None if unknown."""
-        leader_id = self._consensus.status().lead.leader
+        leader_id = self._consensus.status().leader_state.leader
         for member in self.list_local():
             if member.raft_id == leader_id:
                 return WeightedPeer(member.node_id, member.address, FOLLOWER_WEIGHT)

@@ -28,11 +28,11 @@ from pki.trust import Trust
 
 log = structlog.get_logger(__name__)
 
-_LOOK_S = 1.0
+_POLL_S = 1.0
 
 
 class TlsState:
-    """The manager's present credentials and trust; `run` keeps them up to date.
+    """The manager's current credentials and trust; `run` keeps them up to date.
 
     The agent renews the certificate on disk; roots and tokens come from the cluster.
     """
@@ -51,17 +51,17 @@ class TlsState:
         self._credentials = credentials
         self._version = self._file_version()
         self._sources: tuple[list[bytes], list[str]] | None = None
-        self._trust = self._trusted()
+        self._trust = self._build_trust()
         self.tls = ServerTLS(credentials, self._trust)
-        self.guard = AuthInterceptor(identity.cluster_id, StoreNodeLookup(store), self._trust)
+        self.interceptor = AuthInterceptor(identity.cluster_id, StoreNodeLookup(store), self._trust)
 
     def open_channel(self, address: str) -> grpc.aio.Channel:
-        """Return a channel to another manager, with the present certificate."""
+        """Return a channel to another manager, with the current certificate."""
         return open_channel(address, self._credentials)
 
     @property
     def credentials(self) -> Credentials:
-        """The present certificate and its key."""
+        """The current certificate and its key."""
         return self._credentials
 
     async def run(self) -> None:
@@ -71,13 +71,13 @@ class TlsState:
                 while True:
                     await self._refresh()
                     with suppress(TimeoutError):
-                        async with asyncio.timeout(_LOOK_S):
+                        async with asyncio.timeout(_POLL_S):
                             await anext(changes)
 
     async def _refresh(self) -> None:
         version = self._file_version()
-        has_news = version != self._version
-        if has_news:
+        is_renewed = version != self._version
+        if is_renewed:
             try:
                 self._credentials = await self._state.credentials()
             except SkepError as error:
@@ -85,11 +85,11 @@ class TlsState:
                 return
             self._version = version
             log.info("certificate.taken_over")
-        trust = self._trusted()
-        if has_news or trust is not self._trust:
+        trust = self._build_trust()
+        if is_renewed or trust is not self._trust:
             self._trust = trust
             self.tls.update(self._credentials, trust)
-            self.guard.set_trust(trust)
+            self.interceptor.set_trust(trust)
             await self._on_change()
 
     def _file_version(self) -> tuple[int, ...]:
@@ -98,10 +98,10 @@ class TlsState:
         except FileNotFoundError:
             return ()
 
-    def _trusted(self) -> Trust:
+    def _build_trust(self) -> Trust:
         """Return the roots of the certificate and of the cluster, and the join tokens.
 
-        Returns the same object until one of them changes, since creating a token's authority
+        Returns the same object until one of them changes, since creating a token's CA
         creates a new certificate each time.
         """
         cluster = next(iter(self._store.view().clusters), None)
@@ -112,13 +112,13 @@ class TlsState:
         if (pems, tokens) != self._sources:
             self._sources = (pems, tokens)
             roots = dict.fromkeys(root for pem in pems for root in load_chain(pem))
-            joins = [derive_join_ca(parse_join_token(token)) for token in tokens if token]
-            self._made = Trust(tuple(roots), tuple(joins))
-        return self._made
+            token_cas = [derive_join_ca(parse_join_token(token)) for token in tokens if token]
+            self._built_trust = Trust(tuple(roots), tuple(token_cas))
+        return self._built_trust
 
 
 class StoreNodeLookup:
-    """The guard's view of the cluster's nodes."""
+    """Implements `NodeLookup` with the store."""
 
     def __init__(self, store: ReplicatedStore) -> None:
         self._store = store

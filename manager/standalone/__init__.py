@@ -1,1 +1,1 @@
-"""What an agent does for its node's manager, for managers that run without one."""
+"""Standalone mode: a manager without an agent does the agent's duties for its own node."""

@@ -1,7 +1,7 @@
-"""What clients on the network get from a manager without an engine beside it.
+"""The network API of a standalone manager, which has no engine.
 
-`DockerApiApp` adds what the docker command asks of every daemon before it sends a request;
-`HealthOnlyApp` lets through what needs no certificate.
+`DockerApiApp` adds the endpoints that the docker command needs from every daemon. `HealthOnlyApp`
+exposes only the endpoints that need no client certificate.
 """
 
 from __future__ import annotations
@@ -36,9 +36,18 @@ from manager.routes.local_call import serve_own
 from process.version import own_version, revision
 
 _OK = 200
-_ENGINES = {"containers", "images", "exec", "volumes", "build", "commit", "events", "system"}
-_OWN = frozenset({"_ping", "version", "info", *_ENGINES})
-_PATHS = frozenset({"/health/live", "/health/ready", "/metrics"})
+_ENGINE_RESOURCES = {
+    "containers",
+    "images",
+    "exec",
+    "volumes",
+    "build",
+    "commit",
+    "events",
+    "system",
+}
+_LOCAL_RESOURCES = frozenset({"_ping", "version", "info", *_ENGINE_RESOURCES})
+_HEALTH_PATHS = frozenset({"/health/live", "/health/ready", "/metrics"})
 _PING = b"Content-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nSwarm: %b\r\n"
 _NO_ENGINE = "this is a manager without an engine: it has no containers, images and volumes"
 
@@ -48,14 +57,14 @@ class HealthOnlyApp:
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
-        self._refusal = Api()
+        self._not_found = Api()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         is_allowed = scope["type"] == "http" and (
-            scope["path"] in _PATHS and scope["method"] in {"GET", "HEAD"}
+            scope["path"] in _HEALTH_PATHS and scope["method"] in {"GET", "HEAD"}
         )
-        await (self._app if is_allowed else self._refusal)(scope, receive, send)
+        await (self._app if is_allowed else self._not_found)(scope, receive, send)
 
 
 class DockerApiApp:
@@ -64,18 +73,18 @@ class DockerApiApp:
     def __init__(self, manager: ASGIApp, is_locked: Callable[[], bool]) -> None:
         self._manager = manager
         self._is_locked = is_locked
-        self._own = Api()
-        self._own.include_router(self._routes())
-        self._own.prepare()
+        self._local_api = Api()
+        self._local_api.include_router(self._routes())
+        self._local_api.prepare()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        is_own = scope["type"] == "http" and _first_word(scope["path"]) in _OWN
-        if not is_own and (connection := connection_of(scope)) is not None:
+        is_local = scope["type"] == "http" and _first_segment(scope["path"]) in _LOCAL_RESOURCES
+        if not is_local and (connection := connection_of(scope)) is not None:
             # Before the client's own headers: the first one counts.
             name, author = header(connection.author)
             scope["headers"] = [(name.lower(), author), *scope["headers"]]
-        await (self._own if is_own else self._manager)(scope, receive, send)
+        await (self._local_api if is_local else self._manager)(scope, receive, send)
 
     def _routes(self) -> APIRouter:
         router = APIRouter()
@@ -105,10 +114,10 @@ class DockerApiApp:
         """Return the manager's part of `docker info`."""
         if self._is_locked():
             return SwarmInfo(LocalNodeState="locked")
-        reply = await serve_own(self._manager, ApiRequest("GET", "/info", b"", (), b""))
-        if reply.status != _OK:
-            return SwarmInfo(LocalNodeState="pending", Error=reply.body.decode(errors="replace"))
-        return msgspec.json.decode(reply.body, type=SwarmInfo)
+        response = await serve_own(self._manager, ApiRequest("GET", "/info", b"", (), b""))
+        if response.status != _OK:
+            return SwarmInfo(LocalNodeState="pending", Error=response.body.decode(errors="replace"))
+        return msgspec.json.decode(response.body, type=SwarmInfo)
 
 
 def bootstrap_app() -> Api:
@@ -129,14 +138,14 @@ def bootstrap_app() -> Api:
 
 
 class NotServing(Unavailable):
-    """The manager begins, joins, or waits for a token."""
+    """The manager is bootstrapping, joining, or waiting for a token."""
 
     def __init__(self) -> None:
         super().__init__("this manager is not of a cluster yet: its log says what it waits for")
 
 
-def _first_word(path: str) -> str:
-    """Return a path's first part after the version; "" where the version is none of ours."""
+def _first_segment(path: str) -> str:
+    """Return a path's first segment after the version; "" if the version is unsupported."""
     try:
         return split_version(path)[1].lstrip("/").partition("/")[0]
     except SkepError:

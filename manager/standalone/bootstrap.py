@@ -1,9 +1,9 @@
-"""The beginning of a manager without an agent, the same after a crash or the loss of its state.
+"""Choose how a standalone manager starts. The same rules apply after a crash or a loss of state.
 
-- State is there: go on; as the only manager, where the file `force-new-cluster` is beside it.
-- A join token is there: join the other managers by it.
-- Neither, and named first by all: begin the cluster.
-- Neither: wait for the token.
+- It has state: restart. If the file `force-new-cluster` exists, continue as the only manager.
+- It has a join token: join the other managers.
+- It has neither, and is the first peer: create the cluster.
+- It has neither: wait for the token.
 """
 
 from __future__ import annotations
@@ -30,22 +30,23 @@ _BACKOFF = Backoff(first_s=0.2, longest_s=5.0)
 
 
 class NoManagerToJoin(Conflict):
-    """A cluster was begun, and its only manager has lost its state."""
+    """A cluster exists, but its only manager has lost its state."""
 
     def __init__(self, token_file: Path) -> None:
         super().__init__(
             f"this manager has no state, and {token_file} holds the token of a cluster that has no "
-            "other manager: restore a backup, or remove the token to begin another cluster"
+            "other manager: restore a backup, or remove the token to create another cluster"
         )
 
 
 async def choose_start_mode(
     options: ManagerOptions, state: StateDirectory, clock: Clock
 ) -> ManagerOptions:
-    """Return how this manager begins: the options of a restart, a join or an init.
+    """Return the options of a restart, a join or an init.
 
-    It has a certificate of its cluster then, except for an init.
-    Errors:  NoManagerToJoin; Conflict for a worker's token.
+    Except for an init, the manager has a certificate of its cluster afterwards.
+
+    Errors:  NoManagerToJoin; Conflict for a worker token.
     """
     await asyncio.to_thread(state.clear_unfinished)
     others = tuple(peer for peer in options.peers if peer != options.advertise)
@@ -53,8 +54,8 @@ async def choose_start_mode(
         if await asyncio.to_thread(state.has_force_marker):
             return replace(options, force_new_cluster=True)
         return replace(options, join=others)
-    await asyncio.to_thread(state.remove_force_marker)  # lost state has nothing to go on from
-    rounds = 0
+    await asyncio.to_thread(state.remove_force_marker)  # there is no state to force
+    attempts = 0
     while True:
         token = await asyncio.to_thread(read_token, options.join_token_file)
         if not token and options.peers[0] == options.advertise:
@@ -64,36 +65,36 @@ async def choose_start_mode(
             log.info("manager.awaits_token", file=str(options.join_token_file))
         elif not others:
             raise NoManagerToJoin(options.join_token_file or Path())
-        elif await _has_joined(state, others, token):
+        elif await _try_join(state, others, token):
             return replace(options, join=others)
-        rounds += 1
-        await clock.sleep(_BACKOFF.wait_s(rounds, 0.5))
+        attempts += 1
+        await clock.sleep(_BACKOFF.wait_s(attempts, 0.5))
 
 
 async def load_init_config(options: ManagerOptions) -> InitConfig:
-    """Return the orders of a first manager: drained, and named as its machine, unless they say.
+    """Return the init config; by default the node is drained and has this machine's host name.
 
     Errors:  InvalidArgument.
     """
     if options.orders is None:
-        orders = InitConfig()
+        config = InitConfig()
     else:
         try:
             raw = await asyncio.to_thread(options.orders.read_bytes)
         except OSError as error:
             raise InvalidArgument(f"cannot read {options.orders}: {error.strerror}") from error
-        orders = parse_init_config(raw)
-    availability = orders.Request.Availability or NodeAvailability.DRAIN.value
-    hostname = orders.Description.Hostname or socket.gethostname()
+        config = parse_init_config(raw)
+    availability = config.Request.Availability or NodeAvailability.DRAIN.value
+    hostname = config.Description.Hostname or socket.gethostname()
     return with_fields(
-        orders,
-        Request=with_fields(orders.Request, Availability=availability),
-        Description=with_fields(orders.Description, Hostname=hostname),
+        config,
+        Request=with_fields(config.Request, Availability=availability),
+        Description=with_fields(config.Description, Hostname=hostname),
     )
 
 
-async def _has_joined(state: StateDirectory, managers: tuple[str, ...], token: str) -> bool:
-    """Return whether one of the managers gave this one its certificate."""
+async def _try_join(state: StateDirectory, managers: tuple[str, ...], token: str) -> bool:
+    """Request a certificate from each manager in turn; return whether one issued it."""
     for address in managers:
         try:
             await request_certificate(state, address, token)
@@ -107,7 +108,7 @@ async def _has_joined(state: StateDirectory, managers: tuple[str, ...], token: s
 
 
 def read_token(path: Path | None) -> str:
-    """Return the token that a file holds, "" where there is none."""
+    """Return the token in a file; "" if there is none."""
     if path is None:
         return ""
     try:

@@ -1,4 +1,4 @@
-"""The certificate of a manager without an agent: got by a token, renewed in time."""
+"""The certificate of a standalone manager: requested with a join token, renewed before expiry."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ from protos.skep.v1.ca_pb2_grpc import CAStub
 
 log = structlog.get_logger(__name__)
 
-_ANSWER_LIMIT_S = 15.0
-_LOOK_S = 30.0
+_TIMEOUT_S = 15.0
+_CHECK_INTERVAL_S = 30.0
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class WorkerTokenGiven(Conflict):
-    """A manager was given the token of workers."""
+    """The join token is a worker token."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -64,70 +64,70 @@ async def request_certificate(state: StateDirectory, address: str, text: str) ->
         issued = await _issue(channel, message)
     if issued.role != CertificateRole.MANAGER:
         raise WorkerTokenGiven
-    await finish_in_thread(state.certificates.replace, _checked(issued, key))
+    await finish_in_thread(state.certificates.replace, _to_credentials(issued, key))
     await finish_in_thread(delete_join_csr, state.directory)
     log.info("certificate.issued", node_id=issued.node_id, through=address)
 
 
 class CertificateRenewer:
-    """Keeps the certificate valid, and its key sealed by the manager's own keys.
+    """Keeps the certificate valid, and its key encrypted with the manager's node key.
 
-    managers:  where to ask; the first one that answers is enough.
-    wanted:    set by the managers' request to renew now, as in a rotation of the root.
+    managers:           addresses to request it from, in order, until one succeeds.
+    renewal_requested:  set when the leader requests a renewal, as in a root rotation.
     """
 
     def __init__(
         self,
         state: StateDirectory,
         managers: Sequence[str],
-        open_to: Callable[[str], grpc.aio.Channel],
-        wanted: asyncio.Event,
+        open_channel: Callable[[str], grpc.aio.Channel],
+        renewal_requested: asyncio.Event,
         clock: Clock,
     ) -> None:
         self._state = state
         self._managers = managers
-        self._open_to = open_to
-        self._wanted = wanted
+        self._open_channel = open_channel
+        self._renewal_requested = renewal_requested
         self._clock = clock
-        self._chance = SystemRandom().random()
+        self._jitter = SystemRandom().random()
 
     async def run(self) -> None:
         """Renew when it is due, until cancelled."""
         if not await asyncio.to_thread(self._state.certificates.needs_passphrase):
             await asyncio.to_thread(
-                self._state.certificates.seal, None, self._state.keys.ring.node_key
+                self._state.certificates.change_passphrase, None, self._state.keys.ring.node_key
             )
         while True:
-            if self._wanted.is_set() or await self._is_due():
-                self._wanted.clear()
+            if self._renewal_requested.is_set() or await self._is_due():
+                self._renewal_requested.clear()
                 try:
                     await self._renew()
                 except SkepError as error:
                     log.warning("certificate.not_renewed", error=error.message)
-                    await self._clock.sleep(_LOOK_S)
-                    self._wanted.set()
+                    await self._clock.sleep(_CHECK_INTERVAL_S)
+                    self._renewal_requested.set()
                     continue
-            await wait_first(self._wanted.wait(), self._clock.sleep(_LOOK_S))
+            await wait_first(self._renewal_requested.wait(), self._clock.sleep(_CHECK_INTERVAL_S))
 
     async def _is_due(self) -> bool:
         _, chain = await asyncio.to_thread(self._state.certificates.read_public)
         leaf = load_certificate(chain)
-        due = renewal_time(leaf.not_valid_before_utc, leaf.not_valid_after_utc, self._chance)
+        due = renewal_time(leaf.not_valid_before_utc, leaf.not_valid_after_utc, self._jitter)
         return _EPOCH + timedelta(microseconds=self._clock.now_ns() // 1000) >= due
 
     async def _renew(self) -> None:
-        """Replace the certificate. Errors: what the last manager asked had to say."""
+        """Replace the certificate. Errors: those of the last manager that was tried."""
         private = new_key()
         request = IssueNodeCertificateRequest(signing_request=new_csr(private))
-        failure: SkepError = Unavailable("no manager is known that could be asked")
+        failure: SkepError = Unavailable("no manager address is known")
         for address in self._managers:
             try:
-                async with self._open_to(address) as channel:
+                async with self._open_channel(address) as channel:
                     issued = await _issue(channel, request)
             except SkepError as error:
                 failure = error
                 continue
-            credentials = _checked(issued, key_to_pem(private))
+            credentials = _to_credentials(issued, key_to_pem(private))
             node_key = self._state.keys.ring.node_key
             await finish_in_thread(self._state.certificates.replace, credentials, node_key)
             log.info("certificate.renewed", node_id=issued.node_id)
@@ -140,16 +140,16 @@ async def _issue(
 ) -> IssueNodeCertificateResponse:
     with translate_rpc_errors():
         issued: IssueNodeCertificateResponse = await CAStub(channel).IssueNodeCertificate(
-            request, timeout=_ANSWER_LIMIT_S
+            request, timeout=_TIMEOUT_S
         )
     return issued
 
 
-def _checked(issued: IssueNodeCertificateResponse, key: bytes) -> Credentials:
+def _to_credentials(issued: IssueNodeCertificateResponse, key: bytes) -> Credentials:
     """Return the credentials. Errors: BadCertificate for another key, or of a foreign root."""
     leaf = load_certificate(issued.chain)
     if leaf.public_key() != key_from_pem(key).public_key():
-        raise BadCertificate("the certificate that came is for another key")
+        raise BadCertificate("the issued certificate is for another key")
     if find_issuer(leaf, load_chain(issued.roots)) is None:
-        raise BadCertificate("the certificate that came is by none of the cluster's roots")
+        raise BadCertificate("the issued certificate is signed by none of the cluster's roots")
     return Credentials(roots=issued.roots, chain=issued.chain, key=key)

@@ -1,6 +1,6 @@
-"""What a manager without an agent does once it was removed from its cluster.
+"""Prepare a standalone manager to rejoin after it was removed from its cluster.
 
-Its state is of no use any more. The next start joins again by the token, as a new node.
+Its state is useless then. The next start joins again with the token, as a new node.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ log = structlog.get_logger(__name__)
 
 
 async def schedule_rejoin(options: ManagerOptions, state: StateDirectory) -> bool:
-    """Have the state cleared at the next start; False where there is no token to join by."""
+    """Make the next start clear the state; return False if there is no join token."""
     if not await asyncio.to_thread(read_token, options.join_token_file):
         return False
     await asyncio.to_thread(state.mark_unfinished)

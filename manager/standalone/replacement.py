@@ -1,10 +1,10 @@
-"""Retire the node whose address this manager has: it is this one before it lost its state.
+"""Remove the node that this manager was before it lost its state.
 
-So is a node without an engine that has this machine's name and no place among the managers: a new
-cluster was forced since.
+That node has this manager's address. After a forced new cluster it is instead a node without an
+engine that has this machine's host name and is no longer a Raft member.
 
-Two steps, each found in the cluster's own objects, so that any of them may be the last before a
-crash: demote the node and label it, then remove it once its member is out of raft.
+There are two steps: demote and label the node, then remove it once its member has left Raft. The
+next step follows from the cluster's objects, so a crash between them does no harm.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from process.clock import Clock
 log = structlog.get_logger(__name__)
 
 LABEL = "skep.replaced-at"
-_PAUSE_S = 1.0
+_RETRY_S = 1.0
 _OK = 200
 _JSON = ((b"content-type", b"application/json"),)
 _nodes = msgspec.json.Decoder(list[Node])
@@ -35,20 +35,20 @@ class NodeListFailed(SkepError):
 
 
 class PredecessorRemover:
-    """Serves one manager; `ask` sends a request to its own API."""
+    """Removes one manager's former nodes; `call_api` sends a request to its own API."""
 
     def __init__(
         self,
         node_id: str,
         address: str,
         hostname: str,
-        ask: Callable[[ApiRequest], Awaitable[ApiResponse]],
+        call_api: Callable[[ApiRequest], Awaitable[ApiResponse]],
         clock: Clock,
     ) -> None:
         self._node_id = node_id
         self._address = address
         self._hostname = hostname
-        self._ask = ask
+        self._call_api = call_api
         self._clock = clock
 
     async def run(self) -> None:
@@ -59,33 +59,33 @@ class PredecessorRemover:
                     return
             except NodeListFailed as error:
                 log.debug("node.not_replaced_yet", reason=error.message)
-            await self._clock.sleep(_PAUSE_S)
+            await self._clock.sleep(_RETRY_S)
 
     async def step(self) -> bool:
         """Take the next step for each such node; return whether there was any."""
-        found = await self._ask(ApiRequest("GET", "/nodes", b"", (), b""))
-        if found.status != _OK:
-            raise NodeListFailed(found.body.decode(errors="replace"))
-        former = self._former(_nodes.decode(found.body))
+        listing = await self._call_api(ApiRequest("GET", "/nodes", b"", (), b""))
+        if listing.status != _OK:
+            raise NodeListFailed(listing.body.decode(errors="replace"))
+        former = self._predecessors(_nodes.decode(listing.body))
         for node in former:
             if node.ManagerStatus is None:
                 request = ApiRequest("DELETE", f"/nodes/{node.ID}", b"force=1", (), b"")
             elif node.ManagerStatus.Reachability == Reachability.REACHABLE:
-                continue  # After a quick restart, the leader has not missed it yet.
+                continue  # After a quick restart, the leader still counts it as reachable.
             else:
                 labels = {**node.Spec.Labels, LABEL: self._address}
                 spec = replace(node.Spec, Role=NodeRole.WORKER.value, Labels=labels)
                 version = b"version=%d" % node.Version.Index
                 body = msgspec.json.encode(spec)
                 request = ApiRequest("POST", f"/nodes/{node.ID}/update", version, _JSON, body)
-            reply = await self._ask(request)
-            log.info("node.replaced", node_id=node.ID, step=request.method, status=reply.status)
+            response = await self._call_api(request)
+            log.info("node.replaced", node_id=node.ID, step=request.method, status=response.status)
         return bool(former)
 
-    def _former(self, nodes: Sequence[Node]) -> list[Node]:
-        return [node for node in nodes if self._node_id != node.ID and self._was_here(node)]
+    def _predecessors(self, nodes: Sequence[Node]) -> list[Node]:
+        return [node for node in nodes if self._node_id != node.ID and self._is_predecessor(node)]
 
-    def _was_here(self, node: Node) -> bool:
+    def _is_predecessor(self, node: Node) -> bool:
         if node.ManagerStatus is not None:
             return node.ManagerStatus.Addr == self._address
         return node.Spec.Labels.get(LABEL) == self._address or (

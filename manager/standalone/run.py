@@ -1,4 +1,4 @@
-"""All that an agent would do for a running manager, in one task."""
+"""Run the agent's duties for a standalone manager, in one task."""
 
 from __future__ import annotations
 
@@ -21,20 +21,24 @@ async def run_standalone_tasks(
     options: ManagerOptions,
     node_id: str,
     state: StateDirectory,
-    open_to: Callable[[str], grpc.aio.Channel],
-    ask: Callable[[ApiRequest], Awaitable[ApiResponse]],
+    open_channel: Callable[[str], grpc.aio.Channel],
+    call_api: Callable[[ApiRequest], Awaitable[ApiResponse]],
     clock: Clock,
 ) -> None:
-    """Renew the certificate, hold the node's session, retire a lost predecessor; until cancelled.
+    """Renew the certificate, keep the node's session, and remove a predecessor, until cancelled.
 
-    ask:  sends a request to this manager's API.
+    call_api:  sends a request to this manager's API.
     """
-    wanted = asyncio.Event()
+    renewal_requested = asyncio.Event()
     managers = tuple(dict.fromkeys((options.advertise, *options.peers)))
     async with asyncio.TaskGroup() as group:
-        group.create_task(CertificateRenewer(state, managers, open_to, wanted, clock).run())
-        group.create_task(NodeSession(options.advertise, open_to, wanted.set, clock).run())
-        replacement = PredecessorRemover(
-            node_id, options.advertise, socket.gethostname(), ask, clock
+        group.create_task(
+            CertificateRenewer(state, managers, open_channel, renewal_requested, clock).run()
         )
-        group.create_task(replacement.run())
+        group.create_task(
+            NodeSession(options.advertise, open_channel, renewal_requested.set, clock).run()
+        )
+        remover = PredecessorRemover(
+            node_id, options.advertise, socket.gethostname(), call_api, clock
+        )
+        group.create_task(remover.run())

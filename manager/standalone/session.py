@@ -1,4 +1,4 @@
-"""The session of a manager without an agent: it shows the node as ready, and runs no task."""
+"""The dispatcher session of a standalone manager, which keeps its node ready and runs no tasks."""
 
 from __future__ import annotations
 
@@ -30,47 +30,47 @@ from protos.skep.v1.dispatcher_pb2_grpc import DispatcherStub
 log = structlog.get_logger(__name__)
 
 _BACKOFF = Backoff(first_s=0.2, longest_s=5.0)
-_EARLY = 0.8  # of a period, so that a heartbeat is never late
+_HEARTBEAT_FRACTION = 0.8  # of a period, so that a heartbeat is never late
 
 
 class NodeSession:
-    """Registers this manager's node with the leader, again and again.
+    """Registers this manager's node with the leader, and again whenever the session ends.
 
-    own:        this manager's own address, where each search for the leader begins.
-    on_renewal: called when the managers want the certificate renewed.
+    own_address:  this manager's address, where each search for the leader starts.
+    on_renewal:   called when the leader requests a renewal of the certificate.
     """
 
     def __init__(
         self,
-        own: str,
-        open_to: Callable[[str], grpc.aio.Channel],
+        own_address: str,
+        open_channel: Callable[[str], grpc.aio.Channel],
         on_renewal: Callable[[], None],
         clock: Clock,
     ) -> None:
-        self._own = own
-        self._open_to = open_to
+        self._own_address = own_address
+        self._open_channel = open_channel
         self._on_renewal = on_renewal
         self._clock = clock
 
     async def run(self) -> None:
-        """Hold sessions until cancelled."""
+        """Keep a session open until cancelled."""
         failures = 0
-        address = self._own
+        address = self._own_address
         while True:
             try:
-                address = await self._hold(address)
+                address = await self._run_session(address)
             except SkepError as error:
                 log.debug("session.ended", address=address, reason=error.message)
-                address = self._own
-            failures = 0 if address != self._own else failures + 1
+                address = self._own_address
+            failures = 0 if address != self._own_address else failures + 1
             await self._clock.sleep(_BACKOFF.wait_s(failures, 0.5) if failures else 0)
 
-    async def _hold(self, address: str) -> str:
-        """Hold a session until it ends; return where to go next.
+    async def _run_session(self, address: str) -> str:
+        """Run one session until it ends; return the address to connect to next.
 
-        Errors:  Unavailable and its kin when the session or the connection ends.
+        Errors:  Unavailable and its subclasses when the session or the connection ends.
         """
-        async with self._open_to(address) as channel:
+        async with self._open_channel(address) as channel:
             stub = DispatcherStub(channel)
             call = stub.Session(SessionRequest(description=_description()))
             try:
@@ -81,33 +81,33 @@ class NodeSession:
                         raise Unavailable("the session ended before it began")
                     if first.HasField("leader"):
                         return str(first.leader.address)
-                    self._take(first)
-                    await wait_first(self._hear(messages), self._beat(stub, first))
+                    self._on_message(first)
+                    await wait_first(self._receive(messages), self._send_heartbeats(stub, first))
             finally:
                 call.cancel()
-        return self._own
+        return self._own_address
 
-    async def _hear(self, messages: AsyncIterator[SessionMessage]) -> None:
+    async def _receive(self, messages: AsyncIterator[SessionMessage]) -> None:
         async for message in messages:
-            self._take(message)
+            self._on_message(message)
 
-    def _take(self, message: SessionMessage) -> None:
+    def _on_message(self, message: SessionMessage) -> None:
         if message.renew_certificate:
             self._on_renewal()
 
-    async def _beat(self, stub: DispatcherStub, first: SessionMessage) -> None:
+    async def _send_heartbeats(self, stub: DispatcherStub, first: SessionMessage) -> None:
         period_s = first.heartbeat_period_ms / 1000
         while True:
-            await self._clock.sleep(period_s * _EARLY)
+            await self._clock.sleep(period_s * _HEARTBEAT_FRACTION)
             request = HeartbeatRequest(session_id=first.session_id)
-            answer = await stub.Heartbeat(request, timeout=period_s)
-            period_s = answer.period_ms / 1000
+            response = await stub.Heartbeat(request, timeout=period_s)
+            period_s = response.period_ms / 1000
 
 
 def _description() -> ApiValue:
-    described = NodeDescription(
+    description = NodeDescription(
         Hostname=socket.gethostname(),
         Platform=Platform(platform.machine(), "linux"),
         Engine=EngineDescription(EngineVersion=own_version(), Plugins=[*as_plugins(), NO_ENGINE]),
     )
-    return ApiValue(version=1, msgpack=msgspec.msgpack.encode(described))
+    return ApiValue(version=1, msgpack=msgspec.msgpack.encode(description))

@@ -1,4 +1,4 @@
-"""Unlock a manager by a key in a file, as soon as the right one is there."""
+"""Unlock a manager with a key from a file, as soon as the file has the right key."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_LOOK_S = 1.0
+_POLL_S = 1.0
 
 
 async def unlock_by_file(
     path: Path, unlock: Callable[[str], Awaitable[None]], clock: Clock
 ) -> None:
-    """Return when the manager is unlocked. A key that does not fit is tried once."""
+    """Return when the manager is unlocked. A wrong key is tried only once."""
     tried = ""
     while True:
         try:
@@ -38,4 +38,4 @@ async def unlock_by_file(
                 log.warning("manager.not_unlocked", file=str(path), reason=error.message)
             else:
                 return
-        await clock.sleep(_LOOK_S)
+        await clock.sleep(_POLL_S)

@@ -1,6 +1,7 @@
-"""The garbage collector looks at the store's objects once, when they are young, and never again.
+"""Tune the garbage collector so that it scans the store's objects only once, while they are young.
 
-They hold no cycles, and a full pass over a million of them would stop all for a second.
+They hold no cycles, and a full collection of a million objects would pause the process for a
+second.
 """
 
 from __future__ import annotations
@@ -10,30 +11,34 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final
 
-# So many objects more than were freed before the collector looks at the young ones. Nearly all
-# that a manager makes holds no cycles, and Python's own 700 cost a tenth of its time under load.
-_YOUNG_OBJECTS: Final = 20_000
+# Net allocations between collections of the youngest generation. Few of a manager's objects hold
+# cycles, and Python's default of 700 costs a tenth of its time under load.
+_GEN0_THRESHOLD: Final = 20_000
 FREEZE_AFTER_CHANGES: Final = 2_000
-"""After so many changes what survived a look is left alone. What is no object of the store, and
-lives at that moment, is left alone as well: so it is not done more often than it is worth."""
+"""Surviving objects are frozen after this many changes of the store. That also freezes all other
+objects that are alive at that moment, so it should not happen too often."""
 
 
 @contextmanager
 def tuned_gc(changes: Callable[[], int]) -> Iterator[None]:
-    """Spare the collector while the block runs; `changes` tells how many there were so far."""
-    done = 0
+    """Tune the collector during the block; `changes` returns the store's count of changes."""
+    frozen_at = 0
 
-    def follow(phase: str, about: Mapping[str, Any]) -> None:
-        nonlocal done
-        if phase == "stop" and not about["generation"] and changes() - done >= FREEZE_AFTER_CHANGES:
-            done = changes()
+    def on_collection(phase: str, info: Mapping[str, Any]) -> None:
+        nonlocal frozen_at
+        if (
+            phase == "stop"
+            and not info["generation"]
+            and changes() - frozen_at >= FREEZE_AFTER_CHANGES
+        ):
+            frozen_at = changes()
             gc.freeze()
 
     thresholds = gc.get_threshold()
-    gc.set_threshold(_YOUNG_OBJECTS)
-    gc.callbacks.append(follow)
+    gc.set_threshold(_GEN0_THRESHOLD)
+    gc.callbacks.append(on_collection)
     try:
         yield
     finally:
-        gc.callbacks.remove(follow)
+        gc.callbacks.remove(on_collection)
         gc.set_threshold(*thresholds)

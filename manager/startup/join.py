@@ -24,7 +24,7 @@ T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 _BACKOFF = Backoff(first_s=0.1, longest_s=2.0)
-_ASK_LIMIT_S = 3.0
+_TIMEOUT_S = 3.0
 
 
 async def fetch_unlock_key(
@@ -36,15 +36,15 @@ async def fetch_unlock_key(
     Errors:  Forbidden and others: the cluster does not know this node as a manager.
     """
 
-    async def ask(through: str) -> bytes | None:
+    async def attempt(through: str) -> bytes | None:
         async with open_channel(through, credentials) as channel:
             with translate_rpc_errors():
-                answer = await CAStub(channel).GetUnlockKey(
-                    GetUnlockKeyRequest(), timeout=_ASK_LIMIT_S
+                response = await CAStub(channel).GetUnlockKey(
+                    GetUnlockKeyRequest(), timeout=_TIMEOUT_S
                 )
-        return parse_unlock_key(answer.unlock_key) if answer.unlock_key else None
+        return parse_unlock_key(response.unlock_key) if response.unlock_key else None
 
-    return await _first_answer([*managers], ask, clock, "manager.no_unlock_key_yet")
+    return await _retry_on_any_manager([*managers], attempt, clock, "manager.no_unlock_key_yet")
 
 
 async def join_cluster(
@@ -58,42 +58,42 @@ async def join_cluster(
 
     Errors:  Conflict, Forbidden and others: the cluster refuses this member.
     """
-    known = [*managers]
+    addresses = [*managers]
 
-    async def ask(through: str) -> None:
-        members = await client.list(through, _ASK_LIMIT_S)
-        known.extend(
+    async def attempt(through: str) -> None:
+        members = await client.list(through, _TIMEOUT_S)
+        addresses.extend(
             member.address
             for member in members
-            if member.address not in (*known, local_member.address)
+            if member.address not in (*addresses, local_member.address)
         )
-        await client.join(_leader(members, through), raft_id, local_member.address)
+        await client.join(_find_leader(members, through), raft_id, local_member.address)
         log.info("manager.joined", through=through)
 
-    await _first_answer(known, ask, clock, "manager.not_joined_yet")
+    await _retry_on_any_manager(addresses, attempt, clock, "manager.not_joined_yet")
 
 
-async def _first_answer(
-    managers: list[str], ask: Callable[[str], Awaitable[T]], clock: Clock, event: str
+async def _retry_on_any_manager(
+    managers: list[str], attempt: Callable[[str], Awaitable[T]], clock: Clock, event: str
 ) -> T:
-    """Return the first answer of any manager, asking one after another until one replies.
+    """Try the managers in turn, with a back-off between rounds; return the first result.
 
-    Some managers may be gone for good. `ask` may add more managers to the list.
+    Some managers may be gone permanently. `attempt` may add managers to the list.
     """
-    rounds = 0
+    attempts = 0
     while True:
         for through in managers:
             try:
-                return await ask(through)
+                return await attempt(through)
             except (Unavailable, Expired) as error:
                 log.info(event, through=through, reason=error.message)
-        rounds += 1
-        await clock.sleep(_BACKOFF.wait_s(rounds, 0.5))
+        attempts += 1
+        await clock.sleep(_BACKOFF.wait_s(attempts, 0.5))
 
 
-def _leader(members: Sequence[RaftMember], through: str) -> str:
+def _find_leader(members: Sequence[RaftMember], address: str) -> str:
     """Return the leader's address. Errors: Unavailable if there is none."""
     for member in members:
         if member.is_leader:
             return member.address
-    raise Unavailable(f"the manager at {through} does not know a leader")
+    raise Unavailable(f"the manager at {address} does not know a leader")

@@ -27,6 +27,7 @@ class ManagerOptions:
     peers:   addresses of all managers, including this one, if no agent manages this manager: it
              then starts by itself, as standalone/bootstrap.py describes. The first of them may
              create the cluster.
+    orders:  the file with the `InitConfig` of a standalone manager.
     hosts:   further addresses for the Docker API, besides the socket.
     health:  address for health and metrics without TLS.
     """
@@ -62,134 +63,168 @@ class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def parse(arguments: Sequence[str]) -> ManagerOptions:
-    """Return the options of a command line. An invalid one ends the process, as argparse does."""
+    """Return the options of a command line. Exits the process if it is invalid."""
     parser = argparse.ArgumentParser(
-        prog="manager", description="One manager of a cluster: state, API on a unix socket, gRPC."
+        prog="manager",
+        description="Run a swarm manager: the replicated cluster state, its API and gRPC.",
     )
-    parser.add_argument("--state-dir", type=Path, required=True, metavar="DIR")
-    parser.add_argument("--socket", type=Path, required=True, metavar="PATH")
-    parser.add_argument("--listen", type=_address, required=True, metavar="ADDR:PORT")
+    parser.add_argument(
+        "--state-dir",
+        type=Path,
+        required=True,
+        metavar="DIR",
+        help="directory for the Raft log, the keys and the certificate",
+    )
+    parser.add_argument(
+        "--socket",
+        type=Path,
+        required=True,
+        metavar="PATH",
+        help="unix socket on which to serve the API",
+    )
+    parser.add_argument(
+        "--listen",
+        type=_parse_host_port,
+        required=True,
+        metavar="ADDR:PORT",
+        help="address on which to serve other managers and agents (gRPC)",
+    )
     parser.add_argument(
         "--advertise",
-        type=_address,
+        type=_parse_host_port,
         metavar="ADDR:PORT",
-        help="where other nodes reach this manager (default: --listen)",
+        help="address at which other nodes reach this manager (default: --listen)",
     )
-    begin = parser.add_mutually_exclusive_group()
-    begin.add_argument(
+    start_mode = parser.add_mutually_exclusive_group()
+    start_mode.add_argument(
         "--init", action="store_true", help="create a cluster; its settings are read from stdin"
     )
-    begin.add_argument(
+    start_mode.add_argument(
         "--join",
-        type=_address,
+        type=_parse_host_port,
         action="append",
         metavar="HOST:PORT",
         help="a manager of the cluster to join; repeat it for others",
     )
-    begin.add_argument(
+    start_mode.add_argument(
         "--force-new-cluster",
         action="store_true",
-        help="continue as the only manager, with the present state",
+        help="recover from a lost quorum: keep the state, and remove all other managers",
     )
-    begin.add_argument(
+    start_mode.add_argument(
         "--peer",
-        type=_address,
+        type=_parse_host_port,
         action="append",
         metavar="HOST:PORT",
-        help="each manager of the cluster, in one order, where managers run without agents: this "
-        "one goes on with its state, or joins the others by the token, or begins the cluster if "
-        "there is no token and it is named first",
+        help="run without an agent; repeat it for every manager, this one included, in the same "
+        "order on each. A manager restarts from its state, or else joins with the token; without a "
+        "token, the first one creates the cluster",
     )
-    _add_alone(parser)
-    _add_listeners(parser)
+    _add_standalone_flags(parser)
+    _add_listener_flags(parser)
     parser.add_argument(
-        "--log-level", choices=("debug", "info", "warn", "error", "fatal"), default="info"
+        "--log-level",
+        choices=("debug", "info", "warn", "error", "fatal"),
+        default="info",
+        help="minimum level of log messages (default: info)",
     )
-    parser.add_argument("--log-format", choices=("text", "json"), default="text")
-    found = vars(parser.parse_args(arguments))
-    found["join"] = tuple(found["join"] or ())
-    found["hosts"] = tuple(found.pop("host") or ())
-    found["advertise"] = found["advertise"] or found["listen"]
-    found["health"] = found["health"] or ""
-    found["peers"] = tuple(found.pop("peer") or ())
-    if found["peers"] and found["advertise"] not in found["peers"]:
-        parser.error(f"--peer must name this manager too, as {found['advertise']}")
-    found["tls"] = _tls(parser, [found.pop(name) for name in ("tlscert", "tlskey", "tlscacert")])
-    return ManagerOptions(**found)
+    parser.add_argument(
+        "--log-format",
+        choices=("text", "json"),
+        default="text",
+        help="format of log messages (default: text)",
+    )
+    values = vars(parser.parse_args(arguments))
+    values["join"] = tuple(values["join"] or ())
+    values["hosts"] = tuple(values.pop("host") or ())
+    values["advertise"] = values["advertise"] or values["listen"]
+    values["health"] = values["health"] or ""
+    values["peers"] = tuple(values.pop("peer") or ())
+    if values["peers"] and values["advertise"] not in values["peers"]:
+        parser.error(f"--peer must name this manager too, as {values['advertise']}")
+    values["tls"] = _parse_tls_files(
+        parser, [values.pop(name) for name in ("tlscert", "tlskey", "tlscacert")]
+    )
+    return ManagerOptions(**values)
 
 
-def _add_alone(parser: argparse.ArgumentParser) -> None:
-    group = parser.add_argument_group("with --peer")
+def _add_standalone_flags(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("standalone mode (with --peer)")
     group.add_argument(
-        "--orders", type=Path, metavar="FILE", help="how to begin the cluster, as --init reads it"
+        "--orders",
+        type=Path,
+        metavar="FILE",
+        help="settings for a new cluster, in the JSON format that --init reads",
     )
     group.add_argument(
         "--join-token-file",
         type=Path,
         metavar="FILE",
-        help="the managers' join token; read again until a manager takes it",
+        help="file with the manager join token; read repeatedly until the join succeeds",
     )
     group.add_argument(
         "--unlock-key-file",
         type=Path,
         metavar="FILE",
-        help="the key that opens a locked manager; read again until it fits",
+        help="file with the unlock key of an autolocked cluster; polled until the key is valid",
     )
 
 
-def _add_listeners(parser: argparse.ArgumentParser) -> None:
-    group = parser.add_argument_group("on the network")
+def _add_listener_flags(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("network listeners")
     group.add_argument(
         "-H",
         "--host",
-        type=_tcp_address,
+        type=_parse_tcp_address,
         action="append",
         metavar="tcp://HOST:PORT",
-        help="serve the Docker API here as well; beyond this machine only with the files below",
+        help="also serve the Docker API here; addresses other than loopback require TLS",
     )
-    for name, what in (
+    for name, help_text in (
         ("tlscert", "the server's certificate"),
-        ("tlskey", "its key"),
-        ("tlscacert", "the authority that signs clients' certificates"),
+        ("tlskey", "the server's private key"),
+        ("tlscacert", "the CA that signs client certificates"),
     ):
-        group.add_argument(f"--{name}", type=Path, metavar="FILE", help=f"{what}, PEM")
+        group.add_argument(f"--{name}", type=Path, metavar="FILE", help=f"{help_text}, PEM")
     group.add_argument(
         "--health",
-        type=_address,
+        type=_parse_host_port,
         metavar="ADDR:PORT",
         help="serve /health/live, /health/ready and /metrics here, without TLS",
     )
 
 
-def _tls(parser: argparse.ArgumentParser, files: Sequence[Path | None]) -> TlsFiles | None:
-    certificate, key, authority = files
-    if certificate is None and key is None and authority is None:
+def _parse_tls_files(
+    parser: argparse.ArgumentParser, files: Sequence[Path | None]
+) -> TlsFiles | None:
+    certificate, key, ca = files
+    if certificate is None and key is None and ca is None:
         return None
-    if certificate is None or key is None or authority is None:
-        parser.error("--tlscert, --tlskey and --tlscacert belong together")
-    return TlsFiles(certificate, key, authority, verify=True)
+    if certificate is None or key is None or ca is None:
+        parser.error("--tlscert, --tlskey and --tlscacert must be given together")
+    return TlsFiles(certificate, key, ca, verify=True)
 
 
 def parse_init_config(raw: bytes) -> InitConfig:
-    """Return the orders for an init, the defaults for b"". Errors: InvalidArgument."""
+    """Parse the JSON for an init; b"" gives the defaults. Errors: InvalidArgument."""
     try:
         return msgspec.json.decode(raw, type=InitConfig) if raw.strip() else InitConfig()
     except msgspec.MsgspecError as error:
-        raise InvalidArgument(f"invalid orders for an init: {error}") from error
+        raise InvalidArgument(f"invalid settings for an init: {error}") from error
 
 
-def _address(text: str) -> str:
-    found = _ADDRESS.fullmatch(text)
-    if found is None or not 0 < int(found[2]) < _PORT_LIMIT:
+def _parse_host_port(text: str) -> str:
+    match = _ADDRESS.fullmatch(text)
+    if match is None or not 0 < int(match[2]) < _PORT_LIMIT:
         raise argparse.ArgumentTypeError(f"{text!r} is not HOST:PORT")
     return text
 
 
-def _tcp_address(text: str) -> Address:
+def _parse_tcp_address(text: str) -> Address:
     try:
-        found = parse_address(text)
+        address = parse_address(text)
     except InvalidArgument as error:
         raise argparse.ArgumentTypeError(error.message) from error
-    if not isinstance(found, TcpAddress):
+    if not isinstance(address, TcpAddress):
         raise argparse.ArgumentTypeError(f"{text!r} is not tcp://HOST:PORT")
-    return found
+    return address

@@ -1,4 +1,4 @@
-"""Settings for how much of its log a manager keeps, from the cluster's spec."""
+"""Apply the cluster's Raft settings for snapshots and log retention."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from manager.store.replicated_store import ReplicatedStore
 
 
 async def watch_raft_config(store: ReplicatedStore, consensus: Consensus) -> None:
-    """Keep SnapshotInterval and LogEntriesForSlowFollowers in force until cancelled."""
+    """Apply SnapshotInterval and LogEntriesForSlowFollowers on each change, until cancelled."""
     while True:
         with suppress(LaggedBehind), store.watch(WatchFilter(CLUSTERS)) as changes:
             while True:
                 for cluster in store.view().clusters:
                     raft = cluster.spec.Raft
-                    consensus.keep(
+                    consensus.set_retention(
                         snapshot_entries=raft.SnapshotInterval,
                         trailing_entries=raft.LogEntriesForSlowFollowers,
                     )

@@ -47,7 +47,7 @@ class _Stopped(NotDone):
         super().__init__("this manager is stopping")
 
 
-class _Overtaken(NotDone):
+class _TooManyConflicts(NotDone):
     def __init__(self) -> None:
         super().__init__("the state changed under this change again and again")
 
@@ -66,10 +66,10 @@ class ReplicatedStore:
         self._reader = FieldReader()
         self._watchers = Watchers(self._state.version)
         self._queue = _Queue()
-        self._voids: deque[int] = deque(maxlen=64)
+        self._void_indexes: deque[int] = deque(maxlen=64)
         self.changes = 0
         """The number of objects changed since the start."""
-        self._under_way: EntryBuilder | None = None
+        self._in_flight: EntryBuilder | None = None
         self._gathered: list[_Batch] = []
 
     def now_ns(self) -> int:
@@ -79,7 +79,7 @@ class ReplicatedStore:
     # Reading
 
     def view(self) -> View:
-        """Return the present state; later commits do not change it."""
+        """Return the current state; later commits do not change it."""
         return View(self._state)
 
     def watch(
@@ -94,12 +94,12 @@ class ReplicatedStore:
 
     def states_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
         """Return an object's states from one of its recent versions until now; else []."""
-        present = self.view().rows(table).get(object_id)
-        if present is None:
+        current = self.view().rows(table).get(object_id)
+        if current is None:
             return []
-        if present.meta.version_index == version:
-            return [present]
-        states = [*self._watchers.replaced_since(table, object_id, version), present]
+        if current.meta.version_index == version:
+            return [current]
+        states = [*self._watchers.replaced_since(table, object_id, version), current]
         return states if states[0].meta.version_index == version else []
 
     # Writing
@@ -113,9 +113,9 @@ class ReplicatedStore:
         Errors:  those of the change; ChangeTooLarge; NotDone (including NotLeader): the change was
                  not made; OutcomeUnknown: it may have been made, or may still be; Unavailable.
         """
-        one = _Batch(iter((change,)))
-        self._queue.add(one)
-        results: list[R] = await one.done
+        batch = _Batch(iter((change,)))
+        self._queue.add(batch)
+        results: list[R] = await batch.done
         return results[0]
 
     async def batch(self, changes: Iterable[Change[R]]) -> list[R]:
@@ -146,7 +146,7 @@ class ReplicatedStore:
         if not gathered:
             return
         try:
-            is_valid = await self._is_committed(proposer, builder, base)
+            is_valid = await self._propose_entry(proposer, builder, base)
         except SkepError as error:
             for batch in gathered:
                 batch.fail(error)
@@ -159,33 +159,33 @@ class ReplicatedStore:
             if is_valid:
                 batch.settle()
             else:
-                batch.repeat()
-        self._queue.put_back([batch for batch in gathered if not batch.done.done()])
+                batch.retry()
+        self._queue.requeue([batch for batch in gathered if not batch.done.done()])
 
-    async def _is_committed(
+    async def _propose_entry(
         self, proposer: Proposer, builder: EntryBuilder, base: StoreState
     ) -> bool:
-        """Return whether the entry took effect; False if its state was outdated."""
+        """Propose the entry; return whether it took effect, False if its base was outdated."""
         if builder.is_empty:
             await proposer.read_barrier()
             return self._state is base
         data = builder.encode()
-        self._under_way = builder
+        self._in_flight = builder
         try:
             index = await proposer.propose(data)
         finally:
-            self._under_way = None
-        return index not in self._voids
+            self._in_flight = None
+        return index not in self._void_indexes
 
     # The state machine of consensus
 
     def apply(self, index: int, data: bytes) -> None:
         """Apply a committed command. Errors: UnreadableState; the manager must then stop."""
-        ours = self._under_way
-        adopted = None if ours is None else ours.adopt(self._state, index, data)
+        in_flight = self._in_flight
+        adopted = None if in_flight is None else in_flight.adopt(self._state, index, data)
         applied = adopted or self._apply(index, data)
         if applied.is_void:
-            self._voids.append(index)
+            self._void_indexes.append(index)
         self._state = applied.state
         if applied is adopted:
             # The entry is applied, so the callers need not wait for the end of the proposal.
@@ -200,11 +200,11 @@ class ReplicatedStore:
         return apply(self._state, command, index, self._reader)
 
     def snapshot(self) -> Iterator[bytes]:
-        """Return the present state in pieces, which another thread may read."""
+        """Return the current state in pieces, which another thread may read."""
         return encode_snapshot(self._state)
 
     def load(self, pieces: Iterable[bytes]) -> Callable[[int], None]:
-        """Read a dump, in any thread; return a function that installs it at a log index.
+        """Read a snapshot, in any thread; return a function that installs it at a log index.
 
         Watchers must then read the state again.
         Errors:  UnreadableState; the state has not changed then.
@@ -214,14 +214,14 @@ class ReplicatedStore:
             state = decode_snapshot(pieces, FieldReader())
         finally:
             gc.enable()
-        return partial(self._become, state)
+        return partial(self._install, state)
 
-    def _become(self, state: StoreState, index: int) -> None:
-        assert state.version <= index, "a dump holds nothing from after it was made"
+    def _install(self, state: StoreState, index: int) -> None:
+        assert state.version <= index, "a snapshot cannot be newer than its index"
         self._state = state
         self._watchers.restart(state.version)
         gc.collect(1)
-        gc.freeze()  # as `manager.collector` does after ordinary changes
+        gc.freeze()  # as startup/gc_tuning.py does after ordinary changes
 
 
 class Subscription:
@@ -239,8 +239,8 @@ class Subscription:
         limit: int,
     ) -> None:
         self._watchers = watchers
-        self._news = asyncio.Event()
-        self._mailbox: Mailbox = watchers.add(matches, self._news.set, since=since, limit=limit)
+        self._wakeup = asyncio.Event()
+        self._mailbox: Mailbox = watchers.add(matches, self._wakeup.set, since=since, limit=limit)
 
     def __enter__(self) -> Subscription:
         return self
@@ -258,8 +258,8 @@ class Subscription:
 
     async def __anext__(self) -> list[StoreEvent]:
         while not (events := self.poll()):
-            self._news.clear()
-            await self._news.wait()
+            self._wakeup.clear()
+            await self._wakeup.wait()
         return events
 
     def poll(self) -> list[StoreEvent]:
@@ -272,7 +272,7 @@ class Subscription:
 
 
 class _Batch:
-    """Changes waiting in order, the ones in the present entry, and the results so far."""
+    """Changes waiting in order, the ones in the current entry, and the results so far."""
 
     def __init__(self, changes: Iterator[Change[Any]]) -> None:
         self.done: asyncio.Future[list[Any]] = asyncio.get_running_loop().create_future()
@@ -311,11 +311,11 @@ class _Batch:
         elif not self._next:
             self.done.set_result(self._committed)
 
-    def repeat(self) -> None:
+    def retry(self) -> None:
         """Retry the changes on the current state."""
         self._attempts += 1
         if self._attempts >= MAX_ATTEMPTS:
-            self.fail(_Overtaken())
+            self.fail(_TooManyConflicts())
         self._next.extendleft(reversed(self._ran))
         self._ran, self._results, self._error = [], [], None
 
@@ -335,11 +335,11 @@ class _Batch:
             except StopIteration:
                 return None
             except Exception as error:
-                self._next.append(_raising(error))
+                self._next.append(_failing_change(error))
         return self._next[0]
 
 
-def _raising(error: Exception) -> Change[Any]:
+def _failing_change(error: Exception) -> Change[Any]:
     def change(_: Transaction) -> Any:
         raise error
 
@@ -351,7 +351,7 @@ class _Queue:
 
     def __init__(self) -> None:
         self._waiting: deque[_Batch] = deque()
-        self._news = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._is_closed = False
 
     def add(self, batch: _Batch) -> None:
@@ -360,10 +360,10 @@ class _Queue:
         if len(self._waiting) >= MAX_WAITING:
             raise TooManyWaiting
         self._waiting.append(batch)
-        self._news.set()
+        self._wakeup.set()
 
     async def wait(self) -> None:
-        await self._news.wait()
+        await self._wakeup.wait()
 
     def gather(self, builder: EntryBuilder) -> list[_Batch]:
         """Run waiting changes until the entry is full; return the batches in it."""
@@ -380,14 +380,14 @@ class _Queue:
             except EntryFull:
                 break
         if not self._waiting:
-            self._news.clear()
+            self._wakeup.clear()
         return gathered
 
-    def put_back(self, batches: list[_Batch]) -> None:
+    def requeue(self, batches: list[_Batch]) -> None:
         """Move unfinished batches to the end of the queue."""
         self._waiting.extend(batches)
         if self._waiting:
-            self._news.set()
+            self._wakeup.set()
 
     def close(self) -> None:
         self._is_closed = True

@@ -32,7 +32,7 @@ class Receiver:
         self.refuses: Exception | None = None
         self.streams = 0
 
-    def greet(self, sender: int, receiver: int, address: str, _node_id: str) -> None:
+    def accept_stream(self, sender: int, receiver: int, address: str, _node_id: str) -> None:
         self.greetings.append((sender, receiver, address))
         if self.refuses:
             raise self.refuses

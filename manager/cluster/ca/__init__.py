@@ -1,1 +1,1 @@
-"""The verbs of the certificate authority: admit nodes, renew certificates, change the root."""
+"""Operations of the cluster's CA: admit nodes, renew certificates, rotate the root."""

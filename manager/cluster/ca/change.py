@@ -1,4 +1,4 @@
-"""Create the authority at an init, and change it with the swarm's spec."""
+"""Create the root CA at `swarm init`, and apply changes of the swarm's CA configuration."""
 
 from __future__ import annotations
 
@@ -24,29 +24,29 @@ from manager.ports.issuer import ExternalIssuer, Issuer, RootKeyPair
 
 
 def create_root_ca(issuer: Issuer, config: CAConfig) -> RootCA:
-    """Return the authority of a new cluster, with a new root or the one in the spec.
+    """Return the CA of a new cluster, with a new root or the one in the spec.
 
-    The CACert of an external authority serves as root if the spec gives no other.
+    The CACert of an external CA serves as root if the spec gives no other.
     Errors:  InvalidSpec, also if nobody could sign for a root without a key.
     """
     config = normalise_ca_config(issuer, config)
-    named = [ca.CACert for ca in config.ExternalCAs if ca.CACert]
-    certificate = config.SigningCACert or (named[0] if named else "")
+    external_roots = [ca.CACert for ca in config.ExternalCAs if ca.CACert]
+    certificate = config.SigningCACert or (external_roots[0] if external_roots else "")
     root = RootKeyPair(certificate, config.SigningCAKey) if certificate else issuer.new_root()
-    authority = RootCA(
+    root_ca = RootCA(
         certificate=root.certificate,
         key=root.key,
         digest=issuer.digest(root.certificate),
         last_forced=config.ForceRotate,
     )
-    plan(authority, without_signing_key(config))
-    return with_new_tokens(issuer, authority)
+    plan(root_ca, without_signing_key(config))
+    return with_new_tokens(issuer, root_ca)
 
 
 def with_new_tokens(
     issuer: Issuer, root: RootCA, *, worker: bool = True, manager: bool = True
 ) -> RootCA:
-    """Return the authority with new tokens; the old ones are void."""
+    """Return the CA with new tokens; the old ones become invalid."""
     if worker:
         root = replace(root, worker_token=issuer.new_token(root.certificate))
     if manager:
@@ -74,21 +74,21 @@ def normalise_ca_config(issuer: Issuer, config: CAConfig) -> CAConfig:
 
 
 def without_signing_key(config: CAConfig) -> CAConfig:
-    """Return the spec for storage, without the signing key, which only the cluster's root has."""
+    """Return the spec for storage, without the signing key: only the `RootCA` holds it."""
     return replace(config, SigningCACert="", SigningCAKey="")
 
 
 async def apply_ca_config(
     issuer: Issuer, external: ExternalIssuer, root: RootCA, config: CAConfig
 ) -> RootCA:
-    """Return the authority for a normalised spec, with a rotation in progress if necessary.
+    """Return the CA for a normalised spec, with a rotation in progress if necessary.
 
-    May wait for external authorities, so call it before the transaction, which must check that the
-    authority is still `root`.
+    May wait for external CAs, so call it before the transaction, which must check that the
+    CA is still `root`.
     Errors:  InvalidSpec; ExternalIssuerFailed.
     """
-    decided = plan(root, config)
-    match decided:
+    decision = plan(root, config)
+    match decision:
         case KeepRoot():
             return replace(root, last_forced=config.ForceRotate)
         case CancelRotation(key=key):
@@ -97,23 +97,23 @@ async def apply_ca_config(
             return continue_rotation(root, key, config.ForceRotate)
         case StartRotation(certificate=certificate, key=key):
             new = issuer.new_root() if certificate is None else RootKeyPair(certificate, key)
-            bridge = await _bridge(issuer, external, root, config, new.certificate)
-            return start_rotation(root, new.certificate, new.key, bridge, config.ForceRotate)
+            cross_signed = await _cross_sign(issuer, external, root, config, new.certificate)
+            return start_rotation(root, new.certificate, new.key, cross_signed, config.ForceRotate)
         case _:
-            assert_never(decided)
+            assert_never(decision)
 
 
 def complete_rotation(issuer: Issuer, root: RootCA) -> RootCA:
-    """Return the authority after its rotation, with the new root and new tokens."""
+    """Return the CA after its rotation, with the new root and new tokens."""
     assert root.rotation is not None
     return with_new_tokens(issuer, finish_rotation(root, issuer.digest(root.rotation.certificate)))
 
 
-async def _bridge(
+async def _cross_sign(
     issuer: Issuer, external: ExternalIssuer, root: RootCA, config: CAConfig, new: str
 ) -> str:
-    """Return the new root, certified by the present one."""
+    """Return the new root, certified by the current one."""
     if root.key:
         return issuer.cross_sign(new, RootKeyPair(root.certificate, root.key))
-    authorities = external_cas_of(root.certificate, config.ExternalCAs, root.certificate)
-    return await external.cross_sign(authorities, new, root)
+    cas = external_cas_of(root.certificate, config.ExternalCAs, root.certificate)
+    return await external.cross_sign(cas, new, root)

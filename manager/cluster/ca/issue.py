@@ -48,19 +48,19 @@ async def admit_node(
 ) -> IssuedCertificate:
     """Make a joining node a member; return its certificate, with the token's role.
 
-    A repeated request gets the same node, since its first answer may have been lost.
+    A repeated request gets the same node, since its first response may have been lost.
     Errors:  InvalidJoinToken, BadSigningRequest, InvalidArgument, ExternalIssuerFailed.
     """
     view = env.store.view()
     cluster = get_cluster(view.clusters)
     role = role_of_token(token, cluster.root)
     public_key_of_csr(request)
-    if (known := _node_of(view, request)) is not None:
-        return await renew_certificate(env, request, known.id)
+    if (existing := _find_node_by_request(view, request)) is not None:
+        return await renew_certificate(env, request, existing.id)
     availability = availability.lower() or NodeAvailability.ACTIVE.value
     check_availability(availability)
     node_id = new_object_id()
-    chain = await _signed(env, cluster, request, node_id, role)
+    chain = await _sign_for_node(env, cluster, request, node_id, role)
     node = Node(
         id=node_id,
         spec=NodeSpec(Role=role.value, Availability=availability),
@@ -69,17 +69,17 @@ async def admit_node(
     )
 
     def change(tx: Transaction) -> Cluster:
-        present = get_cluster(tx.clusters)
-        role_of_token(token, present.root)  # the token may have been replaced meanwhile
+        current = get_cluster(tx.clusters)
+        role_of_token(token, current.root)  # the token may have been replaced meanwhile
         tx.nodes.create(node)
-        return present
+        return current
 
-    present = await env.store.update(change)
-    return IssuedCertificate(node_id, ROLES[role], chain, roots_pem(present.root))
+    current = await env.store.update(change)
+    return IssuedCertificate(node_id, ROLES[role], chain, roots_pem(current.root))
 
 
 async def renew_certificate(env: ClusterEnv, request: bytes, node_id: str) -> IssuedCertificate:
-    """Return a member's next certificate, with its present role.
+    """Return a member's next certificate, with its current role.
 
     Errors:  NotAMember, BadSigningRequest, ExternalIssuerFailed.
     """
@@ -88,7 +88,7 @@ async def renew_certificate(env: ClusterEnv, request: bytes, node_id: str) -> Is
     member = view.nodes.get(node_id)
     if member is None:
         raise NotAMember(node_id)
-    chain = await _signed(env, cluster, request, node_id, member.role)
+    chain = await _sign_for_node(env, cluster, request, node_id, member.role)
 
     def change(tx: Transaction) -> Cluster:
         node = tx.nodes.get(node_id)
@@ -97,11 +97,11 @@ async def renew_certificate(env: ClusterEnv, request: bytes, node_id: str) -> Is
         tx.nodes.update(replace(node, certificate=_certificate(member.role, request, chain)))
         return get_cluster(tx.clusters)
 
-    present = await env.store.update(change)
-    return IssuedCertificate(node_id, ROLES[member.role], chain, roots_pem(present.root))
+    current = await env.store.update(change)
+    return IssuedCertificate(node_id, ROLES[member.role], chain, roots_pem(current.root))
 
 
-async def _signed(
+async def _sign_for_node(
     env: ClusterEnv, cluster: Cluster, request: bytes, node_id: str, role: NodeRole
 ) -> bytes:
     identity = Identity(node_id, ROLES[role], cluster.id)
@@ -115,6 +115,6 @@ def _certificate(role: NodeRole, request: bytes, chain: bytes) -> NodeCertificat
     )
 
 
-def _node_of(view: View, request: bytes) -> Node | None:
+def _find_node_by_request(view: View, request: bytes) -> Node | None:
     """Return the node that was created for exactly this request."""
     return next((node for node in view.nodes if node.certificate.request == request), None)

@@ -1,4 +1,4 @@
-"""Sign certificates with the cluster's present authority."""
+"""Sign certificates with the cluster's current CA."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ async def sign(
 ) -> bytes:
     """Return the PEM chain of a new certificate for the request's key and this identity.
 
-    External authorities sign if the spec names any for the signing root, else the cluster's own
+    External CAs sign if the spec names any for the signing root, else the cluster's own
     key.
     Errors:  BadSigningRequest; ExternalIssuerFailed.
     """
     signer = signer_of(root)
-    authorities = external_cas_of(signer.certificate, config.ExternalCAs, root.certificate)
-    if authorities or not signer.key:
-        chain = await external.issue(authorities, signer.certificate, request, identity)
+    cas = external_cas_of(signer.certificate, config.ExternalCAs, root.certificate)
+    if cas or not signer.key:
+        chain = await external.issue(cas, signer.certificate, request, identity)
         return chain + signer.cross_signed.encode()
     life_ns = config.NodeCertExpiry or DEFAULT_CERTIFICATE_LIFE_NS
     return issuer.issue(signer, request, identity, life_ns)

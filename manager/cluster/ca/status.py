@@ -29,7 +29,7 @@ class CertificateStatus:
 
 
 def certificate_status(
-    env: ClusterEnv, asker: Identity, node_id: str, request: bytes
+    env: ClusterEnv, caller: Identity, node_id: str, request: bytes
 ) -> CertificateStatus:
     """Return a node's last certificate ("" for the caller's own), as this manager knows it.
 
@@ -37,11 +37,13 @@ def certificate_status(
     Errors:  NotAMember, NotYours.
     """
     view = env.store.view()
-    node_id = node_id or asker.node_id
+    node_id = node_id or caller.node_id
     node = view.nodes.get(node_id)
-    is_own = asker.role is not CertificateRole.JOIN and asker.node_id == node_id
-    is_proven = node is not None and bool(request) and request == node.certificate.request
-    if asker.role is not CertificateRole.MANAGER and not is_own and not is_proven:
+    is_own = caller.role is not CertificateRole.JOIN and caller.node_id == node_id
+    has_matching_request = (
+        node is not None and bool(request) and request == node.certificate.request
+    )
+    if caller.role is not CertificateRole.MANAGER and not is_own and not has_matching_request:
         raise NotYours
     if node is None:
         raise NotAMember(node_id)

@@ -36,17 +36,17 @@ class LogStream:
 
 def read_service_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
     """Return the logs of all tasks of a service. Errors: NoSuchService, NoStreamChosen."""
-    _check(options)
+    _check_options(options)
     service = resolve_service(env.store.view().services, ref)
     selection = LogSelector(service_ids=frozenset({service.id}))
-    return _reading(env, selection, options, service.spec.TaskTemplate)
+    return _open_stream(env, selection, options, service.spec.TaskTemplate)
 
 
 def read_task_logs(env: ClusterEnv, ref: str, options: LogOptions) -> LogStream:
     """Return the log of one task. Errors: NoSuchTask, AmbiguousRef, NoStreamChosen."""
-    _check(options)
+    _check_options(options)
     task = resolve_task(env.store.view().tasks, ref)
-    return _reading(env, LogSelector(task_ids=frozenset({task.id})), options, task.spec)
+    return _open_stream(env, LogSelector(task_ids=frozenset({task.id})), options, task.spec)
 
 
 def parse_since_ns(text: str) -> int:
@@ -54,26 +54,26 @@ def parse_since_ns(text: str) -> int:
 
     Errors:  InvalidArgument.
     """
-    if found := _SECONDS.fullmatch(text):
-        seconds, fraction = found.groups()
+    if match := _SECONDS.fullmatch(text):
+        seconds, fraction = match.groups()
         return int(seconds) * _NS + int((fraction or "").ljust(9, "0"))
-    found_ns = from_api_time(text)
-    if text and not found_ns:
+    since_ns = from_api_time(text)
+    if text and not since_ns:
         raise InvalidArgument(f'failed to parse value as time or duration: "{text}"')
-    return found_ns
+    return since_ns
 
 
 def parse_tail(text: str) -> int | None:
-    """Return the number in `tail`; None, for all lines, if it is no number."""
+    """Return the number in `tail`; None, for all lines, if it is not a number."""
     return int(text) if _COUNT.fullmatch(text) else None
 
 
-def _check(options: LogOptions) -> None:
+def _check_options(options: LogOptions) -> None:
     if not (options.stdout or options.stderr):
         raise NoStreamSelected
 
 
-def _reading(
+def _open_stream(
     env: ClusterEnv, selection: LogSelector, options: LogOptions, spec: TaskSpec
 ) -> LogStream:
     container = spec.ContainerSpec

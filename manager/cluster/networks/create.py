@@ -42,23 +42,23 @@ class Ipv4Required(InvalidArgument):
         super().__init__("IPv4 cannot be disabled in a Swarm scoped network")
 
 
-async def create_network(env: ClusterEnv, wanted: NetworkCreateRequest) -> NetworkCreateResponse:
+async def create_network(env: ClusterEnv, request: NetworkCreateRequest) -> NetworkCreateResponse:
     """Create a network, with its subnets and VXLAN ids.
 
     Errors:  InvalidSpec, InternalLabel, Ipv4Required, NetworkNameTaken, IngressExists;
              SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken; Unimplemented for drivers
              other than overlay.
     """
-    if wanted.ConfigFrom is not None and wanted.ConfigFrom.Network:
+    if request.ConfigFrom is not None and request.ConfigFrom.Network:
         raise Unimplemented(
-            f"config-from {wanted.ConfigFrom.Network}: a network of the swarm cannot take its "
+            f"config-from {request.ConfigFrom.Network}: a network of the swarm cannot take its "
             "configuration from one of the nodes"
         )
-    spec = spec_of(wanted)
+    spec = spec_of(request)
     check_network_spec(spec)
-    if wanted.EnableIPv4 is False and has_ipv4(spec):
+    if request.EnableIPv4 is False and has_ipv4(spec):
         raise Ipv4Required
-    warning = check_network_labels(wanted)
+    warning = check_network_labels(request)
     network = Network(id=new_object_id(), spec=spec)
     await env.store.update(lambda tx: add_network(tx, network))
     return NetworkCreateResponse(Id=network.id, Warning=warning)
@@ -74,8 +74,8 @@ def add_network(tx: Transaction, network: Network) -> None:
             if other.spec.Ingress:
                 raise IngressExists(other.id)
     cluster = next(iter(tx.clusters))
-    made = tx.networks.create(allocate_network(network, list(tx.networks), cluster))
-    tx.clusters.update(record_last_allocated(cluster, made))
+    created = tx.networks.create(allocate_network(network, list(tx.networks), cluster))
+    tx.clusters.update(record_last_allocated(cluster, created))
 
 
 def ingress_network() -> Network:
@@ -86,25 +86,25 @@ def ingress_network() -> Network:
     return Network(id=new_object_id(), spec=spec)
 
 
-def spec_of(wanted: NetworkCreateRequest) -> NetworkSpec:
-    """Return the spec in a request."""
+def spec_of(request: NetworkCreateRequest) -> NetworkSpec:
+    """Convert a create request to a network spec."""
     ipam = None
-    if wanted.IPAM is not None:
-        driver = Driver(Name=wanted.IPAM.Driver or "default", Options=wanted.IPAM.Options or {})
-        configs = [_pool(pool) for pool in wanted.IPAM.Config or []]
+    if request.IPAM is not None:
+        driver = Driver(Name=request.IPAM.Driver or "default", Options=request.IPAM.Options or {})
+        configs = [_pool(pool) for pool in request.IPAM.Config or []]
         ipam = IPAMOptions(Driver=driver, Configs=[pool for pool in configs if pool.Subnet])
     return NetworkSpec(
-        Name=wanted.Name,
-        Labels=wanted.Labels or {},
+        Name=request.Name,
+        Labels=request.Labels or {},
         DriverConfiguration=Driver(
-            Name=wanted.Driver or "overlay", Options=dict(wanted.Options or {})
+            Name=request.Driver or "overlay", Options=dict(request.Options or {})
         ),
-        IPv6Enabled=bool(wanted.EnableIPv6),
-        Internal=wanted.Internal,
-        Attachable=wanted.Attachable,
-        Ingress=wanted.Ingress,
+        IPv6Enabled=bool(request.EnableIPv6),
+        Internal=request.Internal,
+        Attachable=request.Attachable,
+        Ingress=request.Ingress,
         IPAMOptions=ipam,
-        Scope=wanted.Scope or "swarm",
+        Scope=request.Scope or "swarm",
     )
 
 

@@ -40,22 +40,24 @@ async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Net
     """
     view = env.store.view()
     network = resolve(NETWORKS, view.networks, ref)
-    tasks = [task for task in view.tasks.by(network=network.id) if _is_there(task)]
-    shown = replace(to_api(network), Peers=_peers(view, tasks), Status=_status(view, network))
+    tasks = [task for task in view.tasks.by(network=network.id) if _is_attached(task)]
+    response = replace(to_api(network), Peers=_peers(view, tasks), Status=_status(view, network))
     if not is_verbose:
-        return shown
+        return response
     by_service: dict[str, list[Task]] = {}
     for task in tasks:
         by_service.setdefault(task.service_id, []).append(task)
     services = {
-        service.spec.Name if service is not None else "": _service(view, service, found, network.id)
-        for service_id, found in by_service.items()
+        service.spec.Name if service is not None else "": _service_info(
+            view, service, service_tasks, network.id
+        )
+        for service_id, service_tasks in by_service.items()
         if (service := view.services.get(service_id)) is not None or not service_id
     }
-    return replace(shown, Services=services)
+    return replace(response, Services=services)
 
 
-def _is_there(task: Task) -> bool:
+def _is_attached(task: Task) -> bool:
     return bool(task.node_id) and task.status.State <= TaskState.RUNNING
 
 
@@ -64,10 +66,17 @@ def _status(view: View, network: StoredNetwork) -> NetworkStatus:
     tasks = (
         task for task in view.tasks.by(network=network.id) if task.status.State <= TaskState.RUNNING
     )
-    places = [place for owner in chain[Task | Node](tasks, view.nodes) for place in owner.networks]
-    places += (place for node in view.nodes for place in node.gateway_networks)
+    attachments = [
+        attachment
+        for owner in chain[Task | Node](tasks, view.nodes)
+        for attachment in owner.networks
+    ]
+    attachments += (attachment for node in view.nodes for attachment in node.gateway_networks)
     used = [
-        address for place in places if place.network_id == network.id for address in place.addresses
+        address
+        for attachment in attachments
+        if attachment.network_id == network.id
+        for address in attachment.addresses
     ]
     used += (
         vip.Addr
@@ -96,10 +105,10 @@ def _peers(view: View, tasks: list[Task]) -> list[PeerInfo]:
     ]
 
 
-def _service(
+def _service_info(
     view: View, service: Service | None, tasks: list[Task], network_id: str
 ) -> ServiceInfo:
-    """Return a service's part of a network; without a service, that of plain containers."""
+    """Return a service's part of a network; without a service, that of standalone containers."""
     endpoint = service.endpoint if service is not None else Endpoint()
     virtual = bare_vips_by_network(endpoint.VirtualIPs).get(network_id, ())
     return ServiceInfo(
@@ -125,7 +134,7 @@ def _host_address(view: View, task: Task) -> str:
 
 
 def _address(task: Task, network_id: str) -> str:
-    found = [
+    addresses = [
         attachment.addresses for attachment in task.networks if attachment.network_id == network_id
     ]
-    return found[0][0].partition("/")[0] if found and found[0] else ""
+    return addresses[0][0].partition("/")[0] if addresses and addresses[0] else ""

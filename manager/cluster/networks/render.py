@@ -5,16 +5,16 @@ from __future__ import annotations
 from msgspec import UNSET
 
 from api.types.networks import IPAM, IPAMConfig
-from api.types.networks import Network as Shown
+from api.types.networks import Network as ApiNetwork
 from manager.core.objects.network import Network
 from process.times import to_api_time
 
 
-def to_api(network: Network) -> Shown:
+def to_api(network: Network) -> ApiNetwork:
     """Return a network without its containers."""
     spec, ipam = network.spec, network.ipam
     driver = ipam.Driver if ipam is not None else None
-    return Shown(
+    return ApiNetwork(
         Name=spec.Name,
         Id=network.id,
         Created=to_api_time(network.meta.created_ns),

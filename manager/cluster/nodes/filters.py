@@ -19,8 +19,10 @@ class NodeFilters:
         filters.check(_ACCEPTED)
         self._ids = filters.get("id", ())
         self._names = filters.get("name", ())
-        self._roles = _checked("role", filters.get("role", ()), frozenset(NodeRole))
-        self._memberships = _checked("membership", filters.get("membership", ()), _MEMBERSHIPS)
+        self._roles = _validate_values("role", filters.get("role", ()), frozenset(NodeRole))
+        self._memberships = _validate_values(
+            "membership", filters.get("membership", ()), _MEMBERSHIPS
+        )
         self._engine_labels = parse_label_filters(filters.get("label", ()))
         self._node_labels = parse_label_filters(filters.get("node.label", ()))
 
@@ -36,9 +38,9 @@ class NodeFilters:
         )
 
 
-def _checked(key: str, values: tuple[str, ...], known: frozenset[str]) -> tuple[str, ...]:
+def _validate_values(key: str, values: tuple[str, ...], allowed: frozenset[str]) -> tuple[str, ...]:
     """Return the values in lower case. Errors: InvalidArgument for an unknown one."""
     for value in values:
-        if value.lower() not in known:
+        if value.lower() not in allowed:
             raise InvalidArgument(f"invalid {key} filter: '{value}'")
     return tuple(value.lower() for value in values)

@@ -10,7 +10,7 @@ from manager.cluster.nodes.render import by_node, to_api
 
 
 async def list_nodes(env: ClusterEnv, filters: Filters) -> list[Node]:
-    """Return the nodes that fit the filters. Errors: InvalidArgument."""
-    wanted = NodeFilters(filters)
+    """Return the nodes that match the filters. Errors: InvalidArgument."""
+    node_filters = NodeFilters(filters)
     members = by_node(await env.members.list_from_leader())
-    return [to_api(node, members) for node in env.store.view().nodes if wanted.matches(node)]
+    return [to_api(node, members) for node in env.store.view().nodes if node_filters.matches(node)]

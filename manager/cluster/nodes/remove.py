@@ -1,4 +1,4 @@
-"""Remove a node from the cluster for good."""
+"""Remove a node from the cluster permanently."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from manager.core.store.transaction import Transaction
 from manager.core.swarm_spec import DEFAULT_CERTIFICATE_LIFE_NS
 
 # A certificate may have been issued just before, by a manager whose clock is ahead.
-_SLACK_NS = 3600 * 1_000_000_000
+_CLOCK_SKEW_NS = 3600 * 1_000_000_000
 
 
 async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:
-    """Remove a node; its certificate becomes void.
+    """Remove a node; its certificate is revoked.
 
-    Errors:  NoSuchNode, AmbiguousRef; ManagerNotDemoted while it is a raft member; NodeNotDown
+    Errors:  NoSuchNode, AmbiguousRef; ManagerNotDemoted while it is a Raft member; NodeNotDown
              while it is up, without `force`.
     """
     members = {member.node_id for member in env.members.list_local()}
@@ -35,19 +35,19 @@ async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:
             raise NodeNotDown(node.id)
         tx.nodes.remove(node.id)
         for cluster in tx.clusters:
-            ends_ns = certificate_end_ns(cluster, tx.now_ns)
-            removed = {**_still_valid(cluster.removed_nodes, tx.now_ns), node.id: ends_ns}
+            expiry_ns = latest_expiry_ns(cluster, tx.now_ns)
+            removed = {**_still_valid(cluster.removed_nodes, tx.now_ns), node.id: expiry_ns}
             tx.clusters.update(replace(cluster, removed_nodes=removed))
 
     await env.store.update(change)
 
 
-def certificate_end_ns(cluster: Cluster, now_ns: int) -> int:
+def latest_expiry_ns(cluster: Cluster, now_ns: int) -> int:
     """Return the latest time at which a node's certificate can expire."""
     life_ns = max(cluster.spec.CAConfig.NodeCertExpiry, DEFAULT_CERTIFICATE_LIFE_NS)
-    return now_ns + life_ns + _SLACK_NS
+    return now_ns + life_ns + _CLOCK_SKEW_NS
 
 
 def _still_valid(removed: Mapping[str, int], now_ns: int) -> dict[str, int]:
     """Return the removed nodes whose certificates have not expired yet."""
-    return {node_id: ends_ns for node_id, ends_ns in removed.items() if ends_ns > now_ns}
+    return {node_id: expiry_ns for node_id, expiry_ns in removed.items() if expiry_ns > now_ns}

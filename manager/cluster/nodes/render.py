@@ -20,7 +20,7 @@ def by_node(members: Iterable[RaftMember]) -> dict[str, RaftMember]:
 
 
 def to_api(node: StoredNode, members: Mapping[str, RaftMember]) -> Node:
-    """Return a node, with its manager's status if it is a raft member."""
+    """Return a node, with its manager's status if it is a Raft member."""
     member = members.get(node.id)
     return Node(
         ID=node.id,
@@ -28,13 +28,13 @@ def to_api(node: StoredNode, members: Mapping[str, RaftMember]) -> Node:
         CreatedAt=to_api_time(node.meta.created_ns),
         UpdatedAt=to_api_time(node.meta.updated_ns),
         Spec=node.spec,
-        Description=_described(node.description),
+        Description=_with_version_hint(node.description),
         Status=node.status,
         ManagerStatus=None if member is None else _manager_status(member),
     )
 
 
-def _described(description: NodeDescription) -> NodeDescription:
+def _with_version_hint(description: NodeDescription) -> NodeDescription:
     """Return a description whose engine version also shows if it is too old for some tasks.
 
     `docker node ls` shows no other text from a node.
@@ -42,8 +42,8 @@ def _described(description: NodeDescription) -> NodeDescription:
     if version_read(description) >= VERSION:
         return description
     engine = description.Engine
-    shown = replace(engine, EngineVersion=f"{engine.EngineVersion} (too old for some tasks)")
-    return replace(description, Engine=shown)
+    annotated = replace(engine, EngineVersion=f"{engine.EngineVersion} (too old for some tasks)")
+    return replace(description, Engine=annotated)
 
 
 def _manager_status(member: RaftMember) -> ManagerStatus:

@@ -40,9 +40,9 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
             raise NodeWithoutEngine
         current = node.meta.version_index
         may_be_older = 0 < version < current and _changes_only_role(node.spec, spec)
-        seen = effective_version(env.store, NODES, node, version, attrgetter("spec"))
+        base_version = effective_version(env.store, NODES, node, version, attrgetter("spec"))
         updated = tx.nodes.update(
-            replace(node, spec=spec), version=current if may_be_older else seen
+            replace(node, spec=spec), version=current if may_be_older else base_version
         )
         if _is_demotion(node, updated):
             _check_demotion(node, tx, members)
@@ -66,7 +66,7 @@ def _is_demotion(before: Node, after: Node) -> bool:
 def _check_demotion(node: Node, tx: Transaction, members: Sequence[RaftMember]) -> None:
     """Refuse a demotion that would cost the quorum; the new spec is already written.
 
-    A manager without a raft member can always be demoted: it was removed, or has not joined yet.
+    A manager without a Raft member can always be demoted: it was removed, or has not joined yet.
     """
     if not tx.nodes.count(wanted_role=NodeRole.MANAGER):
         raise LastManager

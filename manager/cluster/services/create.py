@@ -33,18 +33,18 @@ async def create_service(
     warnings = check_service_spec(spec)
 
     def change(tx: Transaction) -> list[str]:
-        wanted = resolve_networks(tx, spec)
-        check_references(tx, wanted)
-        check_ports(tx, wanted, service_id)
-        certificate_warnings = check_certificate(tx, wanted, None)
-        is_job = wanted.Mode.ReplicatedJob is not None or wanted.Mode.GlobalJob is not None
-        waits = schedule_of(wanted) is not None
-        job = JobRun(started_ns=tx.now_ns, is_waiting=waits) if is_job else None
-        made = tx.services.create(
-            Service(id=service_id, spec=wanted, registry_auth=registry_auth, job=job)
+        resolved = resolve_networks(tx, spec)
+        check_references(tx, resolved)
+        check_ports(tx, resolved, service_id)
+        certificate_warnings = check_certificate(tx, resolved, None)
+        is_job = resolved.Mode.ReplicatedJob is not None or resolved.Mode.GlobalJob is not None
+        is_cron_job = schedule_of(resolved) is not None
+        job = JobRun(started_ns=tx.now_ns, is_waiting=is_cron_job) if is_job else None
+        service = tx.services.create(
+            Service(id=service_id, spec=resolved, registry_auth=registry_auth, job=job)
         )
-        check_cycles(tx, made)
-        record_revision(tx, None, made, author)
+        check_cycles(tx, service)
+        record_revision(tx, None, service, author)
         return certificate_warnings
 
     warnings += await env.store.update(change)

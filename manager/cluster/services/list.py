@@ -15,7 +15,7 @@ async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool)
 
     Errors:  InvalidFilter.
     """
-    wanted = NameFilters(filters, others=("mode", "runtime"))
+    name_filters = NameFilters(filters, others=("mode", "runtime"))
     modes = filters.get("mode", ())
     runtimes = filters.get("runtime", ()) or (RuntimeType.CONTAINER.value,)
     view = env.store.view()
@@ -29,7 +29,7 @@ async def list_services(env: ClusterEnv, filters: Filters, *, with_status: bool)
         )
         for service in view.services
         if not service.is_removed
-        and wanted.matches(service.id, service.spec.Name, service.spec.Labels)
+        and name_filters.matches(service.id, service.spec.Name, service.spec.Labels)
         and (not modes or mode_name(service.spec.Mode) in modes)
         and (service.spec.TaskTemplate.Runtime or RuntimeType.CONTAINER) in runtimes
     ]

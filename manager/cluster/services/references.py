@@ -46,8 +46,8 @@ def resolve_networks(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
     task = spec.TaskTemplate
     return replace(
         spec,
-        Networks=_bound_networks(tx, spec.Networks),
-        TaskTemplate=replace(task, Networks=_bound_networks(tx, task.Networks)),
+        Networks=_resolve_attachments(tx, spec.Networks),
+        TaskTemplate=replace(task, Networks=_resolve_attachments(tx, task.Networks)),
     )
 
 
@@ -67,13 +67,13 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     secrets = [(reference.SecretID, reference.SecretName) for reference in container.Secrets]
     if missing := [name for id_, name in secrets if _name_of(tx.secrets.get(id_)) != name]:
         raise ReferencesMissing("secret", missing)
-    configs = [(pool.ConfigID, pool.ConfigName) for pool in container.Configs]
+    configs = [(config.ConfigID, config.ConfigName) for config in container.Configs]
     if missing := [name for id_, name in configs if _name_of(tx.configs.get(id_)) != name]:
         raise ReferencesMissing("config", missing)
 
 
-def _name_of(found: Secret | Config | None) -> str | None:
-    return None if found is None else name_in_references(found)
+def _name_of(stored: Secret | Config | None) -> str | None:
+    return None if stored is None else name_in_references(stored)
 
 
 def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
@@ -85,31 +85,31 @@ def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
     check_hosts(tx, spec, service_id)
     ports = [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
     ports = [*ports, *health_ports(spec)]
-    everywhere = {_key(port) for port in ports if port.PublishedPort and not _is_host(port)}
-    on_hosts = {_key(port) for port in ports if port.PublishedPort and _is_host(port)}
-    if not everywhere and not on_hosts:
+    ingress_ports = {_key(port) for port in ports if port.PublishedPort and not _is_host(port)}
+    host_ports = {_key(port) for port in ports if port.PublishedPort and _is_host(port)}
+    if not ingress_ports and not host_ports:
         return
     for other in tx.services:
         if other.id != service_id and not other.is_removed:
-            _check_against(tx, other, everywhere, on_hosts)
+            _check_against(tx, other, ingress_ports, host_ports)
 
 
 def _check_against(
-    tx: Transaction, other: Service, everywhere: set[_Port], on_hosts: set[_Port]
+    tx: Transaction, other: Service, ingress_ports: set[_Port], host_ports: set[_Port]
 ) -> None:
-    for port in _published(tx, other):
+    for port in _published_ports(tx, other):
         key = _key(port)
         if _is_host(port):
-            if key in everywhere:
+            if key in ingress_ports:
                 raise PublishedPortTaken(
                     port.PublishedPort, other.spec.Name, other.id, "a host-published"
                 )
-        elif key in everywhere or key in on_hosts:
+        elif key in ingress_ports or key in host_ports:
             raise PublishedPortTaken(port.PublishedPort, other.spec.Name, other.id, "an ingress")
 
 
-def _published(tx: Transaction, service: Service) -> Iterable[PortConfig]:
-    """Return a service's published ports, and those that a failed update would take back."""
+def _published_ports(tx: Transaction, service: Service) -> Iterable[PortConfig]:
+    """Return a service's published ports, and those that a rollback would restore."""
     ports = [*service.endpoint.Ports]
     for spec in needed_specs(tx, service):
         ports += [] if spec.EndpointSpec is None else spec.EndpointSpec.Ports
@@ -125,12 +125,14 @@ def _is_host(port: PortConfig) -> bool:
     return port.PublishMode == PublishMode.HOST
 
 
-def _bound_networks(
-    tx: Transaction, wanted: list[NetworkAttachmentConfig]
+def _resolve_attachments(
+    tx: Transaction, attachments: list[NetworkAttachmentConfig]
 ) -> list[NetworkAttachmentConfig]:
     return [
-        replace(each, Target=node_network(each.Target) or _network_id(tx, each.Target))
-        for each in wanted
+        replace(
+            attachment, Target=node_network(attachment.Target) or _network_id(tx, attachment.Target)
+        )
+        for attachment in attachments
     ]
 
 

@@ -11,7 +11,7 @@ from manager.core.store.transaction import Transaction
 
 
 async def remove_service(env: ClusterEnv, ref: str) -> None:
-    """Remove a service. Users no longer see it, and its name and ports are free at once.
+    """Remove a service. Users no longer see it, and its name and ports are released immediately.
 
     The orchestrator stops its tasks; the object is deleted after the last one.
     Errors:  NoSuchService, AmbiguousRef.

@@ -30,12 +30,12 @@ def to_api(
 ) -> Service:
     """Return a service, on request with defaults for missing values."""
     spec, endpoint = service.spec, service.endpoint
-    shown = [
+    visible_vips = [
         vip
         for vip in endpoint.VirtualIPs
         if is_address_visible(networks.get(vip.NetworkID), vip.Addr)
     ]
-    endpoint = replace(endpoint, VirtualIPs=shown)
+    endpoint = replace(endpoint, VirtualIPs=visible_vips)
     if insert_defaults:
         spec = with_defaults(spec)
         endpoint = replace(endpoint, Spec=spec.EndpointSpec or EndpointSpec())
@@ -59,13 +59,13 @@ def to_api(
     )
 
 
-def _runs(task: Task, node: Node | None) -> bool:
+def _is_running(task: Task, node: Node | None) -> bool:
     """Return whether a task runs and should run; tasks on a node that is down do not count."""
-    is_wanted = task.desired_state <= TaskState.COMPLETE
-    return is_wanted and task.status.State is TaskState.RUNNING and is_up(node)
+    is_desired = task.desired_state <= TaskState.COMPLETE
+    return is_desired and task.status.State is TaskState.RUNNING and is_up(node)
 
 
-def _is_wanted(task: Task) -> bool:
+def _is_desired(task: Task) -> bool:
     """Return whether a task of a global service should run, or of a global job has work left."""
     if task.job_iteration is None:
         return task.desired_state is TaskState.RUNNING
@@ -73,18 +73,20 @@ def _is_wanted(task: Task) -> bool:
 
 
 def status_of(service: StoredService, tasks: Iterable[Task], nodes: Rows[Node]) -> ServiceStatus:
-    """Return the numbers of running, wanted and completed tasks; for a job, of this run only."""
+    """Return the numbers of running, desired and completed tasks; for a job, of this run only."""
     mode = service.spec.Mode
     job = service.job
-    counted = [task for task in tasks if job is None or task.job_iteration == job.iteration]
-    running = sum(_runs(task, nodes.get(task.node_id)) for task in counted)
-    complete = sum(task.status.State is TaskState.COMPLETE for task in counted)
+    current_tasks = [task for task in tasks if job is None or task.job_iteration == job.iteration]
+    running = sum(_is_running(task, nodes.get(task.node_id)) for task in current_tasks)
+    complete = sum(task.status.State is TaskState.COMPLETE for task in current_tasks)
     if mode.Replicated is not None:
         desired = mode.Replicated.Replicas or 0
     elif mode.ReplicatedJob is not None:
         desired = mode.ReplicatedJob.MaxConcurrent or 0
     else:
-        desired = sum(_is_wanted(task) and is_up(nodes.get(task.node_id)) for task in counted)
+        desired = sum(
+            _is_desired(task) and is_up(nodes.get(task.node_id)) for task in current_tasks
+        )
     return ServiceStatus(
         RunningTasks=running, DesiredTasks=desired, CompletedTasks=0 if job is None else complete
     )

@@ -33,8 +33,8 @@ async def list_revisions(env: ClusterEnv, ref: str) -> list[ServiceRevision]:
     """Return the revisions of a service, newest first. Errors: NoSuchService."""
     view = env.store.view()
     service = resolve_service(view.services, ref)
-    found = revisions_of(view, service.id)
-    if not found:  # stored by release 0.1.0; its next change records this spec as revision 1
+    revisions = revisions_of(view, service.id)
+    if not revisions:  # stored by release 0.1.0; its next change records this spec as revision 1
         created = to_api_time(service.meta.updated_ns)
         return [
             ServiceRevision(
@@ -43,13 +43,13 @@ async def list_revisions(env: ClusterEnv, ref: str) -> list[ServiceRevision]:
         ]
     return [
         ServiceRevision(
-            Number=each.number,
-            CreatedAt=to_api_time(each.meta.created_ns),
-            Author=each.author,
-            IsCurrent=each is found[-1],
-            Spec=each.spec,
+            Number=revision.number,
+            CreatedAt=to_api_time(revision.meta.created_ns),
+            Author=revision.author,
+            IsCurrent=revision is revisions[-1],
+            Spec=revision.spec,
         )
-        for each in reversed(found)
+        for revision in reversed(revisions)
     ]
 
 
@@ -87,20 +87,20 @@ def with_revision(
     keeps_rotations: use the newest versions of the revision's secrets and configs.
     Errors:  NoSuchRevision, ReferencesMissing, PublishedPortTaken.
     """
-    found = next((r for r in revisions_of(tx, service.id) if r.number == number), None)
-    if found is None:
+    revision = next((r for r in revisions_of(tx, service.id) if r.number == number), None)
+    if revision is None:
         raise NoSuchRevision(service.spec.Name, number)
-    template = found.spec.TaskTemplate
+    template = revision.spec.TaskTemplate
     if keeps_rotations:
         newest = newest_versions(tx, template)
         template = with_versions(template, {old_id: new.id for old_id, new in newest.items()})
     spec = replace(
         service.spec,
         TaskTemplate=template,
-        EndpointSpec=found.spec.EndpointSpec,
-        Labels=labels_for(service, found),
+        EndpointSpec=revision.spec.EndpointSpec,
+        Labels=labels_for(service, revision),
     )
     check_references(tx, spec)
     check_ports(tx, spec, service.id)
     check_certificate(tx, spec, service)
-    return replace(with_new_spec(service, spec, tx.now_ns), registry_auth=found.registry_auth)
+    return replace(with_new_spec(service, spec, tx.now_ns), registry_auth=revision.registry_auth)

@@ -57,7 +57,7 @@ def list_results(env: ClusterEnv, ref: str) -> list[RolloutResult]:
     rollout = view.rollouts.get(resolve_service(view.services, ref).id)
     results = [] if rollout is None else rollout.history[::-1]
     if rollout is not None and results and results[0].NewRevision == rollout.canary:
-        # The numbers are stored a moment after the end.
+        # The final statistics are stored a moment after the rollout ends.
         numbers = metrics_of(view, rollout, env.rollout_monitor())
         results[0] = replace(results[0], Sides=numbers.sides, Checks=numbers.checks)
     return results
@@ -68,8 +68,8 @@ async def control_rollout(
 ) -> RolloutStatus:
     """Apply a user's command to a rollout.
 
-    revision, step: the ones that the user saw, 0 for any. So if two users promote at once, only one
-    succeeds.
+    revision, step: the ones that the user saw, 0 for any. So if two users promote concurrently,
+    only one succeeds.
     Errors:  NoSuchService, NoRollout, NoSuchMove, RolloutWentOn, SmokeTestIncomplete.
     """
 
@@ -119,16 +119,16 @@ class NothingToRetry(Conflict):
 class StaleRollout(Conflict):
     """The rollout has changed since the user saw it."""
 
-    def __init__(self, what: str, meant: int, present: int) -> None:
-        super().__init__(f"the rollout is at {what} {present}, not {meant}")
+    def __init__(self, field: str, expected: int, actual: int) -> None:
+        super().__init__(f"the rollout is at {field} {actual}, not {expected}")
 
 
 def _rollout_of(view: View | Transaction, ref: str) -> Rollout:
     service = resolve_service(view.services, ref)
-    found = view.rollouts.get(service.id)
-    if found is None:
+    rollout = view.rollouts.get(service.id)
+    if rollout is None:
         raise NoRollout(service.spec.Name)
-    return found
+    return rollout
 
 
 def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
@@ -148,8 +148,8 @@ def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
         StableRevision=rollout.stable,
         NewRevision=rollout.canary,
         Since=to_api_time(rollout.since_ns),
-        StableTasks=sum(map(_runs, old)),
-        NewTasks=sum(map(_runs, new)),
+        StableTasks=sum(map(_is_running, old)),
+        NewTasks=sum(map(_is_running, new)),
         IsHalted=is_halted(rollout),
         IsOutdated=not is_latest_update(service, rollout),
         NotificationError=rollout.notify_error,
@@ -158,5 +158,5 @@ def _to_api(env: ClusterEnv, view: View, rollout: Rollout) -> RolloutStatus:
     )
 
 
-def _runs(task: Task) -> bool:
+def _is_running(task: Task) -> bool:
     return task.status.State is TaskState.RUNNING and task.desired_state <= TaskState.RUNNING

@@ -57,7 +57,7 @@ async def update_service(
     registry_auth: str | AuthSource = AuthSource.SPEC,
     author: str = "",
 ) -> ServiceUpdateResponse:
-    """Replace a service's spec; the present one becomes the previous one.
+    """Replace a service's spec; the current one becomes the previous one.
 
     registry_auth: new credentials for the image, or which former ones to keep. author: the user.
     Errors:  NoSuchService, AmbiguousRef, StaleVersion, InvalidArgument; ServiceRename, ModeChange,
@@ -68,15 +68,15 @@ async def update_service(
 
     def change(tx: Transaction) -> list[str]:
         service = resolve_service(tx.services, ref)
-        wanted = resolve_networks(tx, spec)
-        _check_change(service.spec, wanted)
-        check_references(tx, wanted)
-        check_ports(tx, wanted, service.id)
-        certificate_warnings = check_certificate(tx, wanted, service)
+        new_spec = resolve_networks(tx, spec)
+        _check_change(service.spec, new_spec)
+        check_references(tx, new_spec)
+        check_ports(tx, new_spec, service.id)
+        certificate_warnings = check_certificate(tx, new_spec, service)
         after = replace(
-            _resumed(service)
-            if _repeats_rotation(service, wanted)
-            else with_new_spec(service, wanted, tx.now_ns),
+            _with_update_resumed(service)
+            if _repeats_rotation(service, new_spec)
+            else with_new_spec(service, new_spec, tx.now_ns),
             registry_auth=_registry_auth(service, registry_auth),
         )
         stored = tx.services.update(after, version=_effective_version(env, service, version))
@@ -88,7 +88,7 @@ async def update_service(
             *certificate_warnings,
             *admit_route_change(tx, service.spec, stored),
             *admit_rollout(tx, stored, previous),
-            *outage_warnings(service.spec, wanted),
+            *outage_warnings(service.spec, new_spec),
             *gateway_warnings(tx, stored, {} if monitor is None else monitor.reports.latest),
         ]
 
@@ -97,7 +97,7 @@ async def update_service(
 
 
 def _stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:
-    """Return the present and previous spec; clients may send the latter to roll back."""
+    """Return the current and previous spec; clients may send the latter to roll back."""
     services = env.store.view().services.lookup(ref)
     return [spec for service in services for spec in (service.spec, service.previous_spec) if spec]
 
@@ -105,7 +105,7 @@ def _stored_specs(env: ClusterEnv, ref: str) -> list[ServiceSpec]:
 async def roll_back_service(
     env: ClusterEnv, ref: str, version: int, author: str = ""
 ) -> ServiceUpdateResponse:
-    """Exchange a service's present and previous spec. Aborts a rollout.
+    """Exchange a service's current and previous spec. Aborts a rollout.
 
     Errors:  NoSuchService, AmbiguousRef, StaleVersion, NoPreviousSpec, PublishedPortTaken,
              ReferencesMissing.
@@ -113,10 +113,10 @@ async def roll_back_service(
 
     def change(tx: Transaction) -> ServiceUpdateResponse:
         service = resolve_service(tx.services, ref)
-        seen = _effective_version(env, service, version)
+        base_version = _effective_version(env, service, version)
         rollout = active_rollout(tx, service.id)
         if rollout is not None:
-            if seen != service.meta.version_index:
+            if base_version != service.meta.version_index:
                 raise StaleVersion
             abort(tx, service, rollout, f"rolled back by {author or 'a client'}")
             return rollback_response(tx, service.id)
@@ -125,15 +125,15 @@ async def roll_back_service(
         check_references(tx, service.previous_spec)
         check_ports(tx, service.previous_spec, service.id)
         check_certificate(tx, service.previous_spec, service)
-        after = _rolled_back(service, service.previous_spec, tx.now_ns)
-        record_revision(tx, service, tx.services.update(after, version=seen), author)
+        after = _with_previous_spec(service, service.previous_spec, tx.now_ns)
+        record_revision(tx, service, tx.services.update(after, version=base_version), author)
         return rollback_response(tx, service.id)
 
     return await env.store.update(change)
 
 
 def rollback_response(tx: Transaction, service_id: str) -> ServiceUpdateResponse:
-    """Return the answer to a rollback, with a warning for each rotation that it undid."""
+    """Return the response to a rollback, with a warning for each rotation that it undid."""
     warnings = describe_older_versions(tx, tx.services.need(service_id).spec.TaskTemplate)
     return ServiceUpdateResponse(Warnings=warnings) if warnings else ServiceUpdateResponse()
 
@@ -143,28 +143,28 @@ def _effective_version(env: ClusterEnv, service: Service, version: int) -> int:
     return effective_version(env.store, SERVICES, service, version, user_part)
 
 
-def _repeats_rotation(service: Service, wanted: ServiceSpec) -> bool:
+def _repeats_rotation(service: Service, new_spec: ServiceSpec) -> bool:
     """Return whether an update only repeats the change that a rotation has made.
 
     `docker stack deploy` updates a secret and then its services. If that counted as a second
     update, a rollback would no longer lead to the version from before the deploy.
     """
     previous = service.previous_spec
-    if previous is None or service.job is not None or wanted != service.spec:
+    if previous is None or service.job is not None or new_spec != service.spec:
         return False
-    before, after = previous.TaskTemplate, wanted.TaskTemplate
+    before, after = previous.TaskTemplate, new_spec.TaskTemplate
     return before != after and without_versions(before) == without_versions(after)
 
 
-def _resumed(service: Service) -> Service:
+def _with_update_resumed(service: Service) -> Service:
     """Return a service whose update continues, also if it was paused."""
     status = service.update_status
     is_updating = status is not None and status.State == UpdateState.UPDATING
     return service if is_updating else replace(service, update_status=None)
 
 
-def _registry_auth(service: Service, wanted: str | AuthSource) -> str:
-    match wanted:
+def _registry_auth(service: Service, auth: str | AuthSource) -> str:
+    match auth:
         case AuthSource.SPEC:
             return service.registry_auth
         case AuthSource.PREVIOUS if service.previous_spec is None:
@@ -172,25 +172,25 @@ def _registry_auth(service: Service, wanted: str | AuthSource) -> str:
         case AuthSource.PREVIOUS:
             return service.previous_registry_auth
         case _:
-            return wanted
+            return auth
 
 
 def _check_change(before: ServiceSpec, after: ServiceSpec) -> None:
     if before.Name != after.Name:
         raise ServiceRename
-    if _kind(before.Mode) != _kind(after.Mode):
+    if _mode_flags(before.Mode) != _mode_flags(after.Mode):
         raise ModeChange
     if before.Networks != after.Networks and after.Networks:
         raise OldNetworksChange
 
 
-def _kind(mode: ServiceMode) -> tuple[bool, ...]:
+def _mode_flags(mode: ServiceMode) -> tuple[bool, ...]:
     modes = (mode.Replicated, mode.Global, mode.ReplicatedJob, mode.GlobalJob)
     return tuple(variant is not None for variant in modes)
 
 
 def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
-    """Return a service with a new spec, and its present one as the previous one."""
+    """Return a service with a new spec, and its current one as the previous one."""
     return replace(
         service,
         spec=spec,
@@ -211,7 +211,7 @@ def next_spec_version(service: Service) -> int:
     return max(service.meta.version_index, service.spec_version + 1)
 
 
-def _rolled_back(service: Service, previous: ServiceSpec, now_ns: int) -> Service:
+def _with_previous_spec(service: Service, previous: ServiceSpec, now_ns: int) -> Service:
     return replace(
         service,
         spec=previous,
@@ -235,7 +235,7 @@ def manual_rollback(now_ns: int) -> UpdateStatus:
 
 
 def _next_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
-    """Return the job run that an update starts; a job with a timetable keeps its schedule."""
+    """Return the job run that an update starts; a cron job keeps its schedule."""
     if job is None or SCHEDULE in spec.Labels:
         return job
     return JobRun(iteration=job.iteration + 1, started_ns=now_ns)

@@ -18,7 +18,7 @@ from api.types.nodes import (
 )
 from api.types.swarm import SwarmInitRequest
 from manager.cluster.ca.change import create_root_ca, without_signing_key
-from manager.cluster.nodes.remove import certificate_end_ns
+from manager.cluster.nodes.remove import latest_expiry_ns
 from manager.core.objects.cluster import Cluster
 from manager.core.objects.node import IssuanceState, Node, NodeCertificate
 from manager.core.store.transaction import Transaction
@@ -39,13 +39,15 @@ DEFAULT_DATA_PATH_PORT = 4789
 
 
 def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> Cluster:
-    """Return the cluster object for an init request, with its authority and tokens.
+    """Return the cluster object for an init request, with its CA and tokens.
 
     Errors:  InvalidArgument, before anything is created.
     """
     spec = merge_spec(request.Spec, DEFAULTS)
-    locks = spec.EncryptionConfig.AutoLockManagers or request.AutoLockManagers
-    spec = replace(spec, EncryptionConfig=replace(spec.EncryptionConfig, AutoLockManagers=locks))
+    is_autolocked = spec.EncryptionConfig.AutoLockManagers or request.AutoLockManagers
+    spec = replace(
+        spec, EncryptionConfig=replace(spec.EncryptionConfig, AutoLockManagers=is_autolocked)
+    )
     check_swarm_spec(spec)
     check_and_log_labels(spec.Labels, Place.SWARM)
     check_notify_labels(spec.Labels)
@@ -55,7 +57,7 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
         id=cluster_id,
         spec=replace(spec, CAConfig=without_signing_key(spec.CAConfig)),
         root=create_root_ca(issuer, spec.CAConfig),
-        unlock_key=new_unlock_key() if locks else b"",
+        unlock_key=new_unlock_key() if is_autolocked else b"",
         address_pools=request.DefaultAddrPool or list(DEFAULT_POOLS),
         subnet_size=request.SubnetSize or DEFAULT_SUBNET_SIZE,
         data_path_port=request.DataPathPort or DEFAULT_DATA_PATH_PORT,
@@ -85,26 +87,28 @@ def former_managers(nodes: Iterable[Node]) -> list[Node]:
     return [node for node in nodes if node.role is NodeRole.MANAGER]
 
 
-def find_former_node(lost: Sequence[Node], hostname: str, address: str) -> Node | None:
+def find_former_node(managers: Sequence[Node], hostname: str, address: str) -> Node | None:
     """Return the former node of the restored cluster's first manager, if there is one.
 
     It is identified by its host name, or else by its address (`host:port`). If two nodes match,
     neither counts.
     """
-    named = [node for node in lost if node.description.Hostname == hostname]
-    found = named or [node for node in lost if node.manager and node.manager.address == address]
-    return found[0] if len(found) == 1 else None
+    named = [node for node in managers if node.description.Hostname == hostname]
+    matches = named or [
+        node for node in managers if node.manager and node.manager.address == address
+    ]
+    return matches[0] if len(matches) == 1 else None
 
 
 def remove_former_managers(tx: Transaction) -> None:
     """Remove all former managers from a restored state.
 
-    Their certificates become void: managers that still run belong to the old cluster, and must join
-    again. Workers stay, and are expected back.
+    Their certificates are revoked: managers that still run belong to the old cluster, and must join
+    again. Workers stay, and are expected to reconnect.
     """
     for cluster in tx.clusters:
         removed = dict(cluster.removed_nodes)
         for node in former_managers(tx.nodes):
             tx.nodes.remove(node.id)
-            removed[node.id] = certificate_end_ns(cluster, tx.now_ns)
+            removed[node.id] = latest_expiry_ns(cluster, tx.now_ns)
         tx.clusters.update(replace(cluster, removed_nodes=removed))

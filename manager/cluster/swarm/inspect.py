@@ -9,7 +9,7 @@ from manager.cluster.env import ClusterEnv
 from manager.cluster.swarm.cluster_object import get_cluster
 from manager.cluster.swarm.render import to_info, to_swarm
 
-_HARMFUL = 2
+_FRAGILE_MANAGER_COUNT = 2
 TWO_MANAGERS = (
     "WARNING: Running Swarm in a two-manager configuration. This configuration provides no fault "
     "tolerance, and poses a high risk to lose control over the cluster: add a third manager."
@@ -41,5 +41,5 @@ async def describe_swarm(env: ClusterEnv) -> SwarmInfo:
         Nodes=len(view.nodes),
         Managers=len(managers),
         Cluster=cluster,
-        Warnings=[TWO_MANAGERS] if len(managers) == _HARMFUL else UNSET,
+        Warnings=[TWO_MANAGERS] if len(managers) == _FRAGILE_MANAGER_COUNT else UNSET,
     )

@@ -27,27 +27,27 @@ CallApi = Callable[[ApiRequest], Awaitable[ApiResponse]]
 
 # How long a leaving manager waits for its removal by the others.
 DEMOTION_TIMEOUT_S = 6.0
-_PAUSE_S = 0.05
+_POLL_S = 0.05
 _JSON = ((b"content-type", b"application/json"),)
 _OK = 200
 
 
-async def leave(env: ClusterEnv, ask: CallApi, *, force: bool) -> None:
+async def leave(env: ClusterEnv, call_api: CallApi, *, force: bool) -> None:
     """Let this manager leave. With `force`, the cluster first makes it a worker, if it can.
 
     A manager that simply stopped would still count in the quorum. If the others refuse, or do not
-    answer within `DEMOTION_TIMEOUT_S`, it leaves anyway.
-    ask: sends this manager's requests to the cluster, wherever the leader is.
+    respond within `DEMOTION_TIMEOUT_S`, it leaves anyway.
+    call_api: sends this manager's requests to the cluster, wherever the leader is.
     Errors:  ManagerLeaves and its subclasses, without `force`.
     """
     if not force:
-        raise _refusal(await env.members.list_from_leader(), env.node_id)
+        raise _leave_error(await env.members.list_from_leader(), env.node_id)
     try:
         async with asyncio.timeout(DEMOTION_TIMEOUT_S):
-            if await _demote(env, ask):
-                # A removed member gets no message, so it must ask.
+            if await _demote(env, call_api):
+                # A removed member gets no message, so it must poll.
                 while _is_member(env.node_id, await env.members.list_from_leader()):  # noqa: ASYNC110
-                    await asyncio.sleep(_PAUSE_S)
+                    await asyncio.sleep(_POLL_S)
     except (SkepError, TimeoutError) as error:
         log.warning("leave.without_farewell", reason=str(error))
 
@@ -56,7 +56,7 @@ def _is_member(node_id: str, members: Sequence[RaftMember]) -> bool:
     return any(member.node_id == node_id for member in members)
 
 
-def _refusal(members: Sequence[RaftMember], own_id: str) -> ManagerLeaves:
+def _leave_error(members: Sequence[RaftMember], own_id: str) -> ManagerLeaves:
     """Return the reason why a manager should not leave, in Docker's words."""
     if not any(member.node_id == own_id and member.is_reachable for member in members):
         return CutOffManagerLeaves()
@@ -69,14 +69,14 @@ def _refusal(members: Sequence[RaftMember], own_id: str) -> ManagerLeaves:
     return QuorumLeaves(reachable - 1, len(members))
 
 
-async def _demote(env: ClusterEnv, ask: CallApi) -> bool:
+async def _demote(env: ClusterEnv, call_api: CallApi) -> bool:
     """Demote this node to a worker; return False if the cluster refuses."""
     while True:
         node = env.store.view().nodes.get(env.node_id)
         if node is None:
             return False
         spec = replace(node.spec, Role=NodeRole.WORKER.value)
-        reply = await ask(
+        reply = await call_api(
             ApiRequest(
                 method="POST",
                 path=f"/nodes/{node.id}/update",
@@ -90,4 +90,4 @@ async def _demote(env: ClusterEnv, ask: CallApi) -> bool:
         if b"out of sequence" not in reply.body:
             log.warning("leave.refused", answer=reply.body.decode(errors="replace"))
             return False
-        await asyncio.sleep(_PAUSE_S)
+        await asyncio.sleep(_POLL_S)

@@ -21,7 +21,7 @@ def to_info(cluster: Cluster) -> ClusterInfo:
         Version=ObjectVersion(Index=cluster.meta.version_index),
         CreatedAt=to_api_time(cluster.meta.created_ns),
         UpdatedAt=to_api_time(cluster.meta.updated_ns),
-        Spec=_shown(cluster.spec),
+        Spec=_without_signing_key(cluster.spec),
         TLSInfo=_tls_info(cluster.root.certificate),
         RootRotationInProgress=cluster.root.rotation is not None,
         DefaultAddrPool=cluster.address_pools,
@@ -36,7 +36,7 @@ def to_swarm(cluster: Cluster) -> Swarm:
     return Swarm(**asdict(to_info(cluster)), JoinTokens=tokens)
 
 
-def _shown(spec: SwarmSpec) -> SwarmSpec:
+def _without_signing_key(spec: SwarmSpec) -> SwarmSpec:
     return replace(spec, CAConfig=replace(spec.CAConfig, SigningCAKey=""))
 
 

@@ -1,4 +1,4 @@
-"""Show the key that opens locked managers."""
+"""Show the key that unlocks autolocked managers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pki.tokens import unlock_key_text
 
 
 async def show_unlock_key(env: ClusterEnv) -> UnlockKeyResponse:
-    """Return the unlock key; "" if managers do not lock."""
+    """Return the unlock key; "" if autolock is off."""
     key = get_cluster(env.store.view().clusters).unlock_key
     env.on_unlock_key_shown()
     return UnlockKeyResponse(UnlockKey=unlock_key_text(key) if key else "")

@@ -46,42 +46,42 @@ async def update_swarm(
     cluster = get_cluster(env.store.view().clusters)
     if cluster.meta.version_index != version:
         raise StaleVersion
-    wanted = merge_spec(spec, cluster.spec)
-    check_swarm_spec(wanted)
-    check_and_log_labels(wanted.Labels, Place.SWARM, [cluster.spec.Labels])
-    check_acme_labels(env.store.view(), wanted.Labels)
-    config = normalise_ca_config(env.issuer, wanted.CAConfig)
+    new_spec = merge_spec(spec, cluster.spec)
+    check_swarm_spec(new_spec)
+    check_and_log_labels(new_spec.Labels, Place.SWARM, [cluster.spec.Labels])
+    check_acme_labels(env.store.view(), new_spec.Labels)
+    config = normalise_ca_config(env.issuer, new_spec.CAConfig)
     root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, config)
     updated = replace(
         cluster,
-        spec=replace(wanted, CAConfig=without_signing_key(config)),
+        spec=replace(new_spec, CAConfig=without_signing_key(config)),
         root=with_new_tokens(
             env.issuer, root, worker=rotations.worker_token, manager=rotations.manager_token
         ),
-        unlock_key=_unlock_key(cluster, wanted, rotations),
+        unlock_key=_unlock_key(cluster, new_spec, rotations),
     )
 
     def change(tx: Transaction) -> None:
-        _check_notifications(tx, wanted, cluster.spec)
+        _check_notifications(tx, new_spec, cluster.spec)
         tx.clusters.update(updated)
 
     await env.store.update(change)
 
 
-def _check_notifications(tx: Transaction, wanted: SwarmSpec, stored: SwarmSpec) -> None:
+def _check_notifications(tx: Transaction, new_spec: SwarmSpec, stored: SwarmSpec) -> None:
     """Refuse new labels for notifications that are invalid, or that an older manager ignores."""
-    values = [wanted.Labels.get(label) for label in notify_labels.LABELS]
+    values = [new_spec.Labels.get(label) for label in notify_labels.LABELS]
     if values == [stored.Labels.get(label) for label in notify_labels.LABELS]:
         return
     if any(values) and tx.schema < NOTIFICATIONS.schema:
         raise FeatureUnavailable(NOTIFICATIONS)
-    notify_labels.check_notify_labels(wanted.Labels)
-    check_named_secrets(tx, wanted.Labels, stored.Labels)
+    notify_labels.check_notify_labels(new_spec.Labels)
+    check_named_secrets(tx, new_spec.Labels, stored.Labels)
 
 
-def _unlock_key(cluster: Cluster, wanted: SwarmSpec, rotations: Rotations) -> bytes:
-    """Return the key that locks managers, b"" if they do not lock."""
-    if not wanted.EncryptionConfig.AutoLockManagers:
+def _unlock_key(cluster: Cluster, new_spec: SwarmSpec, rotations: Rotations) -> bytes:
+    """Return the key that locks managers, b"" if autolock is off."""
+    if not new_spec.EncryptionConfig.AutoLockManagers:
         return b""
     if cluster.unlock_key and not rotations.unlock_key:
         return cluster.unlock_key

@@ -50,21 +50,27 @@ class TaskFilters:
             resolve_service(view.services, ref).id for ref in filters.get("service", ())
         ]
         self._nodes = [resolve(NODES, view.nodes, ref).id for ref in filters.get("node", ())]
-        self._states = _states(filters.get("desired-state", ()))
+        self._states = _parse_states(filters.get("desired-state", ()))
         self._runtimes = filters.get("runtime", ()) or (RuntimeType.CONTAINER.value,)
-        self._fresh_only = bool(filters.get("_up-to-date"))
+        self._only_up_to_date = bool(filters.get("_up-to-date"))
 
     def tasks(self) -> Iterable[Task]:
         """Return the matching tasks, found by the narrowest index."""
-        found: Iterable[Task]
+        candidates: Iterable[Task]
         if self._services:
-            found = (task for each in self._services for task in self._view.tasks.by(service=each))
+            candidates = (
+                task
+                for service_id in self._services
+                for task in self._view.tasks.by(service=service_id)
+            )
         elif self._nodes:
-            found = (task for each in self._nodes for task in self._view.tasks.by(node=each))
+            candidates = (
+                task for node_id in self._nodes for task in self._view.tasks.by(node=node_id)
+            )
         else:
-            found = self._view.tasks
-        matching = (task for task in found if self._fits(task))
-        return self._hold_back(matching) if self._fresh_only else matching
+            candidates = self._view.tasks
+        matching = (task for task in candidates if self._matches(task))
+        return self._hold_back(matching) if self._only_up_to_date else matching
 
     def _hold_back(self, tasks: Iterable[Task]) -> Iterator[Task]:
         """Leave out one running task of a full set while its service is in a rollout.
@@ -85,7 +91,7 @@ class TaskFilters:
                     continue
             yield task
 
-    def _fits(self, task: Task) -> bool:
+    def _matches(self, task: Task) -> bool:
         return (
             (not self._services or task.service_id in self._services)
             and (not self._nodes or task.node_id in self._nodes)
@@ -94,22 +100,22 @@ class TaskFilters:
             and has_prefix(task.name, self._names)
             and (not self._labels or has_labels(task.service_labels, self._labels))
             and (task.spec.Runtime or RuntimeType.CONTAINER) in self._runtimes
-            and (not self._fresh_only or self._is_fresh(task))
+            and (not self._only_up_to_date or self._is_up_to_date(task))
         )
 
-    def _is_fresh(self, task: Task) -> bool:
+    def _is_up_to_date(self, task: Task) -> bool:
         service = self._view.services.get(task.service_id)
         node = self._view.nodes.get(task.node_id)
         # The docker command would otherwise wait for tasks on nodes that are down.
-        is_there = not task.node_id or is_up(node)
-        return service is not None and is_there and not is_dirty(service, task, node)
+        is_reachable = not task.node_id or is_up(node)
+        return service is not None and is_reachable and not is_dirty(service, task, node)
 
 
 def _is_running(task: Task) -> bool:
     return task.status.State is TaskState.RUNNING and task.desired_state <= TaskState.RUNNING
 
 
-def _states(values: tuple[str, ...]) -> frozenset[str]:
+def _parse_states(values: tuple[str, ...]) -> frozenset[str]:
     for value in values:
         if value.lower() not in _STATES:
             raise InvalidStateFilter(value)

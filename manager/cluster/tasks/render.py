@@ -54,9 +54,9 @@ def _status_of(task: StoredTask, node: Node | None) -> TaskStatus:
 
     It may still run there, but clients that count tasks would assume that it serves.
     """
-    is_to_run = task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
-    if node is None or not is_to_run or not is_away(node):
+    should_run = task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
+    if node is None or not should_run or not is_away(node):
         return task.status
     name = node.description.Hostname or node.id
-    why = f"node {name} is down, and the task fits no other node"
-    return replace(task.status, State=TaskState.PENDING, Err=why)
+    reason = f"node {name} is down, and the task fits no other node"
+    return replace(task.status, State=TaskState.PENDING, Err=reason)

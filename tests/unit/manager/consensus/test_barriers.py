@@ -19,7 +19,7 @@ class Leader:
     def __init__(self) -> None:
         self.asked: list[bytes] = []
         self.is_there = True
-        self.barriers = ReadBarriers(self.ask, mark=b"mark", again_s=1, limit_s=0.2)
+        self.barriers = ReadBarriers(self.ask, prefix=b"mark", retry_s=1, timeout_s=0.2)
 
     def ask(self, context: bytes) -> None:
         if not self.is_there:
@@ -27,7 +27,7 @@ class Leader:
         self.asked.append(context)
 
     def answer(self, index: int, which: int = -1) -> None:
-        self.barriers.answered([ReadState(index=index, context=self.asked[which])], 0)
+        self.barriers.on_read_states([ReadState(index=index, context=self.asked[which])], 0)
 
     async def readers(self, count: int) -> Sequence[asyncio.Task[None]]:
         """Return readers that wait."""
@@ -58,18 +58,18 @@ async def test_readers_share_a_round_but_none_joins_one_on_its_way(leader: Leade
 async def test_reader_waits_until_the_index_is_applied(leader: Leader) -> None:
     (reader,) = await leader.readers(1)
     leader.answer(7)
-    leader.barriers.applied(6)
+    leader.barriers.on_applied(6)
     await asyncio.sleep(0)
     assert not reader.done()
 
-    leader.barriers.applied(7)
+    leader.barriers.on_applied(7)
     await reader
 
 
 async def test_answers_to_other_questions_are_ignored(leader: Leader) -> None:
     """An answer to the process before this one, or to a question that was asked again."""
     (reader,) = await leader.readers(1)
-    leader.barriers.answered([ReadState(index=0, context=b"other")], 0)
+    leader.barriers.on_read_states([ReadState(index=0, context=b"other")], 0)
     leader.barriers.tick(2)
     leader.answer(0, which=0)
     await asyncio.sleep(0)

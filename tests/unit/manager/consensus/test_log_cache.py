@@ -21,24 +21,24 @@ class Both:
     """A mirror, and a plain log that is given the same."""
 
     def __init__(self) -> None:
-        self.mirror = LogCache(FakeLog().stored())
+        self.cache = LogCache(FakeLog().stored())
         self.plain = MemoryLog()
 
     def append(self, *entries: Entry) -> None:
-        self.mirror.append(entries)
+        self.cache.append(entries)
         self.plain.append(entries)
 
     def assert_alike(self, max_bytes: int = NO_LIMIT) -> None:
         first, end = self.plain.first_index(), self.plain.last_index() + 1
-        assert (first, end - 1) == (self.mirror.first_index(), self.mirror.last_index())
+        assert (first, end - 1) == (self.cache.first_index(), self.cache.last_index())
         for lo in range(first, end):
             expected = self.plain.entries(lo, end, max_bytes)
-            assert expected == self.mirror.entries(lo, end, max_bytes)
-            assert self.plain.term(lo) == self.mirror.term(lo)
+            assert expected == self.cache.entries(lo, end, max_bytes)
+            assert self.plain.term(lo) == self.cache.term(lo)
 
     def packed(self) -> list[int]:
         """Return the indexes of packed entries."""
-        return [entry.index for entry in self.mirror._entries if isinstance(entry, CompressedEntry)]
+        return [entry.index for entry in self.cache._entries if isinstance(entry, CompressedEntry)]
 
 
 def test_readers_cannot_tell_packed_entries_from_others() -> None:
@@ -65,7 +65,7 @@ def test_entries_that_replace_packed_ones_are_read_instead() -> None:
 
 def test_compaction_and_a_received_snapshot_leave_what_follows() -> None:
     both = Both()
-    for log in (both.mirror, both.plain):
+    for log in (both.cache, both.plain):
         log.append([entry(index) for index in range(1, 60)])
         log.create_snapshot(50, ConfState(), b"")
         log.compact(30)
@@ -73,7 +73,7 @@ def test_compaction_and_a_received_snapshot_leave_what_follows() -> None:
     both.assert_alike()
 
     snapshot = Snapshot(SnapshotMeta(index=200, term=1))
-    both.mirror.apply_snapshot(snapshot)
+    both.cache.apply_snapshot(snapshot)
     both.plain.apply_snapshot(snapshot)
     both.append(*(entry(index) for index in range(201, 230)))
     both.append(entry(230))
@@ -86,5 +86,5 @@ def test_size_between_counts_what_was_said() -> None:
     for index in range(1, 60):
         both.append(entry(index))
 
-    assert 8000 * 40 == both.mirror.size_between(10, 50)
-    assert both.mirror.size_between(20, 20) == 0
+    assert 8000 * 40 == both.cache.size_between(10, 50)
+    assert both.cache.size_between(20, 20) == 0

@@ -51,10 +51,10 @@ class Bench:
         self.log.hard_state = HardState(term=1, vote=1)
         self.said: list[int] = []
         self.restored: list[StoredSnapshot] = []
-        self.mirror = LogCache(self.log.stored())
+        self.cache = LogCache(self.log.stored())
         self.writer = LogWriter(
             self.log,
-            self.mirror,
+            self.cache,
             self.log.hard_state,
             lambda meta: StoredSnapshot(meta=meta, pieces=1, handle=9),
             lambda message: self.said.append(message.index),
@@ -89,7 +89,7 @@ async def test_answers_wait_for_the_disk(bench: Bench) -> None:
     bench.log.release()
     await bench.settle()
     assert [1] == bench.said
-    assert 1 == bench.mirror.last_index()
+    assert 1 == bench.cache.last_index()
 
 
 async def test_what_comes_during_a_write_is_written_together(bench: Bench) -> None:
@@ -156,7 +156,7 @@ async def test_received_snapshot_is_restored_before_it_is_acknowledged(bench: Be
 
     assert [snapshot.meta] == [each.meta for each in bench.restored]
     assert [40] == bench.said
-    assert 40 == bench.mirror.last_index()
+    assert 40 == bench.cache.last_index()
 
 
 def test_merged_entries_replace_from_their_first_index_on() -> None:

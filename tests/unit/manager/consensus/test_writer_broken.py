@@ -21,7 +21,7 @@ class AnswersFirst(LogWriter):
     """Acknowledges before anything is written."""
 
     def put(self, message: Message) -> None:
-        self._mirror.append(message.entries)
+        self._cache.append(message.entries)
         self._respond(message)
         super().put(msgspec.structs.replace(message, responses=()))
 

@@ -66,7 +66,7 @@ class Desk:
                 position = LogPosition(number * 1000, 1)
                 yield PublishedLogs(reading_id, session, each, task_id="t1", position=position)
 
-        await self.broker.take_sent(node_id, pieces())
+        await self.broker.publish(node_id, pieces())
 
     def read(self, selection: LogSelector, options: LogOptions) -> Reader:
         reader = Reader(self.broker, selection, options)
@@ -218,7 +218,7 @@ async def test_what_a_node_broke_off_is_told_at_the_end() -> None:
             raise Unavailable("the connection broke")
 
         with pytest.raises(Unavailable):
-            await found.broker.take_sent("w1", broken())
+            await found.broker.publish("w1", broken())
 
         await reader.task
         assert b"node w1 stopped sending" in reader.text

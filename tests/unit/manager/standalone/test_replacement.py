@@ -18,12 +18,14 @@ async def step(**managers):
     ]
     writes = []
 
-    async def ask(request):
+    async def call_api(request):
         if request.method != "GET":
             writes.append(request.path)
         return ApiResponse(200, (), msgspec.json.encode(nodes))
 
-    return await PredecessorRemover("new", ADDRESS, "manager-0", ask, FakeClock()).step(), writes
+    return await PredecessorRemover(
+        "new", ADDRESS, "manager-0", call_api, FakeClock()
+    ).step(), writes
 
 
 async def test_a_predecessor_that_still_counts_as_reachable_is_waited_for():

@@ -32,7 +32,7 @@ def test_init_and_join_exclude_one_another(capsys: pytest.CaptureFixture[str]) -
         (("--peer", "a:2377"), "must name this manager too"),
         (("--peer", "0.0.0.0:2377", "--init"), "not allowed"),
         (("--host", "unix:///x.sock"), "is not tcp://HOST:PORT"),
-        (("--tlscert", "c.pem"), "belong together"),
+        (("--tlscert", "c.pem"), "must be given together"),
     ],
 )
 def test_flags_that_make_no_sense_together_are_refused(
@@ -73,5 +73,5 @@ def test_no_orders_are_the_defaults() -> None:
 
 
 def test_orders_of_a_wrong_kind_are_refused() -> None:
-    with pytest.raises(InvalidArgument, match="invalid orders for an init"):
+    with pytest.raises(InvalidArgument, match="invalid settings for an init"):
         parse_init_config(b'{"Request": 7}')
