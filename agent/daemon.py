@@ -14,13 +14,13 @@ import structlog
 import uvloop
 
 from agent import swarm_wiring
-from agent.startup.config import DaemonConfig, reloaded
+from agent.startup.config import DaemonConfig, apply_reload
 from agent.startup.notify import notify, notify_reloading
 from agent.startup.origin import write_origin
-from agent.startup.ownership import DataRoot, Inner, PidFile
+from agent.startup.ownership import DataRoot, PidFile, RemappedRoot
 from agent.startup.remapping import apply_userns_remap
 from agent.startup.root_cgroup import leave_root_cgroup
-from agent.startup.system_stop import are_containers_to_stop
+from agent.startup.system_stop import should_stop_containers
 from agent.swarm.resume import resume
 from api.errors import SkepError
 from api.http.app import Api, fixed_headers
@@ -81,11 +81,11 @@ def _warn_if_clients_unverified(config: DaemonConfig, listeners: Iterable[Listen
         )
 
 
-def _remapped_root(settings: Settings) -> Inner | None:
+def _remapped_root(settings: Settings) -> RemappedRoot | None:
     """Return the subdirectory of the data root that userns-remap uses, if it is on."""
     if settings.id_maps is None:
         return None
-    return Inner(settings.data_root, *settings.id_maps.root)
+    return RemappedRoot(settings.data_root, *settings.id_maps.root)
 
 
 async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[Listener]) -> None:
@@ -116,7 +116,7 @@ async def _serve(config: DaemonConfig, read_config: ReadConfig, listeners: list[
     while await signals.get() == signal.SIGHUP:
         await _reload(live, read_config, engine.system)
     notify("STOPPING=1")
-    if await are_containers_to_stop(config.settings.exec_root):
+    if await should_stop_containers(config.settings.exec_root):
         live.current = replace(live.current, live_restore=False)
     log.info("daemon.stopping", containers_stop=not live.current.live_restore)
     await metrics.stop(_STREAM_GRACE_S)
@@ -144,7 +144,7 @@ async def _reload(live: LiveSettings, read_config: ReadConfig, env: SystemEnv) -
     except SkepError as error:
         log.error("daemon.reload_failed", error=error.message)  # noqa: TRY400 - the message says it all
     else:
-        live.current = reloaded(live.current, new_config.settings)
+        live.current = apply_reload(live.current, new_config.settings)
         _set_up_logs(new_config)
         log.info("daemon.reloaded")
         await publish_reload(env)

@@ -31,7 +31,7 @@ from agent.ports.node_file import NodeFile
 from agent.swarm.certificates import NodeCertificates
 from agent.swarm.events import follow_events
 from agent.swarm.node import NodeEnv, SwarmNode
-from agent.swarm.unlock_key import ask_unlock_key
+from agent.swarm.unlock_key import fetch_unlock_key
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from api.errors import NotFound, SkepError
 from api.types.networks import NetworkDisconnectRequest
@@ -62,7 +62,7 @@ def new_node(
     certificates = NodeCertificates(
         DiskCertificates(file.directory),
         GrpcCaClient(),
-        partial(ask_unlock_key, manager),
+        partial(fetch_unlock_key, manager),
         clock,
         random,
     )

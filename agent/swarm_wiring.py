@@ -99,7 +99,7 @@ def install(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> SwarmEnv:
     launcher = SubprocessLauncher(swarm.socket, swarm.config.log_level, swarm.config.log_format)
     clock = SystemClock()
 
-    async def machine() -> HostNetwork:
+    async def host_network() -> HostNetwork:
         networks = engine.containers.networks.store.all()
         subnets = [subnet.subnet for network in networks for subnet in network.subnets]
         return HostNetwork(await list_interfaces(), subnets, swarm.config.default_advertise)
@@ -136,7 +136,7 @@ def install(swarm: SwarmWiring, app: FastAPI, engine: Engine) -> SwarmEnv:
         file=file,
         manager=swarm.manager,
         clock=clock,
-        machine=machine,
+        host_network=host_network,
         source_towards=source_towards,
         describe=describe_node,
         new_node=new_node,

@@ -1,1 +1,1 @@
-"""Identity: tokens, keys, certificates and channels that agents and managers share."""
+"""Public key infrastructure: the tokens, keys, certificates and TLS channels of a swarm."""

@@ -1,6 +1,6 @@
 """A node's certificate on disk: root.crt, node.crt and node.key, replaced together.
 
-New files are first written to `next/`, which appears complete, and then moved one by one. If the
+New files are first written to `next/`, which appears atomically, and then moved one by one. If the
 writer is killed in between, the next reader completes the move. node.key may be encrypted with a
 passphrase (a manager's `Keyring.node_key`).
 """
@@ -33,12 +33,12 @@ class CertificateFiles:
     """
 
     def __init__(self, state_dir: Path) -> None:
-        self._folder = state_dir / DIRECTORY
+        self._directory = state_dir / DIRECTORY
 
     def exist(self) -> bool:
         """Return whether the node has a certificate."""
-        with self._turn() as is_there:
-            return is_there and (self._folder / _CHAIN).exists()
+        with self._locked() as exists:
+            return exists and (self._directory / _CHAIN).exists()
 
     def load(self, passphrase: bytes | None = None) -> Credentials:
         """Return the node's credentials with the decrypted key.
@@ -46,23 +46,25 @@ class CertificateFiles:
         Errors:  FileNotFoundError; UnusableKey if the passphrase is wrong, or the key does not
                  match the certificate; BadCertificate.
         """
-        with self._turn():
+        with self._locked():
             roots, chain, key = (self._read(name) for name in _MODES)
         private = key_from_pem(key, passphrase if is_encrypted(key) else None)
         certificate = load_chain(chain)[0]
         load_chain(roots)
         if certificate.public_key() != private.public_key():
-            raise UnusableKey(f"{self._folder / _KEY} is not the key of {self._folder / _CHAIN}")
+            raise UnusableKey(
+                f"{self._directory / _KEY} is not the key of {self._directory / _CHAIN}"
+            )
         return Credentials(roots=roots, chain=chain, key=key_to_pem(private))
 
     def read_public(self) -> tuple[bytes, bytes]:
         """Return roots and chain, which need no passphrase. Errors: FileNotFoundError."""
-        with self._turn():
+        with self._locked():
             return self._read(_ROOTS), self._read(_CHAIN)
 
     def needs_passphrase(self) -> bool:
         """Return whether the key is encrypted. Errors: FileNotFoundError."""
-        with self._turn():
+        with self._locked():
             return is_encrypted(self._read(_KEY))
 
     def version(self) -> tuple[int, ...]:
@@ -70,80 +72,82 @@ class CertificateFiles:
 
         Errors:  FileNotFoundError.
         """
-        found = ((self._folder / name).stat() for name in (_CHAIN, _ROOTS))
-        return tuple(part for each in found for part in (each.st_ino, each.st_mtime_ns))
+        stats = ((self._directory / name).stat() for name in (_CHAIN, _ROOTS))
+        return tuple(part for stat in stats for part in (stat.st_ino, stat.st_mtime_ns))
 
     def replace(self, credentials: Credentials, passphrase: bytes | None = None) -> None:
         """Replace the stored credentials; encrypt the key if there is a passphrase."""
         key = key_to_pem(key_from_pem(credentials.key), passphrase)
         contents = {_ROOTS: credentials.roots, _CHAIN: credentials.chain, _KEY: key}
-        self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with self._turn():
-            prepared = self._folder / _PREPARED
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with self._locked():
+            prepared = self._directory / _PREPARED
             shutil.rmtree(prepared, ignore_errors=True)
             prepared.mkdir(mode=0o700)
             for name, mode in _MODES.items():
                 write_file(prepared / name, contents[name], mode)
             fsync_paths(prepared)
-            prepared.rename(self._folder / _NEXT)
-            fsync_paths(self._folder)
-            self._move_next()
+            prepared.rename(self._directory / _NEXT)
+            fsync_paths(self._directory)
+            self._finish_replacement()
 
     def replace_roots(self, roots: bytes) -> None:
         """Replace the trusted roots (PEM)."""
         load_chain(roots)
-        with self._turn():
-            replace_file(self._folder / _ROOTS, roots, _MODES[_ROOTS])
+        with self._locked():
+            replace_file(self._directory / _ROOTS, roots, _MODES[_ROOTS])
 
     def change_passphrase(self, old: bytes | None, new: bytes | None) -> None:
-        """Encrypt the key with another passphrase, or with none."""
-        with self._turn():
+        """Re-encrypt the key with the `new` passphrase; None means unencrypted."""
+        with self._locked():
             key = self._read(_KEY)
             private = key_from_pem(key, old if is_encrypted(key) else None)
-            replace_file(self._folder / _KEY, key_to_pem(private, new), _MODES[_KEY])
+            replace_file(self._directory / _KEY, key_to_pem(private, new), _MODES[_KEY])
 
     def remove(self) -> None:
         """Delete the certificate, because the node has left its cluster.
 
         Other files in the folder stay.
         """
-        for folder in (self._folder / _PREPARED, self._folder / _NEXT, self._folder):
+        for directory in (self._directory / _PREPARED, self._directory / _NEXT, self._directory):
             for name in _MODES:
-                (folder / name).unlink(missing_ok=True)
-                (folder / f"{name}{TEMPORARY_SUFFIX}").unlink(missing_ok=True)
-            if folder == self._folder:
-                (folder / _LOCK).unlink(missing_ok=True)
+                (directory / name).unlink(missing_ok=True)
+                (directory / f"{name}{TEMPORARY_SUFFIX}").unlink(missing_ok=True)
+            if directory == self._directory:
+                (directory / _LOCK).unlink(missing_ok=True)
             with suppress(OSError):
-                folder.rmdir()
+                directory.rmdir()
 
     def _read(self, name: str) -> bytes:
-        return (self._folder / name).read_bytes()
+        return (self._directory / name).read_bytes()
 
     @contextmanager
-    def _turn(self) -> Iterator[bool]:
+    def _locked(self) -> Iterator[bool]:
         """Lock the folder, and complete an interrupted replacement.
 
         Yields whether the folder exists.
         """
         try:
-            descriptor = os.open(self._folder / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            descriptor = os.open(
+                self._directory / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600
+            )
         except FileNotFoundError:
             yield False
             return
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX)
-            self._move_next()
+            self._finish_replacement()
             yield True
         finally:
             os.close(descriptor)
 
-    def _move_next(self) -> None:
-        following = self._folder / _NEXT
-        if not following.is_dir():
+    def _finish_replacement(self) -> None:
+        staged = self._directory / _NEXT
+        if not staged.is_dir():
             return
         for name in _MODES:
-            if (following / name).exists():
-                (following / name).replace(self._folder / name)
-        fsync_paths(self._folder)
-        following.rmdir()
-        fsync_paths(self._folder)
+            if (staged / name).exists():
+                (staged / name).replace(self._directory / name)
+        fsync_paths(self._directory)
+        staged.rmdir()
+        fsync_paths(self._directory)

@@ -25,7 +25,7 @@ _CHAIN_LIMIT_BYTES = 256 << 10
 
 
 class CertificateRole(StrEnum):
-    """The rights of a certificate's owner; JOIN belongs to a token, not to a node."""
+    """The role in a certificate's OU; JOIN belongs to a token, not to a node."""
 
     MANAGER = "swarm-manager"
     WORKER = "swarm-worker"
@@ -92,11 +92,13 @@ def load_certificate(pem: bytes) -> x509.Certificate:
 
 def to_pem(*certificates: x509.Certificate) -> bytes:
     """Return certificates as PEM, one after another."""
-    return b"".join(each.public_bytes(serialization.Encoding.PEM) for each in certificates)
+    return b"".join(
+        certificate.public_bytes(serialization.Encoding.PEM) for certificate in certificates
+    )
 
 
 def to_der(certificate: x509.Certificate) -> bytes:
-    """Return a certificate as DER, the form that digests are made of."""
+    """Return a certificate as DER, from which digests are computed."""
     return certificate.public_bytes(serialization.Encoding.DER)
 
 
@@ -117,22 +119,22 @@ def find_issuer(
 
 
 def is_ca(certificate: x509.Certificate) -> bool:
-    """Return whether a certificate may sign others."""
+    """Return whether a certificate belongs to a CA, and so may sign others."""
     try:
-        found = certificate.extensions.get_extension_for_class(x509.BasicConstraints)
+        extension = certificate.extensions.get_extension_for_class(x509.BasicConstraints)
     except (x509.ExtensionNotFound, ValueError):
         return False
-    return found.value.ca
+    return extension.value.ca
 
 
 def new_csr(key: ec.EllipticCurvePrivateKey) -> bytes:
-    """Return a signing request in PEM that proves only possession of the key."""
+    """Return a certificate signing request in PEM that proves only possession of the key."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
 def public_key_of_csr(pem: bytes) -> ec.EllipticCurvePublicKey:
-    """Return the key that a request proves to own; ignore the rest of it.
+    """Verify a signing request and return its public key; ignore the rest of it.
 
     Errors:  BadSigningRequest if it is invalid, too large, not signed by its own key, or the key is
              not on P-256.

@@ -14,34 +14,34 @@ MESSAGE_LIMIT_BYTES = 4 << 20  # larger data is split
 # Managers ping once a second, as often as gRPC can, and wait only briefly: a node that is wrongly
 # taken for dead still has a grace period to reconnect, and a dead one's tasks are missing all that
 # time.
-_MANAGERS_PING_MS = 1_000
-_MANAGERS_PATIENCE_MS = 1_200
-_CLIENTS_PING_MS = 2_000
-_CLIENTS_PATIENCE_MS = 2_000
+_SERVER_PING_MS = 1_000
+_SERVER_PING_TIMEOUT_MS = 1_200
+_CLIENT_PING_MS = 2_000
+_CLIENT_PING_TIMEOUT_MS = 2_000
 
-_BOTH: tuple[tuple[str, int], ...] = (
+_COMMON_OPTIONS: tuple[tuple[str, int], ...] = (
     ("grpc.max_send_message_length", MESSAGE_LIMIT_BYTES),
     ("grpc.max_receive_message_length", MESSAGE_LIMIT_BYTES),
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),
 )
 SERVER_OPTIONS = (
-    *_BOTH,
-    ("grpc.keepalive_timeout_ms", _MANAGERS_PATIENCE_MS),
+    *_COMMON_OPTIONS,
+    ("grpc.keepalive_timeout_ms", _SERVER_PING_TIMEOUT_MS),
     # Without this option, gRPC waits for a minute, whatever the previous one says.
-    ("grpc.http2.ping_timeout_ms", _MANAGERS_PATIENCE_MS),
-    ("grpc.keepalive_time_ms", _MANAGERS_PING_MS),
-    ("grpc.http2.min_ping_interval_without_data_ms", _CLIENTS_PING_MS // 2),
+    ("grpc.http2.ping_timeout_ms", _SERVER_PING_TIMEOUT_MS),
+    ("grpc.keepalive_time_ms", _SERVER_PING_MS),
+    ("grpc.http2.min_ping_interval_without_data_ms", _CLIENT_PING_MS // 2),
     # Each connection has a buffer for an encrypted frame, 16 KiB by default.
     ("grpc.tsi.max_frame_size", 4096),
     ("grpc.so_reuseport", 0),  # a second manager on the port must fail, not share it
 )
 """Options for all of the managers' servers; they allow the clients' pings."""
 _CLIENT_OPTIONS = (
-    *_BOTH,
-    ("grpc.keepalive_timeout_ms", _CLIENTS_PATIENCE_MS),
-    ("grpc.http2.ping_timeout_ms", _CLIENTS_PATIENCE_MS),
-    ("grpc.keepalive_time_ms", _CLIENTS_PING_MS),
+    *_COMMON_OPTIONS,
+    ("grpc.keepalive_timeout_ms", _CLIENT_PING_TIMEOUT_MS),
+    ("grpc.http2.ping_timeout_ms", _CLIENT_PING_TIMEOUT_MS),
+    ("grpc.keepalive_time_ms", _CLIENT_PING_MS),
     ("grpc.enable_http_proxy", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
     # The minimum time for an attempt to connect. A manager with a thousand new nodes needs seconds

@@ -1,4 +1,4 @@
-"""Errors of keys and certificates, in words for users."""
+"""Errors of keys and certificates."""
 
 from __future__ import annotations
 

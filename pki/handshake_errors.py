@@ -32,8 +32,8 @@ class UntrustedManager(BadCertificate):
 
     def __init__(self, address: str, reason: str) -> None:
         super().__init__(
-            f"what answers at {address} is no manager that this node trusts ({reason}): it is of "
-            "another swarm, or the swarm got another root certificate while the node was away"
+            f"the server at {address} is not a manager that this node trusts ({reason}): it "
+            "belongs to another swarm, or the root certificate was rotated while the node was away"
         )
 
 

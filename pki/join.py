@@ -4,7 +4,7 @@ Managers accept only peers with a certificate, which a joining node does not hav
 derive a key from the secret (HKDF), and a certificate authority from the key. Managers trust this
 authority, and the node issues itself a certificate with it. A peer without a valid token fails in
 the handshake, and the secret itself is sent only to a manager whose root was checked. The
-certificate has no practical expiry: rotating the token ends it, and a node's clock may be wrong.
+certificate has no practical expiry: rotating the token revokes it, and a node's clock may be wrong.
 """
 
 from __future__ import annotations
@@ -24,22 +24,22 @@ from pki.tokens import JoinToken
 
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 _SEED_BYTES = 48  # 128 bits more than the order, which removes the bias of the remainder
-_FIRST_DAY = datetime.datetime(2000, 1, 1, tzinfo=datetime.UTC)
-_LAST_DAY = datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
+_NOT_BEFORE = datetime.datetime(2000, 1, 1, tzinfo=datetime.UTC)
+_NOT_AFTER = datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
 
 
 def derive_join_ca(token: JoinToken) -> x509.Certificate:
     """Return the authority that managers trust while the token is valid."""
-    return _authority(_derived_key(token))
+    return _ca_certificate(_derive_key(token))
 
 
 def join_credentials(token: JoinToken, root_pem: bytes) -> Credentials:
     """Return a joining node's credentials: a certificate from the token, and the root to trust."""
-    signer = _derived_key(token)
-    authority = _authority(signer)
+    signer = _derive_key(token)
+    ca = _ca_certificate(signer)
     key = new_key()
     certificate = (
-        _builder(_name("joining node"), authority.subject, key.public_key())
+        _builder(_name("joining node"), ca.subject, key.public_key())
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         .add_extension(
@@ -51,13 +51,13 @@ def join_credentials(token: JoinToken, root_pem: bytes) -> Credentials:
     return Credentials(roots=root_pem, chain=to_pem(certificate), key=key_to_pem(key))
 
 
-def _derived_key(token: JoinToken) -> ec.EllipticCurvePrivateKey:
+def _derive_key(token: JoinToken) -> ec.EllipticCurvePrivateKey:
     seed = HKDF(hashes.SHA256(), _SEED_BYTES, salt=None, info=b"skep join authority 1")
     number = int.from_bytes(seed.derive(token.secret.encode()))
     return ec.derive_private_key(number % (_P256_ORDER - 1) + 1, ec.SECP256R1())
 
 
-def _authority(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
+def _ca_certificate(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
     """Return the certificate of the derived key.
 
     Its name has the key's fingerprint, so that successive tokens never share a name.
@@ -81,8 +81,8 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(_FIRST_DAY)
-        .not_valid_after(_LAST_DAY)
+        .not_valid_before(_NOT_BEFORE)
+        .not_valid_after(_NOT_AFTER)
     )
 
 

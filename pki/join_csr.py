@@ -1,4 +1,4 @@
-"""Key and signing request of a joining node, kept on disk: a retry joins the same node."""
+"""A joining node's key and signing request, kept on disk so that a retry joins the same node."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _REQUEST_BEGIN = b"-----BEGIN CERTIFICATE REQUEST-----"
 
 
 def load_or_create_join_csr(directory: Path) -> tuple[bytes, bytes]:
-    """Return the key and the request in PEM; made on the first call, the same until forgotten."""
+    """Return the key and the CSR in PEM; the first call creates them."""
     path = directory / _FILE
     try:
         key, begin, rest = path.read_bytes().partition(_REQUEST_BEGIN)
@@ -27,5 +27,5 @@ def load_or_create_join_csr(directory: Path) -> tuple[bytes, bytes]:
 
 
 def delete_join_csr(directory: Path) -> None:
-    """Remove both, once the certificate is stored."""
+    """Delete the key and the CSR, once the certificate is stored."""
     (directory / _FILE).unlink(missing_ok=True)

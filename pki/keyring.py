@@ -1,6 +1,6 @@
 """keys.json: a manager's data keys, each encrypted with a key-encryption key (KEK).
 
-Without autolock, the KEK is in the file itself, which protects only copies of the database alone.
+Without autolock, the KEK is in the file itself, which protects only copies of the database.
 With autolock, it is the operator's unlock key, and never on disk. All data is encrypted with data
 keys, so that locking, or changing the KEK, changes only this file.
 
@@ -32,7 +32,7 @@ _VERSION = 1
 
 
 class DamagedKeys(Internal):
-    """keys.json cannot be read, and so neither can the data that it opens."""
+    """keys.json cannot be read, and so neither can the data that it encrypts."""
 
     def __init__(self, path: str) -> None:
         super().__init__(
@@ -41,7 +41,7 @@ class DamagedKeys(Internal):
         )
 
 
-class Wrapped(Struct, frozen=True):
+class WrappedKey(Struct, frozen=True):
     """A key encrypted with the KEK: nonce and ciphertext."""
 
     number: int
@@ -49,19 +49,19 @@ class Wrapped(Struct, frozen=True):
 
 
 class KeyFile(Struct, frozen=True, kw_only=True):
-    """The file's content. `kek` is set while managers do not lock; `kek_digest` identifies it."""
+    """The file's content. `kek` is set only without autolock; `kek_digest` identifies it."""
 
     version: int = _VERSION
     kek_digest: str
     kek: bytes | None = None
-    keys: tuple[Wrapped, ...]
+    keys: tuple[WrappedKey, ...]
 
     def __repr__(self) -> str:
         return f"KeyFile(kek_digest={self.kek_digest!r}, is_locked={self.is_locked})"
 
     @property
     def is_locked(self) -> bool:
-        """Whether the keys need the operator's key."""
+        """Whether the keys need the operator's unlock key."""
         return self.kek is None
 
 
@@ -83,8 +83,8 @@ class Keyring:
 
     def without_before(self, number: int) -> Keyring:
         """Return the ring without data keys older than this one; the newest always stays."""
-        kept = {n: key for n, key in self.data.items() if n >= min(number, self.newest)}
-        return Keyring(self.node_key, kept)
+        remaining = {n: key for n, key in self.data.items() if n >= min(number, self.newest)}
+        return Keyring(self.node_key, remaining)
 
 
 def new_key() -> bytes:
@@ -101,7 +101,9 @@ def wrap(ring: Keyring, kek: bytes, *, is_locked: bool) -> bytes:
     """Return the file's content: all keys encrypted with the KEK, which is left out when locked."""
     cipher = AESGCM(kek)
     keys = {_NODE_KEY: ring.node_key, **ring.data}
-    wrapped = tuple(Wrapped(number, _seal(cipher, number, key)) for number, key in keys.items())
+    wrapped = tuple(
+        WrappedKey(number, _encrypt_key(cipher, number, key)) for number, key in keys.items()
+    )
     file = KeyFile(kek_digest=kek_digest(kek), kek=None if is_locked else kek, keys=wrapped)
     return msgspec.json.format(msgspec.json.encode(file), indent=1)
 
@@ -113,8 +115,8 @@ def read_key_file(content: bytes, path: str) -> KeyFile:
     except (msgspec.MsgspecError, ValueError) as cause:
         raise DamagedKeys(path) from cause
     numbers = [key.number for key in file.keys]
-    is_whole = _NODE_KEY in numbers and len(numbers) > 1 and len(set(numbers)) == len(numbers)
-    if file.version != _VERSION or not is_whole:
+    is_complete = _NODE_KEY in numbers and len(numbers) > 1 and len(set(numbers)) == len(numbers)
+    if file.version != _VERSION or not is_complete:
         raise DamagedKeys(path)
     return file
 
@@ -130,7 +132,7 @@ def unwrap(file: KeyFile, kek: bytes | None, path: str) -> Keyring:
         raise InvalidUnlockKey
     cipher = AESGCM(kek)
     try:
-        keys = {key.number: _open(cipher, key) for key in file.keys}
+        keys = {key.number: _decrypt_key(cipher, key) for key in file.keys}
     except (InvalidTag, ValueError) as cause:
         raise DamagedKeys(path) from cause
     return Keyring(keys.pop(_NODE_KEY), dict(sorted(keys.items())))
@@ -144,15 +146,15 @@ def kek_digest(kek: bytes) -> str:
     return hashlib.sha256(b"skep key-encryption key" + kek).hexdigest()
 
 
-def _seal(cipher: AESGCM, number: int, key: bytes) -> bytes:
+def _encrypt_key(cipher: AESGCM, number: int, key: bytes) -> bytes:
     nonce = os.urandom(_NONCE_BYTES)
-    return nonce + cipher.encrypt(nonce, key, _purpose(number))
+    return nonce + cipher.encrypt(nonce, key, _associated_data(number))
 
 
-def _open(cipher: AESGCM, key: Wrapped) -> bytes:
+def _decrypt_key(cipher: AESGCM, key: WrappedKey) -> bytes:
     nonce, sealed = key.sealed[:_NONCE_BYTES], key.sealed[_NONCE_BYTES:]
-    return cipher.decrypt(nonce, sealed, _purpose(key.number))
+    return cipher.decrypt(nonce, sealed, _associated_data(key.number))
 
 
-def _purpose(number: int) -> bytes:
+def _associated_data(number: int) -> bytes:
     return b"node key" if number == _NODE_KEY else b"data key %d" % number

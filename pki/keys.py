@@ -18,10 +18,12 @@ def new_key() -> ec.EllipticCurvePrivateKey:
 
 def key_to_pem(key: ec.EllipticCurvePrivateKey, passphrase: bytes | None = None) -> bytes:
     """Return the key as PKCS#8, encrypted where there is a passphrase."""
-    sealing: serialization.KeySerializationEncryption = serialization.NoEncryption()
+    encryption: serialization.KeySerializationEncryption = serialization.NoEncryption()
     if passphrase is not None:
-        sealing = serialization.BestAvailableEncryption(passphrase)
-    return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, sealing)
+        encryption = serialization.BestAvailableEncryption(passphrase)
+    return key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption
+    )
 
 
 def key_from_pem(pem: bytes, passphrase: bytes | None = None) -> ec.EllipticCurvePrivateKey:
@@ -29,7 +31,7 @@ def key_from_pem(pem: bytes, passphrase: bytes | None = None) -> ec.EllipticCurv
     try:
         key = serialization.load_pem_private_key(pem, passphrase)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise UnusableKey("the private key is not PEM, or is sealed by another key") from None
+        raise UnusableKey("the private key is not PEM, or has another passphrase") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise UnusableKey("the private key is not an elliptic curve key")
     return key

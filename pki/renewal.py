@@ -1,4 +1,4 @@
-"""The time to renew a node's certificate: about half its life, spread over the nodes."""
+"""When to renew a node's certificate: after about half its lifetime, with jitter."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ _EARLIEST = 0.5
 _SPREAD = 0.3
 
 
-def renewal_time(first: datetime, last: datetime, chance: float) -> datetime:
-    """Return when to renew a certificate with these dates: after 50 to 80 % of its life.
+def renewal_time(not_before: datetime, not_after: datetime, jitter: float) -> datetime:
+    """Return when to renew a certificate with these dates: after 50 to 80 % of its lifetime.
 
-    For short lives, the time before its creation counts as at most a third of the total.
+    `jitter` is random in [0, 1). Backdating counts as at most a third of a short lifetime.
     """
-    whole = last - first
-    begin = first + min(_BACKDATE, whole / 3)
-    return begin + (last - begin) * (_EARLIEST + _SPREAD * chance)
+    lifetime = not_after - not_before
+    start = not_before + min(_BACKDATE, lifetime / 3)
+    return start + (not_after - start) * (_EARLIEST + _SPREAD * jitter)

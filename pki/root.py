@@ -46,10 +46,10 @@ async def _fetch(address: str, token: JoinToken) -> bytes:
     host, _, port = address.rpartition(":")
     if not port.isdecimal():
         raise ManagerUnreachable(address, "the address has no port")
-    context = _context(join_credentials(token, b""))
+    context = _unverified_context(join_credentials(token, b""))
     reader, writer = await asyncio.open_connection(host.strip("[]"), int(port), ssl=context)
     try:
-        root = _pinned(_presented(writer), token)
+        root = _find_pinned_root(_peer_chain(writer), token)
         try:
             greeting = await reader.read(1)
         except (ssl.SSLError, ConnectionError):
@@ -58,22 +58,22 @@ async def _fetch(address: str, token: JoinToken) -> bytes:
             raise InvalidJoinToken
     finally:
         writer.transport.abort()
-    _check_days(root)
+    _check_validity(root)
     return to_pem(root)
 
 
 def _reason(cause: OSError | EOFError) -> str:
     if isinstance(cause, ssl.SSLError | EOFError):
-        return "what answers there does not speak TLS as managers do"
+        return "the server there does not speak TLS as managers do"
     if cause.errno is not None and cause.errno > 0:
         return os.strerror(cause.errno)
     return str(cause) or "the connection broke"
 
 
-def _context(credentials: Credentials) -> ssl.SSLContext:
+def _unverified_context(credentials: Credentials) -> ssl.SSLContext:
     """Return a client context without verification, since the digest is a stricter check.
 
-    Only TLS 1.3, in which the manager sends its chain before it judges ours.
+    Only TLS 1.3, in which the manager sends its chain before it verifies ours.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -84,29 +84,30 @@ def _context(credentials: Credentials) -> ssl.SSLContext:
     return context
 
 
-def _presented(writer: asyncio.StreamWriter) -> list[x509.Certificate]:
+def _peer_chain(writer: asyncio.StreamWriter) -> list[x509.Certificate]:
     """Return the certificates that the peer sent, unchecked."""
     session: Any = writer.get_extra_info("ssl_object")
     if hasattr(session, "get_unverified_chain"):  # public from Python 3.13 on
         encoded = session.get_unverified_chain()
     else:
-        chain = session._sslobj.get_unverified_chain()  # noqa: SLF001 - what 3.11 and 3.12 have
-        encoded = [each.public_bytes(_DER) for each in chain or ()]
-    return [x509.load_der_x509_certificate(each) for each in encoded]
+        chain = session._sslobj.get_unverified_chain()  # noqa: SLF001 - Python 3.11 and 3.12
+        encoded = [certificate.public_bytes(_DER) for certificate in chain or ()]
+    return [x509.load_der_x509_certificate(der) for der in encoded]
 
 
-def _pinned(chain: list[x509.Certificate], token: JoinToken) -> x509.Certificate:
+def _find_pinned_root(chain: list[x509.Certificate], token: JoinToken) -> x509.Certificate:
     for certificate in chain:
         if root_digest(to_der(certificate)) == token.root_digest:
             return certificate
     raise FingerprintMismatch(token.root_digest.hex())
 
 
-def _check_days(root: x509.Certificate) -> None:
+def _check_validity(root: x509.Certificate) -> None:
     now = datetime.now(UTC)
-    first, last = root.not_valid_before_utc, root.not_valid_after_utc
-    if not first <= now <= last:
+    not_before, not_after = root.not_valid_before_utc, root.not_valid_after_utc
+    if not not_before <= now <= not_after:
         raise BadCertificate(
-            f"the cluster's root certificate is valid from {first:%F %T} to {last:%F %T} UTC, and "
-            f"this machine's clock says {now:%F %T} UTC: set the clock, then join again"
+            f"the cluster's root certificate is valid from {not_before:%F %T} to "
+            f"{not_after:%F %T} UTC, and this machine's clock says {now:%F %T} UTC: set the clock, "
+            "then join again"
         )

@@ -1,4 +1,4 @@
-"""The authority behind nodes' certificates, as the API shows it."""
+"""The `TLSInfo` of the API: the CA that issued the nodes' certificates."""
 
 from __future__ import annotations
 

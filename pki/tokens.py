@@ -1,7 +1,7 @@
 """Join tokens and unlock keys in text form, for users to copy.
 
     SWMTKN-1-<50 characters>-<25 characters>   digest of the root certificate, and a secret
-    SWMKEY-1-<43 characters>                   the key that opens a locked manager
+    SWMKEY-1-<43 characters>                   the key that unlocks a locked manager
 
 The digest identifies the cluster: a node trusts only managers whose root matches it.
 Source:  the forms are Docker's, for its command line and users' scripts.
@@ -53,13 +53,13 @@ def root_digest(root_der: bytes) -> bytes:
 
 def parse_join_token(text: str) -> JoinToken:
     """Parse a token. Errors: MalformedJoinToken."""
-    found = _TOKEN.fullmatch(text.strip())
-    if found is None:
+    match = _TOKEN.fullmatch(text.strip())
+    if match is None:
         raise MalformedJoinToken
-    digest = int(found[1], 36)
+    digest = int(match[1], 36)
     if digest.bit_length() > 256:
         raise MalformedJoinToken
-    return JoinToken(digest.to_bytes(32), found[2])
+    return JoinToken(digest.to_bytes(32), match[2])
 
 
 def new_unlock_key() -> bytes:

@@ -50,18 +50,18 @@ class Trust:
         a root signed (cross-signed during a rotation). The holder of a token could write any name.
         Errors:  BadCertificate if neither a root nor a token's authority signed it.
         """
-        if find_issuer(certificate, [*self.roots, *self._vouched_for(chain)]) is not None:
+        if find_issuer(certificate, [*self.roots, *self._intermediates(chain)]) is not None:
             return identity_of(certificate)
         if find_issuer(certificate, self.joins) is not None:
             return JOINING
         raise BadCertificate("the certificate is not of this cluster")
 
-    def _vouched_for(self, chain: Sequence[x509.Certificate]) -> list[x509.Certificate]:
-        """Return the authorities in a chain that a root has signed."""
+    def _intermediates(self, chain: Sequence[x509.Certificate]) -> list[x509.Certificate]:
+        """Return the CA certificates in a chain that a root has signed."""
         return [
-            each
-            for each in chain[:_CHAIN_LIMIT]
-            if is_ca(each) and find_issuer(each, self.roots) is not None
+            certificate
+            for certificate in chain[:_CHAIN_LIMIT]
+            if is_ca(certificate) and find_issuer(certificate, self.roots) is not None
         ]
 
 

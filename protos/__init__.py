@@ -1,1 +1,1 @@
-"""Messages between processes."""
+"""The gRPC protocols between processes, and converters for their messages."""

@@ -1,4 +1,4 @@
-"""Counts of connections, as heartbeats carry them."""
+"""Convert connection counts to and from heartbeat messages."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from protos.skep.v1 import dispatcher_pb2 as wire
 
 
 def to_wire(counts: ConnectionCounts | None) -> wire.ConnectionCounts | None:
-    """Return the message of a node's counts; None where it counts nothing."""
+    """Return the message for a node's counts; None if the node does not count."""
     if counts is None:
         return None
     return wire.ConnectionCounts(
@@ -15,20 +15,20 @@ def to_wire(counts: ConnectionCounts | None) -> wire.ConnectionCounts | None:
             wire.ConnectionCount(
                 task_id=task_id,
                 port=port,
-                begun=each.begun,
-                refused=each.refused,
-                unanswered=each.unanswered,
+                begun=count.begun,
+                refused=count.refused,
+                unanswered=count.unanswered,
             )
-            for (task_id, port), each in counts.items()
+            for (task_id, port), count in counts.items()
         ]
     )
 
 
 def from_wire(request: wire.HeartbeatRequest) -> ConnectionCounts | None:
-    """Return what a node counted; None from one that counts nothing."""
+    """Return the counts in a heartbeat; None if the node does not count."""
     if not request.HasField("connections"):
         return None
     return {
-        (each.task_id, each.port): ConnectionCount(each.begun, each.refused, each.unanswered)
-        for each in request.connections.counts
+        (count.task_id, count.port): ConnectionCount(count.begun, count.refused, count.unanswered)
+        for count in request.connections.counts
     }

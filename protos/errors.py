@@ -63,7 +63,7 @@ def from_status(error: grpc.aio.AioRpcError) -> SkepError:
     metadata = cast("grpc.aio.Metadata | None", error.trailing_metadata())
     names = str(metadata.get(_METADATA_KEY, "")) if metadata else ""
     message = error.details() or error.code().name.lower().replace("_", " ")
-    return _rebuilt(_class_of(names, error.code()), message)
+    return _rebuild(_class_of(names, error.code()), message)
 
 
 def code_of(error: SkepError) -> grpc.StatusCode:
@@ -81,27 +81,27 @@ def details_of(error: SkepError) -> str:
 
 def metadata_of(error: SkepError) -> tuple[tuple[str, str], ...]:
     """Return the trailing metadata that names the error's classes."""
-    classes = [each for each in type(error).__mro__ if issubclass(each, SkepError)]
-    return ((_METADATA_KEY, ",".join(each.__name__ for each in classes)),)
+    classes = [kind for kind in type(error).__mro__ if issubclass(kind, SkepError)]
+    return ((_METADATA_KEY, ",".join(kind.__name__ for kind in classes)),)
 
 
 def _class_of(names: str, code: grpc.StatusCode) -> type[SkepError]:
     if names:
-        known = {each.__name__: each for each in _subclasses(SkepError)}
+        by_name = {kind.__name__: kind for kind in _subclasses(SkepError)}
         for name in names.split(","):
-            if name in known:
-                return known[name]
+            if name in by_name:
+                return by_name[name]
     return _BY_CODE.get(code, Internal)
 
 
 def _subclasses(kind: type[SkepError]) -> Iterator[type[SkepError]]:
     yield kind
-    for each in kind.__subclasses__():
-        yield from _subclasses(each)
+    for subclass in kind.__subclasses__():
+        yield from _subclasses(subclass)
 
 
-def _rebuilt(kind: type[SkepError], message: str) -> SkepError:
-    """Return an error of the class with the received message, which leaves would compose anew."""
+def _rebuild(kind: type[SkepError], message: str) -> SkepError:
+    """Create an error with the received message, bypassing the `__init__` that would format one."""
     error = kind.__new__(kind)
     SkepError.__init__(error, message)
     return error

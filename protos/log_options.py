@@ -1,4 +1,4 @@
-"""Options of log readings, and how far logs were read, as messages carry them."""
+"""Convert log options and log positions to and from their messages."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ def from_wire(message: LogsOptions) -> LogOptions:
 def positions_to_wire(positions: Mapping[str, LogPosition]) -> list[LogsPosition]:
     """Return the messages of positions by task."""
     return [
-        LogsPosition(task_id=task_id, moment_ns=each.moment_ns, count=each.count)
-        for task_id, each in positions.items()
+        LogsPosition(task_id=task_id, moment_ns=position.moment_ns, count=position.count)
+        for task_id, position in positions.items()
     ]
 
 
 def positions_from_wire(messages: Iterable[LogsPosition]) -> dict[str, LogPosition]:
     """Return the positions by task."""
-    return {each.task_id: LogPosition(each.moment_ns, each.count) for each in messages}
+    return {message.task_id: LogPosition(message.moment_ns, message.count) for message in messages}

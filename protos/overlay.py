@@ -1,4 +1,4 @@
-"""Updates of overlay networks, and places on them, as messages carry them."""
+"""Convert overlay updates, attachments and gateway reports to and from their messages."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ def from_wire(message: overlay_pb2.OverlayMessage) -> OverlayUpdate:
 
 
 def place_to_wire(place: Place) -> overlay_pb2.AttachResponse:
-    """Return the message of a container's place on a network."""
+    """Return the message of a container's attachment."""
     return overlay_pb2.AttachResponse(
         network=_network_to_wire(place.network), addresses=place.addresses
     )
 
 
 def place_from_wire(answer: overlay_pb2.AttachResponse) -> Place:
-    """Return a container's place on a network. Errors: Unsupported when the managers are newer."""
+    """Return a container's attachment. Errors: Unsupported when the managers are newer."""
     return Place(_network_from_wire(answer.network), tuple(answer.addresses))
 
 
@@ -104,7 +104,7 @@ def _network_to_wire(network: ClusterNetwork) -> dispatcher_pb2.ApiValue:
 def _network_from_wire(value: dispatcher_pb2.ApiValue) -> ClusterNetwork:
     if value.version > VERSION:
         raise Unsupported(
-            f"the managers tell of networks in version {value.version}; this node reads up to "
+            f"the managers send networks in version {value.version}; this node reads up to "
             f"{VERSION}: upgrade it"
         )
     try:
@@ -158,10 +158,10 @@ def _service_from_wire(service: overlay_pb2.ServiceEndpoint) -> OverlayService:
         id=service.id,
         names=tuple(service.names),
         addresses=tuple(service.addresses),
-        targets={each.member_id: each.weight for each in service.targets},
+        targets={target.member_id: target.weight for target in service.targets},
         ports=tuple(
-            PortConfig(Protocol=each.protocol, PublishedPort=each.published, TargetPort=each.target)
-            for each in service.ports
+            PortConfig(Protocol=port.protocol, PublishedPort=port.published, TargetPort=port.target)
+            for port in service.ports
         ),
         is_local_only=service.local_only,
         health_port=service.health_port,
@@ -188,20 +188,20 @@ def _targets_to_wire(change: TargetsChange) -> overlay_pb2.TargetsChange:
 def _targets_from_wire(change: overlay_pb2.TargetsChange) -> TargetsChange:
     return TargetsChange(
         service_id=change.service_id,
-        targets={each.member_id: each.weight for each in change.targets},
+        targets={target.member_id: target.weight for target in change.targets},
         removed=tuple(change.removed),
     )
 
 
 def _weights_to_wire(targets: Mapping[str, int]) -> list[overlay_pb2.Target]:
-    return [overlay_pb2.Target(member_id=id_, weight=each) for id_, each in targets.items()]
+    return [overlay_pb2.Target(member_id=id_, weight=weight) for id_, weight in targets.items()]
 
 
 def _keys_to_wire(keys: Iterable[OverlayKey]) -> overlay_pb2.NetworkKeys:
     return overlay_pb2.NetworkKeys(
-        keys=[overlay_pb2.NetworkKey(secret=each.secret, lamport_time=each.clock) for each in keys]
+        keys=[overlay_pb2.NetworkKey(secret=key.secret, lamport_time=key.clock) for key in keys]
     )
 
 
 def _keys_from_wire(message: overlay_pb2.NetworkKeys) -> tuple[OverlayKey, ...]:
-    return tuple(OverlayKey(each.lamport_time, each.secret) for each in message.keys)
+    return tuple(OverlayKey(key.lamport_time, key.secret) for key in message.keys)

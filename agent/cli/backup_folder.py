@@ -1,4 +1,4 @@
-"""A folder of dated backups: the name of the next one, and the old ones to delete."""
+"""A directory of dated backups: the name of the next one, and the old ones to delete."""
 
 from __future__ import annotations
 
@@ -16,5 +16,5 @@ def name_at(moment: datetime) -> str:
 
 def surplus(names: Iterable[str], keep: int) -> list[str]:
     """Return all but the newest `keep` backups; files with other names do not count."""
-    ours = sorted((name for name in names if _NAME.fullmatch(name)), reverse=True)
-    return ours[keep:]
+    backups = sorted((name for name in names if _NAME.fullmatch(name)), reverse=True)
+    return backups[keep:]

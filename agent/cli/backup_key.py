@@ -9,10 +9,10 @@ from pathlib import Path
 
 from api.errors import Conflict, InvalidArgument
 
-_FORM = "SKEPBACKUP-1-"
+_PREFIX = "SKEPBACKUP-1-"
 
 
-def key_in(file: Path) -> str:
+def read_existing_key(file: Path) -> str:
     """Return the key for the next backup; "" if the file has none yet.
 
     A pipe or device is written for each backup, and never read.
@@ -26,12 +26,12 @@ def key_in(file: Path) -> str:
     except OSError as error:
         raise InvalidArgument(f"cannot read the key in {file}: {error.strerror}") from error
     text = _read(file)
-    if text and (not text.startswith(_FORM) or len(text.split()) > 1):
-        raise InvalidArgument(f"{file} does not have the key of a backup: choose another file")
+    if text and (not text.startswith(_PREFIX) or len(text.split()) > 1):
+        raise InvalidArgument(f"{file} does not contain a backup key: choose another file")
     return text
 
 
-def ask_key(file: Path | None) -> str:
+def read_or_prompt_key(file: Path | None) -> str:
     """Return a backup's key, from the file or from the terminal."""
     if file is not None:
         return _read(file)
@@ -43,7 +43,7 @@ def ask_key(file: Path | None) -> str:
         ) from error
 
 
-def keep_key(file: Path, key: str) -> None:
+def save_key(file: Path, key: str) -> None:
     """Write a new key durably; existing content stays.
 
     Errors:  Conflict if another backup has created the file meanwhile; OSError, after removing a
@@ -56,9 +56,9 @@ def keep_key(file: Path, key: str) -> None:
     except FileExistsError as error:
         raise Conflict(f"another backup has just created {file}: run this one again") from error
     try:
-        with os.fdopen(descriptor, "w", encoding="ascii") as opened:
-            opened.write(f"{key}\n")
-            opened.flush()
+        with os.fdopen(descriptor, "w", encoding="ascii") as stream:
+            stream.write(f"{key}\n")
+            stream.flush()
             if stat.S_ISREG(os.fstat(descriptor).st_mode):
                 os.fsync(descriptor)
     except OSError:

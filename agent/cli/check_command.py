@@ -23,53 +23,55 @@ from api.errors import Unsupported
 from engine.gateway.haproxy.process import find_program
 from process.version import DISTRIBUTION
 
-_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
-_OURS = ("process", "api", "agent", "engine", "manager", "protos", "pki")
+_PACKAGE_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
+_OWN_PACKAGES = ("process", "api", "agent", "engine", "manager", "protos", "pki")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add none."""
+    """Add nothing: the command has no arguments."""
     del parser
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Print what is missing; return 0 if nothing necessary is."""
+    """Print the missing requirements; return 0 if all of them are optional."""
     del parsed
-    programs = find_missing(PROGRAMS, _programs())
-    features = find_missing(FEATURES, _features())
-    foreign = foreign_modules(Path(__file__).parents[2]) + former_distribution()
-    for each in (*programs, *features):
-        sys.stdout.write(f"{_line(each)}\n")
+    programs = find_missing(PROGRAMS, _available_programs())
+    features = find_missing(FEATURES, _available_features())
+    conflicts = find_shadowed_packages(Path(__file__).parents[2]) + find_former_distribution()
+    for requirement in (*programs, *features):
+        sys.stdout.write(f"{_format_missing(requirement)}\n")
     if problem := _proxy_problem():
         sys.stdout.write(f"{'not found':<10} haproxy: {problem}\n")
         programs.append(PROXY)
-    for line in foreign:
+    for line in conflicts:
         sys.stdout.write(f"{line}\n")
-    manager = next(filter(shutil.which, _MANAGERS), "")
+    manager = next(filter(shutil.which, _PACKAGE_MANAGERS), "")
     if command := install_command(programs, manager):
         sys.stdout.write(f"Install it:  {command}\n")
-    if any(each.is_needed for each in (*programs, *features)) or foreign:
+    if any(requirement.is_needed for requirement in (*programs, *features)) or conflicts:
         return 1
     sys.stdout.write("Skep can run here.\n")
     return 0
 
 
-def foreign_modules(root: Path) -> list[str]:
+def find_shadowed_packages(root: Path) -> list[str]:
     """Return a line for each of our packages that another distribution has replaced."""
     lines = []
-    for name in _OURS:
+    for name in _OWN_PACKAGES:
         spec = importlib.util.find_spec(name)
-        places = [Path(each) for each in (spec.submodule_search_locations or [])] if spec else []
-        if root / name not in places:
-            where = places[0] if places else "nowhere"
+        locations = (
+            [Path(location) for location in (spec.submodule_search_locations or [])] if spec else []
+        )
+        if root / name not in locations:
+            origin = locations[0] if locations else "nowhere"
             lines.append(
-                f"wrong      module {name} is {where}, not Skep's: install Skep in an environment "
+                f"wrong      module {name} is {origin}, not Skep's: install Skep in an environment "
                 "of its own"
             )
     return lines
 
 
-def former_distribution() -> list[str]:
+def find_former_distribution() -> list[str]:
     """Return a line if release 0.1.0, which had the name `skep`, is still installed."""
     for distribution in distributions(name="skep"):
         if "agent/daemon.py," in (distribution.read_text("RECORD") or ""):
@@ -88,36 +90,36 @@ def _proxy_problem() -> str:
     return ""
 
 
-def _line(lacking: Requirement) -> str:
-    kind = "missing" if lacking.is_needed else "not found"
-    return f"{kind:<10} {' or '.join(lacking.any_of)}: {lacking.purpose}"
+def _format_missing(requirement: Requirement) -> str:
+    kind = "missing" if requirement.is_needed else "not found"
+    return f"{kind:<10} {' or '.join(requirement.any_of)}: {requirement.purpose}"
 
 
-def _programs() -> set[str]:
-    found = set()
-    for name in (name for each in PROGRAMS for name in each.any_of):
+def _available_programs() -> set[str]:
+    available = set()
+    for name in (name for requirement in PROGRAMS for name in requirement.any_of):
         if ".so." in name:
             try:
                 ctypes.CDLL(name)
             except OSError:
                 continue
-            found.add(name)
+            available.add(name)
         elif shutil.which(name) or shutil.which(name, path="/usr/libexec/docker"):
-            found.add(name)
-    return found
+            available.add(name)
+    return available
 
 
-def _features() -> set[str]:
+def _available_features() -> set[str]:
     """Return the kernel's features: built in, loaded, or available as modules."""
     release = platform.release()
     listed = {"overlay"} if "\toverlay" in _read(Path("/proc/filesystems")) else set()
     listed |= {line.split()[0] for line in _read(Path("/proc/modules")).splitlines() if line}
     modules = Path("/lib/modules", release)
     text = "".join(_read(modules / name) for name in ("modules.builtin", "modules.dep"))
-    names = {name for each in FEATURES for name in each.any_of}
-    found = {name for name in names if name in listed or f"/{name}.ko" in text}
-    # Without a list of modules, find the features in what the kernel shows under /proc and /sys.
-    return found if text else found | names - {"overlay"}
+    names = {name for requirement in FEATURES for name in requirement.any_of}
+    available = {name for name in names if name in listed or f"/{name}.ko" in text}
+    # Without a list of modules, only overlayfs can be ruled out; assume that the rest is built in.
+    return available if text else available | names - {"overlay"}
 
 
 def _read(path: Path) -> str:

@@ -25,37 +25,37 @@ complete -F _skep skep
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the shell's name."""
-    parser.add_argument("shell", choices=["bash"])
+    parser.add_argument("shell", choices=["bash"], help="the shell to print the script for")
 
 
 def run(parsed: argparse.Namespace) -> int:
     """Print the script."""
     del parsed
-    sys.stdout.write(script())
+    sys.stdout.write(render_script())
     return 0
 
 
-def script() -> str:
+def render_script() -> str:
     """Return the script, generated from the commands' flags."""
     commands = importlib.import_module("agent.cli.main").COMMANDS
     cases = []
     for name, (module, _) in commands.items():
         parser = argparse.ArgumentParser(prog=name)
         importlib.import_module(module).add_arguments(parser)
-        cases.append(f'            {name}) words="{" ".join(_words(parser))}" ;;')
+        cases.append(f'            {name}) words="{" ".join(_completions(parser))}" ;;')
     return _SCRIPT.format(commands=" ".join(commands), cases="\n".join(cases))
 
 
-def _words(parser: argparse.ArgumentParser) -> list[str]:
+def _completions(parser: argparse.ArgumentParser) -> list[str]:
     """Return the long flags and sub-commands of a parser, including its sub-commands' own."""
-    found: list[str] = []
+    words: list[str] = []
     for action in parser._actions:  # noqa: SLF001 argparse has no other way to list them
         if action.help == argparse.SUPPRESS:
             continue
-        found += [each for each in action.option_strings if each.startswith("--")]
+        words += [option for option in action.option_strings if option.startswith("--")]
         if isinstance(action, argparse._SubParsersAction):  # noqa: SLF001
             for name, sub in action.choices.items():
-                found += [name, *_words(sub)]
+                words += [name, *_completions(sub)]
         elif not action.option_strings and action.choices:
-            found += map(str, action.choices)
-    return list(dict.fromkeys(found))
+            words += map(str, action.choices)
+    return list(dict.fromkeys(words))

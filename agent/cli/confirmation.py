@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 
-def agreed(question: str) -> bool:
+def confirm(question: str) -> bool:
     """Ask a question on the terminal; only an explicit yes counts."""
     sys.stdout.write(f"{question} [y/N] ")
     sys.stdout.flush()

@@ -22,7 +22,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--config-file",
         type=Path,
         metavar="FILE",
-        help=f"keys as in daemon.json; flags win over it (default {DEFAULT_FILE}, if it exists)",
+        help=f"configuration file; flags override it (default {DEFAULT_FILE}, if it exists)",
     )
     parser.add_argument("--validate", action="store_true", help="check the configuration and exit")
     add_version_flag(parser)
@@ -30,13 +30,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Run the daemon until it ends."""
+    """Run the daemon until it stops."""
     try:
         flags = flags_as_keys(parsed)
         config = read_config(parsed.config_file, flags)
         if parsed.validate:
             check_access(config.addresses, config.access)
-            sys.stderr.writelines(f"warning: {each}\n" for each in config.warnings)
+            sys.stderr.writelines(f"warning: {warning}\n" for warning in config.warnings)
             sys.stdout.write("configuration OK\n")
             return 0
         # A file that vanishes must not reset the settings at a reload.
@@ -50,6 +50,6 @@ def run(parsed: argparse.Namespace) -> int:
 
 def _run_daemon(config: DaemonConfig, read: Callable[[], DaemonConfig]) -> int:
     with lasting_imports():
-        from agent import daemon  # noqa: PLC0415 - the engine is heavy; --validate does without
+        from agent import daemon  # noqa: PLC0415 - the engine is heavy; --validate skips it
     daemon.run(config, read)
     return 0

@@ -34,9 +34,9 @@ _SHORT = {
     "bridge": "-b", "storage-driver": "-s", "restart": "-r",
 }  # fmt: skip
 _PROXIES = ("http-proxy", "https-proxy", "no-proxy")
-# No flags of their own: `proxies` has three, dockerd's flag has the older key's name, and what is
-# said of the builder is too much for one.
-FILE_ALONE = frozenset({"builder", "proxies", "host-gateway-ips"})
+# Keys without a flag of the same name: `builder` is too complex for one, `proxies` has three, and
+# the flag for `host-gateway-ips` is named after the older key.
+FILE_ONLY_KEYS = frozenset({"builder", "proxies", "host-gateway-ips"})
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
@@ -45,14 +45,14 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     assert isinstance(options, StructType)
     for field in options.fields:
         key = field.encode_name
-        if key in FILE_ALONE:
+        if key in FILE_ONLY_KEYS:
             continue
         names = [_SHORT[key]] if key in _SHORT else []
         settings: dict[str, Any] = {"dest": key, "default": argparse.SUPPRESS, "help": HELP[key]}
         kinds = field.type.types if isinstance(field.type, UnionType) else (field.type,)
         if key in _REPEATED:
-            flag, shape = _REPEATED[key]
-            settings |= {"action": "append", "metavar": shape}
+            flag, metavar = _REPEATED[key]
+            settings |= {"action": "append", "metavar": metavar}
         elif isinstance(kinds[0], BoolType):
             flag = key
             settings |= _SWITCH
@@ -65,20 +65,20 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         parser.add_argument(
             f"--{key}", dest=key, default=argparse.SUPPRESS, metavar="URL", help=HELP[key]
         )
-    _add_foreign(parser)
+    _add_unsupported_flags(parser)
 
 
-def _add_foreign(parser: argparse.ArgumentParser) -> None:
-    for key, foreign in UNSUPPORTED_KEYS.items():
-        if not foreign.flag:
+def _add_unsupported_flags(parser: argparse.ArgumentParser) -> None:
+    for key, unsupported in UNSUPPORTED_KEYS.items():
+        if not unsupported.flag:
             continue
         names = [_SHORT[key]] if key in _SHORT else []
-        settings: dict[str, Any] = _SWITCH if foreign.is_switch else {}
-        if foreign.is_list:
+        settings: dict[str, Any] = _SWITCH if unsupported.is_switch else {}
+        if unsupported.is_list:
             settings = {"action": "append"}
         parser.add_argument(
             *names,
-            f"--{foreign.flag}",
+            f"--{unsupported.flag}",
             dest=key,
             default=argparse.SUPPRESS,
             help=argparse.SUPPRESS,
@@ -91,19 +91,19 @@ def flags_as_keys(parsed: argparse.Namespace) -> dict[str, Any]:
 
     Errors:  ValueError with the flag's name.
     """
-    given = {key: value for key, value in vars(parsed).items() if key in _KEYS}
-    for key, shape in _SHAPES.items():
-        if key in given:
-            given[key] = shape(given[key])
+    keys = {key: value for key, value in vars(parsed).items() if key in _KEYS}
+    for key, parse in _PARSERS.items():
+        if key in keys:
+            keys[key] = parse(keys[key])
     if proxies := {key: value for key, value in vars(parsed).items() if key in _PROXIES}:
-        given["proxies"] = proxies
-    return given
+        keys["proxies"] = proxies
+    return keys
 
 
 _KEYS = frozenset({*DaemonOptions.__struct_encode_fields__, *UNSUPPORTED_KEYS})
 
 
-def _boolean(text: str) -> bool:
+def _parse_boolean(text: str) -> bool:
     match text.lower():
         case "true" | "1" | "t":
             return True
@@ -113,73 +113,73 @@ def _boolean(text: str) -> bool:
             raise argparse.ArgumentTypeError(f"{text!r} is neither true nor false")
 
 
-_SWITCH: dict[str, Any] = {"nargs": "?", "const": True, "type": _boolean, "metavar": "BOOL"}
+_SWITCH: dict[str, Any] = {"nargs": "?", "const": True, "type": _parse_boolean, "metavar": "BOOL"}
 
 
-def _pairs(flag: str, texts: list[str]) -> dict[str, str]:
+def _parse_pairs(flag: str, texts: list[str]) -> dict[str, str]:
     pairs = {}
     for text in texts:
-        name, sign, value = text.partition("=")
-        if not sign or not name:
-            raise ValueError(f"--{flag}: {text!r} is not of the form {_shape(flag)}")
+        name, separator, value = text.partition("=")
+        if not separator or not name:
+            raise ValueError(f"--{flag}: {text!r} is not of the form {_metavar_of(flag)}")
         pairs[name] = value
     return pairs
 
 
-def _shape(flag: str) -> str:
-    return next(shape for name, shape in _REPEATED.values() if name == flag)
+def _metavar_of(flag: str) -> str:
+    return next(metavar for name, metavar in _REPEATED.values() if name == flag)
 
 
-def _log_options(texts: list[str]) -> dict[str, str]:
-    return _pairs("log-opt", texts)
+def _parse_log_options(texts: list[str]) -> dict[str, str]:
+    return _parse_pairs("log-opt", texts)
 
 
-def _features(texts: list[str]) -> dict[str, bool]:
+def _parse_features(texts: list[str]) -> dict[str, bool]:
     pairs = (text.partition("=") for text in texts)
-    return {name: _boolean(value or "true") for name, _, value in pairs}
+    return {name: _parse_boolean(value or "true") for name, _, value in pairs}
 
 
-def _network_options(texts: list[str]) -> dict[str, dict[str, str]]:
-    found: dict[str, dict[str, str]] = {}
+def _parse_network_options(texts: list[str]) -> dict[str, dict[str, str]]:
+    options: dict[str, dict[str, str]] = {}
     for text in texts:
-        for driver, option in _pairs("default-network-opt", [text]).items():
-            found.setdefault(driver, {}).update(_pairs("default-network-opt", [option]))
-    return found
+        for driver, option in _parse_pairs("default-network-opt", [text]).items():
+            options.setdefault(driver, {}).update(_parse_pairs("default-network-opt", [option]))
+    return options
 
 
-def _runtimes(texts: list[str]) -> dict[str, Any]:
-    return {name: {"path": path} for name, path in _pairs("add-runtime", texts).items()}
+def _parse_runtimes(texts: list[str]) -> dict[str, Any]:
+    return {name: {"path": path} for name, path in _parse_pairs("add-runtime", texts).items()}
 
 
-def _pools(texts: list[str]) -> list[dict[str, Any]]:
+def _parse_pools(texts: list[str]) -> list[dict[str, Any]]:
     pools: list[dict[str, Any]] = []
     for text in texts:
-        pair = _pairs("default-address-pool", text.split(","))
+        pair = _parse_pairs("default-address-pool", text.split(","))
         if pair.keys() != {"base", "size"} or not pair["size"].isdecimal():
-            shape = _shape("default-address-pool")
-            raise ValueError(f"--default-address-pool: {text!r} is not of the form {shape}")
+            metavar = _metavar_of("default-address-pool")
+            raise ValueError(f"--default-address-pool: {text!r} is not of the form {metavar}")
         pools.append({"base": pair["base"], "size": int(pair["size"])})
     return pools
 
 
-def _ulimits(texts: list[str]) -> dict[str, Any]:
+def _parse_ulimits(texts: list[str]) -> dict[str, Any]:
     limits: dict[str, Any] = {}
-    for name, value in _pairs("default-ulimit", texts).items():
+    for name, value in _parse_pairs("default-ulimit", texts).items():
         soft, _, hard = value.partition(":")
         try:
             limits[name] = {"Name": name, "Soft": int(soft), "Hard": int(hard or soft)}
         except ValueError as error:
             text = f"{name}={value}"
-            shape = _shape("default-ulimit")
-            raise ValueError(f"--default-ulimit: {text!r} is not of the form {shape}") from error
+            metavar = _metavar_of("default-ulimit")
+            raise ValueError(f"--default-ulimit: {text!r} is not of the form {metavar}") from error
     return limits
 
 
-_SHAPES = {
-    "log-opts": _log_options,
-    "runtimes": _runtimes,
-    "features": _features,
-    "default-network-opts": _network_options,
-    "default-address-pools": _pools,
-    "default-ulimits": _ulimits,
+_PARSERS = {
+    "log-opts": _parse_log_options,
+    "runtimes": _parse_runtimes,
+    "features": _parse_features,
+    "default-network-opts": _parse_network_options,
+    "default-address-pools": _parse_pools,
+    "default-ulimits": _parse_ulimits,
 }

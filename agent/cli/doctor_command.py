@@ -1,4 +1,4 @@
-"""`skep doctor`: find faults of this node: disk, swarm, managers, certificates, networks."""
+"""`skep doctor`: diagnose this node's disk, swarm, managers, certificate and networks."""
 
 from __future__ import annotations
 
@@ -33,33 +33,35 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Print a line for each fault; return 0 if there is none."""
+    """Print a line for each problem; return 0 if there is none."""
     try:
-        troubles = _examine(socket_of(parsed.host))
+        problems = _diagnose(socket_of(parsed.host))
     except SkepError as error:
-        troubles = [f"daemon: {error.message}"]
-    for line in troubles:
+        problems = [f"daemon: {error.message}"]
+    for line in problems:
         sys.stdout.write(f"{line}\n")
-    if not troubles:
+    if not problems:
         sys.stdout.write("This node has no known faults.\n")
-    return 1 if troubles else 0
+    return 1 if problems else 0
 
 
-def _examine(socket: Path) -> list[str]:
+def _diagnose(socket: Path) -> list[str]:
     info = _get(socket, "/info", ReportedInfo)
     disk = os.statvfs(info.DockerRootDir)
-    found = diagnose_disk(info.DockerRootDir, disk.f_bavail * disk.f_frsize) + diagnose_node(
+    problems = diagnose_disk(info.DockerRootDir, disk.f_bavail * disk.f_frsize) + diagnose_node(
         info.Swarm
     )
-    found += _of_certificate(Path(info.DockerRootDir) / "swarm/certificates/node.crt")
+    problems += _diagnose_certificate_file(Path(info.DockerRootDir) / "swarm/certificates/node.crt")
     if info.Swarm.ControlAvailable:
         managers = _get(socket, "/cluster/status", ReportedCluster)
-        found += diagnose_managers(managers) + (_of_gateway(socket) if managers.HasQuorum else [])
+        problems += diagnose_managers(managers) + (
+            _diagnose_gateway(socket) if managers.HasQuorum else []
+        )
     differences = _get(socket, "/skep/networks/differences", list[str])
-    return found + [f"network: {each}" for each in differences]
+    return problems + [f"network: {difference}" for difference in differences]
 
 
-def _of_gateway(socket: Path) -> list[str]:
+def _diagnose_gateway(socket: Path) -> list[str]:
     try:
         problems = _get(socket, "/cluster/gateway", GatewayStatus).Problems
     except ErrorResponse as error:
@@ -68,7 +70,7 @@ def _of_gateway(socket: Path) -> list[str]:
     return [f"gateway: {problem}" for problem in problems]
 
 
-def _of_certificate(file: Path) -> list[str]:
+def _diagnose_certificate_file(file: Path) -> list[str]:
     try:
         content = file.read_bytes()
     except FileNotFoundError:

@@ -9,7 +9,7 @@ import msgspec
 
 from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, socket_of
-from agent.cli.table import table
+from agent.cli.table import format_table
 from api.errors import SkepError
 from api.types.gateway_status import GatewayStatus, RouteStatus
 
@@ -18,9 +18,9 @@ _HEADINGS = ("HOST", "SERVICE", "PORT", "CERTIFICATE", "EXPIRES")
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the verbs."""
-    verbs = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
-    status = verbs.add_parser("status", help="show routes, certificates and problems")
-    status.add_argument("--json", action="store_true", help="print JSON, for programs")
+    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    status = subcommands.add_parser("status", help="show routes, certificates and problems")
+    status.add_argument("--json", action="store_true", help="print the status as JSON")
     add_host_flag(status, "the daemon's or a manager's")
 
 
@@ -37,7 +37,7 @@ def run(parsed: argparse.Namespace) -> int:
         sys.stdout.write(content.decode())
     else:
         problems = (f"problem: {problem}" for problem in status.Problems)
-        for line in (*table([_HEADINGS, *map(_row, status.Routes)]), *problems):
+        for line in (*format_table([_HEADINGS, *map(_row, status.Routes)]), *problems):
             sys.stdout.write(f"{line}\n")
     return 1 if status.Problems else 0
 

@@ -10,19 +10,21 @@ from agent.startup.config import DEFAULT_HOST
 from api.errors import InvalidArgument
 
 
-def add_host_flag(parser: argparse.ArgumentParser, whose: str) -> None:
-    """Add the flag; `whose` names the socket's owner in the help text."""
+def add_host_flag(parser: argparse.ArgumentParser, owner: str) -> None:
+    """Add the flag; `owner` names the socket's owner in the help text."""
     parser.add_argument(
         "-H",
         "--host",
         default=os.environ.get("DOCKER_HOST", DEFAULT_HOST),
         metavar="ADDRESS",
-        help=f"{whose} socket (default: $DOCKER_HOST, or {DEFAULT_HOST})",
+        help=f"{owner} socket (default: $DOCKER_HOST, or {DEFAULT_HOST})",
     )
 
 
 def socket_of(host: str) -> Path:
     """Return the socket path of `unix://...`. Errors: InvalidArgument for other addresses."""
     if not host.startswith("unix://"):
-        raise InvalidArgument(f"{host} is no unix:// address: run this on the daemon's own machine")
+        raise InvalidArgument(
+            f"{host} is not a unix:// address: run this on the daemon's own machine"
+        )
     return Path(host.removeprefix("unix://"))

@@ -1,4 +1,4 @@
-"""`skep install`: run Skep as a systemd service, on request in Docker's place."""
+"""`skep install`: run Skep as a systemd service, optionally instead of Docker."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.cli.confirmation import agreed
+from agent.cli.confirmation import confirm
 from agent.core.daemon_json import decode
 from agent.core.installation import (
     CONFIGURATION,
@@ -47,7 +47,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--restore-docker", action="store_true", help="give /run/docker.sock back to Docker"
     )
-    parser.add_argument("-y", "--yes", action="store_true", help="do it without asking")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--root", type=Path, default=Path("/"), help=argparse.SUPPRESS)
 
 
@@ -61,21 +61,21 @@ def run(parsed: argparse.Namespace) -> int:
         sys.stderr.write("skep install: systemd does not run here: start `skep daemon` yourself\n")
         return 1
     try:
-        found = _look(root, replace_docker=parsed.replace_docker)
-        unit = "" if found.has_packaged_unit else _unit()
+        state = _inspect_system(root, replace_docker=parsed.replace_docker)
+        unit = "" if state.has_packaged_unit else _build_unit()
         steps = (
-            plan_restore(found)
+            plan_restore(state)
             if parsed.restore_docker
-            else plan_install(found, unit, replace_docker=parsed.replace_docker)
+            else plan_install(state, unit, replace_docker=parsed.replace_docker)
         )
-        sys.stdout.writelines(f"{describe(each)}\n" for each in steps)
-        sys.stdout.writelines(f"note: {line}\n" for line in configuration_notes(found))
-        if parsed.replace_docker and found.docker_units:
-            sys.stdout.write("Docker's running containers end with its daemon.\n")
-        if not parsed.yes and not agreed("Do it?"):
+        sys.stdout.writelines(f"{describe(step)}\n" for step in steps)
+        sys.stdout.writelines(f"note: {line}\n" for line in configuration_notes(state))
+        if parsed.replace_docker and state.docker_units:
+            sys.stdout.write("Docker's running containers stop with its daemon.\n")
+        if not parsed.yes and not confirm("Continue?"):
             return 1
-        for each in steps:
-            _do(each, root)
+        for step in steps:
+            _execute(step, root)
     except InvalidArgument as error:
         sys.stderr.write(f"skep install: {error.message}\n")
         return 1
@@ -87,25 +87,27 @@ def run(parsed: argparse.Namespace) -> int:
     return 0
 
 
-def _look(root: Path, *, replace_docker: bool) -> InstallState:
+def _inspect_system(root: Path, *, replace_docker: bool) -> InstallState:
     units = [
         unit
         for unit in DOCKER_UNITS
-        if any((root / place / "systemd/system" / unit).exists() for place in _UNIT_PLACES)
+        if any((root / prefix / "systemd/system" / unit).exists() for prefix in _UNIT_PREFIXES)
     ]
     return InstallState(
-        has_packaged_unit=any((root / each).exists() for each in PACKAGED_UNITS),
+        has_packaged_unit=any((root / path).exists() for path in PACKAGED_UNITS),
         docker_units=units,
         has_taken_socket=(root / DOCKER_SOCKET).is_symlink(),
-        configuration=_checked(root / CONFIGURATION) if replace_docker else None,
-        docker_configuration=_checked(root / DOCKER_CONFIGURATION) if replace_docker else None,
+        configuration=_read_valid_config(root / CONFIGURATION) if replace_docker else None,
+        docker_configuration=_read_valid_config(root / DOCKER_CONFIGURATION)
+        if replace_docker
+        else None,
     )
 
 
-_UNIT_PLACES = ("lib", "usr/lib", "etc")
+_UNIT_PREFIXES = ("lib", "usr/lib", "etc")
 
 
-def _checked(file: Path) -> dict[str, object] | None:
+def _read_valid_config(file: Path) -> dict[str, object] | None:
     """Return a configuration. Errors: InvalidArgument if Skep could not start with it."""
     if not file.exists():
         return None
@@ -113,14 +115,14 @@ def _checked(file: Path) -> dict[str, object] | None:
     return decode(file.read_bytes())
 
 
-def _unit() -> str:
+def _build_unit() -> str:
     """Return a unit that starts this installation."""
     text = (_INSTALLED_UNIT if _INSTALLED_UNIT.exists() else _UNIT).read_text()
     program = Path(sys.prefix) / "bin/skep"
     return render_unit(text, str(program))
 
 
-def _do(step: InstallStep, root: Path) -> None:
+def _execute(step: InstallStep, root: Path) -> None:
     match step:
         case WriteFile():
             path = root / step.path
@@ -133,8 +135,8 @@ def _do(step: InstallStep, root: Path) -> None:
         case RemoveFile():
             (root / step.path).unlink(missing_ok=True)
         case Systemctl():
-            _control(step.words)
+            _run_systemctl(step.arguments)
 
 
-def _control(words: Sequence[str]) -> None:
-    subprocess.run(["systemctl", *words], check=True, env=os.environ)
+def _run_systemctl(arguments: Sequence[str]) -> None:
+    subprocess.run(["systemctl", *arguments], check=True, env=os.environ)

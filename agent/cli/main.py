@@ -13,25 +13,27 @@ COMMANDS = {
     "daemon": ("agent.cli.daemon_command", "run a node: the engine and its API"),
     "cluster": ("agent.cli.cluster_command", "show the managers, and back up their state"),
     "backup": ("agent.cli.backup_command", "write the cluster's whole state to a file"),
-    "network": ("agent.cli.network_command", "find faults of overlay networks"),
+    "network": ("agent.cli.network_command", "diagnose overlay networks"),
     "gateway": ("agent.cli.gateway_command", "show HTTP routes and their certificates"),
-    "rollout": ("agent.cli.rollout_command", "control canaries and blue-green switches"),
+    "rollout": ("agent.cli.rollout_command", "control canaries and blue-green rollouts"),
     "secret": ("agent.cli.rotate_command", "create new versions of secrets"),
     "config": ("agent.cli.rotate_command", "create new versions of configs"),
     "service": (
         "agent.cli.service_command",
-        "show a service's history, and return to an earlier revision",
+        "show a service's history, and roll back to an earlier revision",
     ),
-    "upgrade": ("agent.cli.upgrade_command", "show what the installed version will do here"),
-    "doctor": ("agent.cli.doctor_command", "find faults of this node"),
-    "check": ("agent.cli.check_command", "show what this system lacks to run Skep"),
-    "install": ("agent.cli.install_command", "run Skep as a service, in Docker's place if asked"),
+    "upgrade": ("agent.cli.upgrade_command", "check whether this node is ready for an upgrade"),
+    "doctor": ("agent.cli.doctor_command", "diagnose this node"),
+    "check": ("agent.cli.check_command", "check this system for Skep's requirements"),
+    "install": ("agent.cli.install_command", "set up the systemd service, or replace Docker's"),
     "migrate": ("agent.cli.migrate_command", "transfer everything from a Docker daemon"),
-    "completion": ("agent.cli.completion_command", "print a script that completes commands"),
+    "completion": ("agent.cli.completion_command", "print a shell completion script"),
     "version": ("agent.cli.version_command", "show the version"),
 }
 # Separate programs that parse their own command lines.
-_PASSED_ON = {"manager": ("agent.cli.manager_command", "run a manager alone, without an engine")}
+_DELEGATED = {
+    "manager": ("agent.cli.manager_command", "run a standalone manager, without an engine")
+}
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -40,24 +42,24 @@ def main(arguments: Sequence[str] | None = None) -> int:
     Each sub-command is a module with `add_arguments(parser)` and `run(parsed) -> int`, imported
     only when used, so that help appears at once.
     """
-    words = list(sys.argv[1:] if arguments is None else arguments)
+    argv = list(sys.argv[1:] if arguments is None else arguments)
     parser = argparse.ArgumentParser(
         prog="skep", description="A container engine that speaks the Docker Engine API."
     )
     add_version_flag(parser)
     commands = parser.add_subparsers(dest="command", metavar="COMMAND", required=True)
-    asked = words[0] if words else ""
-    for name, (module, summary) in _PASSED_ON.items():
+    requested = argv[0] if argv else ""
+    for name, (module, summary) in _DELEGATED.items():
         commands.add_parser(name, help=summary, add_help=False)
-        if name == asked:
-            passed_on: int = importlib.import_module(module).pass_on(words[1:])
-            return passed_on
+        if name == requested:
+            delegated_code: int = importlib.import_module(module).exec_program(argv[1:])
+            return delegated_code
     for name, (module, summary) in COMMANDS.items():
         sub = commands.add_parser(
             name, help=summary, description=f"{summary[0].upper()}{summary[1:]}."
         )
-        if name == asked:
+        if name == requested:
             importlib.import_module(module).add_arguments(sub)
-    parsed = parser.parse_args(words)
-    done: int = importlib.import_module(COMMANDS[parsed.command][0]).run(parsed)
-    return done
+    parsed = parser.parse_args(argv)
+    exit_code: int = importlib.import_module(COMMANDS[parsed.command][0]).run(parsed)
+    return exit_code

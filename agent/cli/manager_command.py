@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from agent.own_program import build_command
 
 
-def pass_on(arguments: Sequence[str]) -> int:
+def exec_program(arguments: Sequence[str]) -> int:
     """Replace this process by the manager, which parses its own flags."""
-    words = build_command("manager", arguments)
-    os.execv(words[0], words)  # noqa: S606 - no shell
+    argv = build_command("manager", arguments)
+    os.execv(argv[0], argv)  # noqa: S606 - no shell

@@ -8,19 +8,19 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from agent.cli.confirmation import agreed
+from agent.cli.confirmation import confirm
 from agent.cli.host_flag import socket_of
 from agent.core.migration.inventory import Json, is_running, name_of, restart_policy_of
 from agent.core.migration.plan import KINDS, MigrationPlan, plan
 from agent.core.migration.requests import keeps_subnets
-from agent.migration.daemon import Daemon
+from agent.migration.daemon import DaemonClient
 from agent.migration.env import MigrationEnv
 from agent.migration.journal_file import open_journal
 from agent.migration.move import move
-from agent.migration.progress import ProgressLines
+from agent.migration.progress import ProgressPrinter
 from agent.migration.stack import write_stack
 from agent.migration.swarm import load_swarm, save_swarm
-from agent.migration.switch import settle
+from agent.migration.switch import finish_switchover
 from agent.startup.config import DEFAULT_HOST
 from api.errors import InvalidArgument, SkepError
 
@@ -43,20 +43,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--only",
         default=",".join(KINDS),
         metavar="KINDS",
-        help="some of images, networks, volumes and containers, with commas",
+        help="comma-separated kinds to transfer: images, networks, volumes, containers",
     )
     swarm = parser.add_mutually_exclusive_group()
     swarm.add_argument(
         "--save-swarm",
         type=Path,
         metavar="FILE",
-        help="write the old swarm's services, networks, configs, secrets and node labels, and end",
+        help="save the old swarm's services, networks, configs, secrets and node labels, and exit",
     )
     swarm.add_argument(
         "--load-swarm",
         type=Path,
         metavar="FILE",
-        help="create the objects of --save-swarm on the new daemon's swarm, and end",
+        help="create the objects of --save-swarm on the new daemon's swarm, and exit",
     )
     parser.add_argument(
         "--rerun-jobs",
@@ -67,28 +67,28 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--stack-file",
         type=Path,
         metavar="FILE",
-        help="write the old swarm's services as a stack file for `docker stack deploy`, and end",
+        help="write the old swarm's services as a stack file for `docker stack deploy`, and exit",
     )
-    parser.add_argument("-y", "--yes", action="store_true", help="begin without asking")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(parsed: argparse.Namespace) -> int:
     """Show the plan, ask for confirmation, and carry it out; return 0 if nothing failed."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        old = Daemon(socket_of(parsed.source), "the old daemon")
+        old = DaemonClient(socket_of(parsed.source), "the old daemon")
         if parsed.stack_file is not None:
             return _write_stack(old, parsed.stack_file)
         if parsed.save_swarm is not None:
             return _save_swarm(old, parsed.save_swarm)
-        new = Daemon(socket_of(parsed.host), "the new daemon")
+        new = DaemonClient(socket_of(parsed.host), "the new daemon")
         if parsed.load_swarm is not None:
             return _load_swarm(new, parsed)
         old_id, info = old.get("/info")["ID"], new.get("/info")
         if old_id == info["ID"]:
             raise InvalidArgument("both addresses belong to the same daemon")
         with open_journal(Path(info["DockerRootDir"]), old_id) as journal:
-            return _migrate(MigrationEnv(old, new, journal, ProgressLines()), parsed)
+            return _migrate(MigrationEnv(old, new, journal, ProgressPrinter()), parsed)
     except (SkepError, OSError) as error:
         sys.stderr.write(f"skep migrate: {error}\n")
     except KeyboardInterrupt:
@@ -97,76 +97,80 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _migrate(env: MigrationEnv, parsed: argparse.Namespace) -> int:
-    kinds, say = _kinds(parsed.only), env.progress.say
+    kinds, print_line = _parse_kinds(parsed.only), env.progress.print_line
     if switch := env.journal.current.switch:
-        names = ", ".join(each.name for each in switch.members)
-        say(f"The move of {names} was interrupted, and is put in order first.")
+        names = ", ".join(member.name for member in switch.members)
+        print_line(f"The move of {names} was interrupted, and is completed or rolled back first.")
         if not parsed.dry_run:
-            settle(env)
-    old = env.old.side()
-    found = plan(old, env.new.side(), kinds, env.journal.current)
-    for line in (*_summary(found), *(f"note: {each}" for each in found.remarks)):
-        say(line)
-    if found.is_empty or parsed.dry_run:
+            finish_switchover(env)
+    old = env.old.inventory()
+    migration = plan(old, env.new.inventory(), kinds, env.journal.current)
+    for line in (*_summarize(migration), *(f"note: {remark}" for remark in migration.remarks)):
+        print_line(line)
+    if migration.is_empty or parsed.dry_run:
         return 0
-    if not parsed.yes and not agreed("Begin?"):
+    if not parsed.yes and not confirm("Continue?"):
         return 1
-    if failures := move(env, old, found):
-        say(f"{failures} could not be moved. Run the command again for the rest.")
+    if failures := move(env, old, migration):
+        print_line(f"{failures} could not be moved. Run the command again for the rest.")
         return 1
-    say("Done.")
+    print_line("Done.")
     return 0
 
 
-def _kinds(text: str) -> set[str]:
-    kinds = {each.strip() for each in text.split(",")}
+def _parse_kinds(text: str) -> set[str]:
+    kinds = {kind.strip() for kind in text.split(",")}
     if unknown := kinds - set(KINDS):
-        raise InvalidArgument(f"--only: {', '.join(sorted(unknown))} is none of {', '.join(KINDS)}")
+        raise InvalidArgument(
+            f"--only: {', '.join(sorted(unknown))} is not one of {', '.join(KINDS)}"
+        )
     return kinds
 
 
-def _summary(found: MigrationPlan) -> Iterator[str]:
-    if found.is_empty:
+def _summarize(migration: MigrationPlan) -> Iterator[str]:
+    if migration.is_empty:
         yield (
-            "Nothing to transfer." if found.remarks else "Everything has been transferred already."
+            "Nothing to transfer."
+            if migration.remarks
+            else "Everything has been transferred already."
         )
         return
-    megabytes = sum(each.size for each in found.images) / 1e6
-    yield f"images       {len(found.images)}, at most {megabytes:.0f} MB"
-    yield f"networks     {_names(found.networks)}"
-    yield f"volumes      {_names(found.volumes)}"
-    yield f"containers   {_names(found.containers)}"
-    if bridges := [each for each in found.networks if not keeps_subnets(each)]:
+    megabytes = sum(image.size for image in migration.images) / 1e6
+    yield f"images       {len(migration.images)}, at most {megabytes:.0f} MB"
+    yield f"networks     {_names(migration.networks)}"
+    yield f"volumes      {_names(migration.volumes)}"
+    yield f"containers   {_names(migration.containers)}"
+    if bridges := [network for network in migration.networks if not keeps_subnets(network)]:
         yield f"New subnets for: {_names(bridges)}"
-    for group in found.groups:
+    for group in migration.groups:
         if running := list(filter(is_running, group)):
             yield f"Stopped while their data is copied: {_names(running)}"
-    if restarting := list(filter(restart_policy_of, found.containers)):
+    if restarting := list(filter(restart_policy_of, migration.containers)):
         yield f'On Docker the restart policy becomes "no" for: {_names(restarting)}'
 
 
-def _names(things: Iterable[Json]) -> str:
-    return ", ".join(map(name_of, things)) or "none"
+def _names(resources: Iterable[Json]) -> str:
+    return ", ".join(map(name_of, resources)) or "none"
 
 
-def _write_stack(old: Daemon, file: Path) -> int:
+def _write_stack(old: DaemonClient, file: Path) -> int:
     sys.stdout.writelines(f"note: {line}\n" for line in write_stack(old, file))
     sys.stdout.write(f"Deploy it with:  docker stack deploy -c {file} NAME\n")
     return 0
 
 
-def _save_swarm(old: Daemon, file: Path) -> int:
+def _save_swarm(old: DaemonClient, file: Path) -> int:
     sys.stdout.writelines(f"note: {line}\n" for line in save_swarm(old, file))
     sys.stdout.write(f"On a manager of the new swarm, run:  skep migrate --load-swarm {file}\n")
     return 0
 
 
-def _load_swarm(new: Daemon, parsed: argparse.Namespace) -> int:
+def _load_swarm(new: DaemonClient, parsed: argparse.Namespace) -> int:
     if parsed.dry_run:
         raise InvalidArgument("--load-swarm has no --dry-run; it only adds missing objects")
-    say = ProgressLines().say
-    if failures := load_swarm(new, parsed.load_swarm, say, rerun_jobs=parsed.rerun_jobs):
-        say(f"{failures} could not be created. Run the command again for the rest.")
+    print_line = ProgressPrinter().print_line
+    if failures := load_swarm(new, parsed.load_swarm, print_line, rerun_jobs=parsed.rerun_jobs):
+        print_line(f"{failures} could not be created. Run the command again for the rest.")
         return 1
-    say("Done.")
+    print_line("Done.")
     return 0

@@ -1,4 +1,4 @@
-"""`skep network`: find faults of a node's overlay networks."""
+"""`skep network`: diagnose a node's overlay networks."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from api.errors import SkepError
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the verbs."""
-    verbs = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
-    doctor = verbs.add_parser(
+    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    doctor = subcommands.add_parser(
         "doctor",
-        help="compare this node's tunnels, tables, balanced addresses and names with the "
+        help="compare this node's tunnels, neighbour tables, virtual IPs and DNS names with the "
         "managers' state",
     )
     add_host_flag(doctor, "the daemon's")

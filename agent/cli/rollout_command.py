@@ -13,19 +13,19 @@ import msgspec
 from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, socket_of
 from agent.cli.rollout_format import format_numbers, format_result, format_summary
-from agent.cli.rollout_watch import EXIT_CODES, NO_LEADER, Watch
+from agent.cli.rollout_watch import EXIT_CODES, NO_LEADER, RolloutWatch
 from agent.cli.service_command import show_history
-from agent.cli.table import table
+from agent.cli.table import format_table
 from api.errors import SkepError
 from api.types.rollouts import RolloutResult, RolloutStatus
 from process.durations import duration_ns
 
-_VERBS = {
-    "promote": "go on to the next step",
-    "promote-full": "go on to the last step",
-    "complete": "stop the old tasks at once, instead of keeping them for a way back",
+_ACTIONS = {
+    "promote": "advance to the next step",
+    "promote-full": "skip to the last step",
+    "complete": "stop the old tasks now, instead of keeping them for a rollback",
     "pause": "pause at this step",
-    "resume": "go on after a pause",
+    "resume": "continue after a pause",
     "abort": "return all traffic to the old tasks, and stop the new ones",
     "retry": "repeat an aborted rollout from the first step",
 }
@@ -34,29 +34,31 @@ _HEADINGS = ("SERVICE", "STRATEGY", "STATE", "STEP", "SHARE", "OLD", "NEW")
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the verbs."""
-    verbs = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
-    add_host_flag(verbs.add_parser("ls", help="list the rollouts in progress"), "the daemon's")
-    status = verbs.add_parser("status", help="show the state of a rollout", epilog=EXIT_CODES)
-    status.add_argument("-w", "--watch", action="store_true", help="wait for its result")
+    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    add_host_flag(
+        subcommands.add_parser("ls", help="list the rollouts in progress"), "the daemon's"
+    )
+    status = subcommands.add_parser("status", help="show the state of a rollout", epilog=EXIT_CODES)
+    status.add_argument("-w", "--watch", action="store_true", help="wait until the rollout ends")
     status.add_argument(
         "--until-paused", action="store_true", help="watch, and also succeed at a planned pause"
     )
     status.add_argument(
-        "--timeout", type=_seconds, metavar="DURATION", help="watch for at most this long"
+        "--timeout", type=_parse_seconds, metavar="DURATION", help="watch for at most this long"
     )
     status.add_argument("--json", action="store_true", help="print each state as a line of JSON")
-    history = verbs.add_parser("history", help="show a service's revisions and past rollouts")
+    history = subcommands.add_parser("history", help="show a service's revisions and past rollouts")
     history.add_argument("--json", action="store_true", help="print the past rollouts as JSON")
-    steering = [verbs.add_parser(name, help=what) for name, what in _VERBS.items()]
-    for verb in (status, history, *steering):
-        add_host_flag(verb, "the daemon's")
-        verb.add_argument("service", metavar="SERVICE")
-        if verb in steering:
-            verb.add_argument(
-                "--revision", type=int, default=0, help="only if this is still the new revision"
+    actions = [subcommands.add_parser(name, help=summary) for name, summary in _ACTIONS.items()]
+    for subparser in (status, history, *actions):
+        add_host_flag(subparser, "the daemon's")
+        subparser.add_argument("service", metavar="SERVICE", help="name or id of the service")
+        if subparser in actions:
+            subparser.add_argument(
+                "--revision", type=int, default=0, help="act only if this is still the new revision"
             )
-            verb.add_argument(
-                "--step", type=int, default=0, help="only if the rollout is still at this step"
+            subparser.add_argument(
+                "--step", type=int, default=0, help="act only if the rollout is still at this step"
             )
 
 
@@ -74,7 +76,7 @@ def run(parsed: argparse.Namespace) -> int:
             return 0
         target = f"{_path(parsed.service)}/{parsed.verb}"
         target += f"?revision={parsed.revision}&step={parsed.step}"
-        sys.stdout.write(f"{_ask(socket, 'POST', target).Message}\n")
+        sys.stdout.write(f"{_request_status(socket, 'POST', target).Message}\n")
     except SkepError as error:
         sys.stderr.write(f"skep rollout {parsed.verb}: {error.message}\n")
         return 1
@@ -83,22 +85,24 @@ def run(parsed: argparse.Namespace) -> int:
 
 def _list(socket: Path) -> None:
     with send_request(socket, "GET", "/cluster/rollouts") as answer:
-        found = msgspec.json.decode(answer.read(), type=list[RolloutStatus])
-    _write(table([_HEADINGS, *map(_row, found)]))
+        rollouts = msgspec.json.decode(answer.read(), type=list[RolloutStatus])
+    _write(format_table([_HEADINGS, *map(_row, rollouts)]))
 
 
-def _row(each: RolloutStatus) -> tuple[str, ...]:
-    step, share = f"{each.Step}/{len(each.Steps)}", f"{each.Share} %"
-    tasks = str(each.StableTasks), str(each.NewTasks)
-    return (each.Service, each.Strategy, each.State, step, share, *tasks)
+def _row(rollout: RolloutStatus) -> tuple[str, ...]:
+    step, share = f"{rollout.Step}/{len(rollout.Steps)}", f"{rollout.Share} %"
+    tasks = str(rollout.StableTasks), str(rollout.NewTasks)
+    return (rollout.Service, rollout.Strategy, rollout.State, step, share, *tasks)
 
 
 def _status(socket: Path, parsed: argparse.Namespace) -> int:
     """Print a rollout's status, or watch it."""
     if parsed.watch or parsed.until_paused or parsed.timeout is not None:
-        watch = Watch(socket, parsed.service, is_json=parsed.json, until_paused=parsed.until_paused)
+        watch = RolloutWatch(
+            socket, parsed.service, is_json=parsed.json, until_paused=parsed.until_paused
+        )
         return watch.run(parsed.timeout)
-    status = _ask(socket, "GET", _path(parsed.service))
+    status = _request_status(socket, "GET", _path(parsed.service))
     if status.IsStale:
         sys.stderr.write(f"Warning: {NO_LEADER}; this is the last known state\n")
     if parsed.json:
@@ -125,7 +129,7 @@ def _write(lines: Iterable[str]) -> None:
     sys.stdout.writelines(f"{line}\n" for line in lines)
 
 
-def _seconds(text: str) -> float:
+def _parse_seconds(text: str) -> float:
     timeout_ns = duration_ns(f"{text}s" if text.isdecimal() else text)
     if not timeout_ns:
         raise argparse.ArgumentTypeError(f"{text!r} is not a duration: write 90s, 5m or 1h30m")
@@ -136,6 +140,6 @@ def _path(service: str) -> str:
     return f"/services/{quote(service, safe='')}/rollout"
 
 
-def _ask(socket: Path, method: str, target: str) -> RolloutStatus:
+def _request_status(socket: Path, method: str, target: str) -> RolloutStatus:
     with send_request(socket, method, target) as answer:
         return msgspec.json.decode(answer.read(), type=RolloutStatus)

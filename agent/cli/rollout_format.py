@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 
-from agent.cli.table import table
+from agent.cli.table import format_table
 from api.types.rollouts import RolloutCheck, RolloutResult, RolloutSide, RolloutStatus
 
 
@@ -13,19 +13,21 @@ def format_summary(status: RolloutStatus) -> str:
     """Return a rollout's status as one line."""
     if status.IsOutdated:
         return f"the last update started no rollout; before it: {status.Message}"
-    lost = f"; notification {status.NotificationError}" if status.NotificationError else ""
-    return f"{status.Message}; running: {status.StableTasks} old, {status.NewTasks} new{lost}"
+    notification = f"; notification {status.NotificationError}" if status.NotificationError else ""
+    return (
+        f"{status.Message}; running: {status.StableTasks} old, {status.NewTasks} new{notification}"
+    )
 
 
 def format_numbers(sides: Sequence[RolloutSide], checks: Sequence[RolloutCheck]) -> Iterator[str]:
     """Yield the tables of sides and checks, each after an empty line."""
     if sides:
         yield ""
-        yield from table(_side_rows(sides))
+        yield from format_table(_side_rows(sides))
     if checks:
         yield ""
         rows = [(check.Name, check.State, check.Message) for check in checks]
-        yield from table([("CHECK", "STATE", "RESULT"), *rows])
+        yield from format_table([("CHECK", "STATE", "RESULT"), *rows])
 
 
 def format_result(result: RolloutResult) -> Iterator[str]:
@@ -50,15 +52,15 @@ def _side_rows(sides: Sequence[RolloutSide]) -> list[tuple[str, ...]]:
     )
     rows: list[tuple[str, ...]] = [("SIDE", "WANTED", "MEASURED", *headings)]
     for side in sides:
-        shares = side.Side, f"{side.WantedShare} %", _amount(side.MeasuredShare, "%")
+        shares = side.Side, f"{side.WantedShare} %", _format_amount(side.MeasuredShare, "%")
         if counts_requests:
             chosen = f" ({side.ChosenRequests} chosen)" if side.ChosenRequests else ""
-            latencies = _amount(side.P50Ms, "ms"), _amount(side.P99Ms, "ms")
+            latencies = _format_amount(side.P50Ms, "ms"), _format_amount(side.P99Ms, "ms")
             rows.append((*shares, f"{side.Requests}{chosen}", str(side.Errors), *latencies))
         else:
             rows.append((*shares, str(side.Connections), str(side.Errors)))
     return rows
 
 
-def _amount(value: float | None, unit: str) -> str:
+def _format_amount(value: float | None, unit: str) -> str:
     return "-" if value is None else f"{round(value, 1):g} {unit}"

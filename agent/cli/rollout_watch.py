@@ -23,8 +23,8 @@ from api.types.tasks import Task, TaskState
 T = TypeVar("T")
 
 EXIT_CODES = (
-    "A watch ends with 0: completed; 1: aborted or replaced; 3: paused by a failure or by missing "
-    "data; 4: timed out; 5: no such service, or no answer from the daemon."
+    "Exit codes of a watch: 0: completed; 1: aborted or replaced; 3: paused by a failure or by "
+    "missing data; 4: timed out; 5: no such service, or no answer from the daemon."
 )
 NO_LEADER = "the swarm does not have a leader"
 _POLL_S = 0.5
@@ -44,7 +44,7 @@ class ExitCode(IntEnum):
     UNKNOWN = 5
 
 
-class Watch:
+class RolloutWatch:
     """Follows the first rollout that it sees, also across restarts of the daemon."""
 
     def __init__(self, socket: Path, service: str, *, is_json: bool, until_paused: bool) -> None:

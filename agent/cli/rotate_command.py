@@ -20,33 +20,33 @@ _LIMIT_BYTES = 1000 * 1024
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the verb."""
-    verbs = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
-    rotate = verbs.add_parser(
+    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    rotate = subcommands.add_parser(
         "rotate", help="create a new version, and update the services that use it"
     )
     add_host_flag(rotate, "the daemon's")
-    rotate.add_argument("name", metavar="NAME")
+    rotate.add_argument("name", metavar="NAME", help="name of the secret or config")
     rotate.add_argument("file", metavar="FILE", help="the new content; - for standard input")
 
 
 def run(parsed: argparse.Namespace) -> int:
     """Create the new version, and print the services that get it."""
-    noun = parsed.command
+    kind = parsed.command
     try:
         data = _read(parsed.file)
-        target = f"/{noun}s/{quote(parsed.name, safe='')}/rotate"
+        target = f"/{kind}s/{quote(parsed.name, safe='')}/rotate"
         body = {"Data": base64.b64encode(data).decode()}
         with send_request(socket_of(parsed.host), "POST", target, body) as answer:
-            found = msgspec.json.decode(answer.read(), type=Rotated)
+            result = msgspec.json.decode(answer.read(), type=Rotated)
     except SkepError as error:
-        sys.stderr.write(f"skep {noun} rotate: {error.message}\n")
+        sys.stderr.write(f"skep {kind} rotate: {error.message}\n")
         return 1
-    users = ", ".join(found.Services) or "no service"
-    news = "already has this content" if found.Unchanged else "has a new version"
-    sys.stdout.write(f"{parsed.name} {news}; it goes to {users}.\n")
-    for job in found.Jobs:
+    users = ", ".join(result.Services) or "no service"
+    outcome = "already has this content" if result.Unchanged else "has a new version"
+    sys.stdout.write(f"{parsed.name} {outcome}; it goes to {users}.\n")
+    for job in result.Jobs:
         sys.stdout.write(f"The job {job} does not run again; its next tasks get this version.\n")
-    for warning in found.Warnings:
+    for warning in result.Warnings:
         sys.stderr.write(f"warning: {warning}\n")
     return 0
 

@@ -13,7 +13,7 @@ import msgspec
 
 from agent.adapters.unix_http import send_request
 from agent.cli.host_flag import add_host_flag, socket_of
-from agent.cli.table import table
+from agent.cli.table import format_table
 from agent.core.spec_changes import describe_changes
 from api.errors import SkepError
 from api.types.revisions import ServiceRevision
@@ -24,22 +24,30 @@ _HEADINGS = ("REVISION", "CREATED", "BY", "IMAGE", "CHANGES")
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the verbs."""
-    verbs = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
-    history = verbs.add_parser(
+    subcommands = parser.add_subparsers(dest="verb", metavar="VERB", required=True)
+    history = subcommands.add_parser(
         "history", help="show the service's revisions, and who requested them"
     )
-    rollback = verbs.add_parser("rollback", help="return to an earlier revision")
-    for verb in (history, rollback):
-        add_host_flag(verb, "the daemon's")
-        verb.add_argument("service", metavar="SERVICE")
-    history.add_argument("--json", action="store_true", help="all of it, for programs")
-    rollback.add_argument("--to", type=int, required=True, metavar="REVISION")
+    rollback = subcommands.add_parser("rollback", help="roll back to an earlier revision")
+    for subparser in (history, rollback):
+        add_host_flag(subparser, "the daemon's")
+        subparser.add_argument("service", metavar="SERVICE", help="name or id of the service")
+    history.add_argument(
+        "--json", action="store_true", help="print the revisions and their specs as JSON"
+    )
+    rollback.add_argument(
+        "--to",
+        type=int,
+        required=True,
+        metavar="REVISION",
+        help="a revision number from `skep service history`",
+    )
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Do what the verb says."""
+    """Run the subcommand."""
     try:
-        _VERBS[parsed.verb](parsed, socket_of(parsed.host))
+        _SUBCOMMANDS[parsed.verb](parsed, socket_of(parsed.host))
     except SkepError as error:
         sys.stderr.write(f"skep service {parsed.verb}: {error.message}\n")
         return 1
@@ -57,9 +65,9 @@ def show_history(socket: Path, service: str, *, is_json: bool = False) -> None:
     if is_json:
         sys.stdout.write(content.decode())
         return
-    found = msgspec.json.decode(content, type=list[ServiceRevision])
-    rows = [_row(revision, older) for revision, older in zip_longest(found, found[1:])]
-    for line in table([_HEADINGS, *rows]):
+    revisions = msgspec.json.decode(content, type=list[ServiceRevision])
+    rows = [_row(revision, older) for revision, older in zip_longest(revisions, revisions[1:])]
+    for line in format_table([_HEADINGS, *rows]):
         sys.stdout.write(f"{line}\n")
 
 
@@ -84,4 +92,4 @@ def _rollback(parsed: argparse.Namespace, socket: Path) -> None:
     sys.stdout.write(f"{parsed.service} goes back to revision {parsed.to}.\n")
 
 
-_VERBS = {"history": _history, "rollback": _rollback}
+_SUBCOMMANDS = {"history": _history, "rollback": _rollback}

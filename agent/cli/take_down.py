@@ -1,7 +1,7 @@
-"""Stop what Skep runs before its package is removed: `python -m agent.cli.take_down`.
+"""Stop Skep and its containers before the package is removed: `python -m agent.cli.take_down`.
 
-With live restore containers would run on without anybody to look after them, and the kernel
-would keep bridges and rules until the next boot. Data and configuration stay.
+With live restore, the containers would keep running unmanaged, and the kernel would keep bridges
+and firewall rules until the next boot. Data and configuration stay.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _UNITS = ("skep.socket", "skep.service", "skep-backup.timer")
 
 
 def main() -> int:
-    """Stop the service with its containers, then clear the kernel; fine without a daemon."""
+    """Stop the service and its containers, then clean up the kernel; works without a daemon."""
     try:
         settings = read_file(_CONFIGURATION)
         exec_root = Path(settings.get("exec-root", "/run/skep"))
@@ -53,7 +53,7 @@ def main() -> int:
 def _bridges() -> list[BridgeSpec]:
     with send_request(_SOCKET, "GET", "/networks") as answer:
         networks: list[dict[str, Any]] = json.loads(answer.read())
-    return [_bridge(each) for each in networks if each["Driver"] == "bridge"]
+    return [_bridge(network) for network in networks if network["Driver"] == "bridge"]
 
 
 def _bridge(network: dict[str, Any]) -> BridgeSpec:
@@ -63,12 +63,12 @@ def _bridge(network: dict[str, Any]) -> BridgeSpec:
 
 
 async def _clear(bridges: list[BridgeSpec], exec_root: Path, table: str) -> None:
-    """Remove bridges that Skep made, its table, and its rules in the tables of others."""
+    """Remove Skep's bridges, its nftables table, and its rules in other tables."""
     links, firewall = KernelLinks(exec_root / "netns"), Nftables(table)
     try:
-        for each in bridges:
-            await firewall.remove_network(NetworkRules(bridge=each.name, subnets=()))
-            await links.remove_bridge(each)
+        for bridge in bridges:
+            await firewall.remove_network(NetworkRules(bridge=bridge.name, subnets=()))
+            await links.remove_bridge(bridge)
         await firewall.allow_routing()
         await firewall.remove_table()
     finally:

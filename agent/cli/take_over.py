@@ -1,6 +1,6 @@
-"""End a daemon that somebody started by hand, so that the service can take its place.
+"""Stop a manually started daemon, so that the systemd service can replace it.
 
-`python -m agent.cli.take_over` is called when the package is installed. Containers run on.
+The package runs `python -m agent.cli.take_over` when it is installed. Containers keep running.
 """
 
 from __future__ import annotations
@@ -16,22 +16,22 @@ from contextlib import suppress
 from pathlib import Path
 
 _SOCKET = Path("/run/skep.sock")
-_LIMIT_S = 60.0
+_TIMEOUT_S = 60.0
 _CREDENTIALS = struct.Struct("3i")  # pid, uid, gid: unix(7), SO_PEERCRED
 
 
 def main() -> int:
-    """End it in order; return 1 where it does not end."""
+    """Stop the daemon gracefully; return 1 if it does not exit in time."""
     pid = listener_pid(_SOCKET)
-    if not _is_started_by_hand(pid):
+    if not _is_started_manually(pid):
         return 0
-    sys.stdout.write(f"Ending the daemon that somebody started by hand, process {pid}.\n")
+    sys.stdout.write(f"Stopping the daemon that was started by hand, process {pid}.\n")
     with suppress(ProcessLookupError):
         descriptor = os.pidfd_open(pid)
         try:
             signal.pidfd_send_signal(descriptor, signal.SIGTERM)
-            if not select.select([descriptor], [], [], _LIMIT_S)[0]:
-                sys.stderr.write(f"Process {pid} does not end.\n")
+            if not select.select([descriptor], [], [], _TIMEOUT_S)[0]:
+                sys.stderr.write(f"Process {pid} does not exit.\n")
                 return 1
         finally:
             os.close(descriptor)
@@ -56,14 +56,14 @@ def listener_pid(path: Path) -> int:
     return pid
 
 
-def _is_started_by_hand(pid: int) -> bool:
-    """Return whether a process is a daemon of Skep outside of the service."""
+def _is_started_manually(pid: int) -> bool:
+    """Return whether a process is a Skep daemon outside of the systemd service."""
     try:
-        words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-        groups = Path(f"/proc/{pid}/cgroup").read_text()
+        arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+        cgroups = Path(f"/proc/{pid}/cgroup").read_text()
     except OSError:
         return False
-    return b"daemon" in words and "/skep.service" not in groups
+    return b"daemon" in arguments and "/skep.service" not in cgroups
 
 
 if __name__ == "__main__":

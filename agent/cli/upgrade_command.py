@@ -45,14 +45,14 @@ from api.versions import OWN_COMPONENT
 from engine.settings import Settings
 from process.version import own_version
 
-_FIRST = 1
+_FIRST_VERSION = 1
 
 
 @dataclass(frozen=True, slots=True)
 class _Release:
     """The version that would start: its source, and the newest formats that it reads."""
 
-    folder: Path
+    directory: Path
     version: str
     schema: int
     files: Mapping[str, int]
@@ -64,18 +64,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--check",
         action="store_true",
         required=True,
-        help="change nothing; packages are installed by your package manager",
+        help="only check; install the new version with your package manager",
     )
     parser.add_argument(
         "--data-root",
         type=Path,
-        help=f"the node's data, where no daemon answers (default: {Settings().data_root})",
+        help=f"the node's data root, if no daemon is running (default: {Settings().data_root})",
     )
     parser.add_argument(
         "--release",
         type=Path,
-        metavar="FOLDER",
-        help="check the version whose source is in this folder, instead of the installed one",
+        metavar="DIR",
+        help="check the version whose source is in this directory, instead of the installed one",
     )
     parser.add_argument(
         "--allow-downtime",
@@ -86,50 +86,50 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Print a line for each finding; return 1 if one of them is an obstacle."""
+    """Print a line for each finding; return 1 if one of them is a blocker."""
     try:
-        release = _release(parsed.release)
+        release = _read_release(parsed.release)
         findings = [*_findings(socket_of(parsed.host), parsed.data_root, release)]
     except SkepError as error:
         sys.stderr.write(f"skep upgrade: {error.message}\n")
         return 1
-    is_free = True
+    may_restart = True
     for finding in findings:
         must_wait = finding.is_blocker and not (finding.is_downtime and parsed.allow_downtime)
-        is_free = is_free and not must_wait
+        may_restart = may_restart and not must_wait
         sys.stdout.write(f"{'WAIT: ' if must_wait else ''}{finding.text}\n")
     sys.stdout.write(
         f"Restart the daemon to run Skep {release.version}.\n"
-        if is_free
+        if may_restart
         else "Fix this before you restart the daemon.\n"
     )
-    return 0 if is_free else 1
+    return 0 if may_restart else 1
 
 
-def _release(folder: Path | None) -> _Release:
+def _read_release(directory: Path | None) -> _Release:
     """Return the version in a folder, or the installed one. Errors: InvalidArgument."""
-    if folder is None:
+    if directory is None:
         return _Release(INSTALLED, own_version(), CLUSTER_SCHEMA, FILES)
     try:
-        version = tomllib.loads((folder / "pyproject.toml").read_text())["project"]["version"]
+        version = tomllib.loads((directory / "pyproject.toml").read_text())["project"]["version"]
     except (OSError, ValueError, KeyError) as error:
-        raise InvalidArgument(f"--release: {folder} has no source of Skep") from error
-    path = folder / "api/formats.py"
+        raise InvalidArgument(f"--release: {directory} has no source of Skep") from error
+    path = directory / "api/formats.py"
     if not path.exists():  # release 0.1.0
-        return _Release(folder, version, _FIRST, dict.fromkeys(FILES, _FIRST))
+        return _Release(directory, version, _FIRST_VERSION, dict.fromkeys(FILES, _FIRST_VERSION))
     formats = runpy.run_path(str(path))
-    return _Release(folder, version, formats["CLUSTER_SCHEMA"], formats["FILES"])
+    return _Release(directory, version, formats["CLUSTER_SCHEMA"], formats["FILES"])
 
 
 def _findings(socket: Path, data_root: Path | None, release: _Release) -> Iterator[UpgradeFinding]:
-    info = _info(socket)
+    info = _fetch_info(socket)
     root = data_root or Path(info.get("DockerRootDir") or Settings().data_root)
     running = _running_version(socket) if info else ""
     yield from check_node(
         NodeUpgrade(
             installed=release.version,
             running=running,
-            files=[*_files(root, release)],
+            files=[*_stored_files(root, release)],
             containers=info.get("ContainersRunning", 0),
             is_live_restore=info.get("LiveRestoreEnabled", True),
         )
@@ -141,24 +141,24 @@ def _findings(socket: Path, data_root: Path | None, release: _Release) -> Iterat
             is_blocker=True,
         )
     else:
-        yield from check_start(release.folder, line)
+        yield from check_start(release.directory, line)
         if release.version != running:
             yield from check_clients(line, running)
     swarm = info.get("Swarm") or {}
     yield from _swarm_findings(socket, swarm, release)
     if swarm.get("ControlAvailable") and release.schema > schema_read_by(running):
-        yield from check_file_modes(running, _services(socket))
+        yield from check_file_modes(running, _fetch_services(socket))
 
 
 def _swarm_findings(
     socket: Path, swarm: Mapping[str, Any], release: _Release
 ) -> Iterator[UpgradeFinding]:
     state = swarm.get("LocalNodeState", "inactive")
-    managers = {each["NodeID"] for each in swarm.get("RemoteManagers") or []}
+    managers = {manager["NodeID"] for manager in swarm.get("RemoteManagers") or []}
     if swarm.get("ControlAvailable"):
         spec = (swarm.get("Cluster") or {}).get("Spec") or {}
         is_autolock = bool((spec.get("EncryptionConfig") or {}).get("AutoLockManagers"))
-        yield from check_cluster(_cluster(socket, release, is_autolock=is_autolock))
+        yield from check_cluster(_fetch_cluster(socket, release, is_autolock=is_autolock))
     elif state == "locked" or swarm.get("NodeID") in managers:
         is_older = release.schema < CLUSTER_SCHEMA
         yield check_unavailable_manager(is_locked=state == "locked", is_older=is_older)
@@ -168,7 +168,7 @@ def _swarm_findings(
         )
 
 
-def _services(socket: Path) -> list[Service]:
+def _fetch_services(socket: Path) -> list[Service]:
     """Return the services; none without a quorum, which is a finding of its own."""
     try:
         with send_request(socket, "GET", "/services") as answer:
@@ -177,44 +177,48 @@ def _services(socket: Path) -> list[Service]:
         return []
 
 
-def _info(socket: Path) -> dict[str, Any]:
+def _fetch_info(socket: Path) -> dict[str, Any]:
     """Return the daemon's information; {} if none runs."""
     if not is_listening(socket):
         return {}
     with send_request(socket, "GET", "/info") as answer:
-        found: dict[str, Any] = json.loads(answer.read())
-    return found
+        info: dict[str, Any] = json.loads(answer.read())
+    return info
 
 
 def _running_version(socket: Path) -> str:
     """Return the daemon's own version; releases up to 0.2.0 have no component for it."""
     with send_request(socket, "GET", "/version") as answer:
-        found = json.loads(answer.read())
-    versions = {component["Name"]: component["Version"] for component in found["Components"]}
-    return str(versions.get(OWN_COMPONENT, found["Version"]))
+        version = json.loads(answer.read())
+    versions = {component["Name"]: component["Version"] for component in version["Components"]}
+    return str(versions.get(OWN_COMPONENT, version["Version"]))
 
 
-def _cluster(socket: Path, release: _Release, *, is_autolock: bool) -> ClusterUpgrade:
+def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> ClusterUpgrade:
     """Return the managers' information; a manager of 0.1.0 shows only their versions."""
     with send_request(socket, "GET", "/cluster/status") as answer:
-        found = json.loads(answer.read())
+        status = json.loads(answer.read())
     managers = [
         ManagerVersion(
-            hostname=each["Hostname"],
-            version=each["Version"],
-            schema=each.get("Schema") or schema_read_by(each["Version"]),
-            is_leader=each["IsLeader"],
-            is_reachable=each["IsReachable"],
-            is_local=each["NodeID"] == found["NodeID"],
+            hostname=member["Hostname"],
+            version=member["Version"],
+            schema=member.get("Schema") or schema_read_by(member["Version"]),
+            is_leader=member["IsLeader"],
+            is_reachable=member["IsReachable"],
+            is_local=member["NodeID"] == status["NodeID"],
         )
-        for each in found["Members"]
+        for member in status["Members"]
     ]
     return ClusterUpgrade(
-        managers, found.get("Schema") or _FIRST, release.version, release.schema, is_autolock
+        managers,
+        status.get("Schema") or _FIRST_VERSION,
+        release.version,
+        release.schema,
+        is_autolock,
     )
 
 
-def _files(root: Path, release: _Release) -> Iterator[StoredFile]:
+def _stored_files(root: Path, release: _Release) -> Iterator[StoredFile]:
     """Yield the existing files with their versions."""
     for name, readable in release.files.items():
         path = root / name
@@ -225,15 +229,15 @@ def _files(root: Path, release: _Release) -> Iterator[StoredFile]:
 
 def _json_version(path: Path) -> int | None:
     try:
-        return int(json.loads(path.read_bytes()).get("version", _FIRST))
+        return int(json.loads(path.read_bytes()).get("version", _FIRST_VERSION))
     except (OSError, ValueError, AttributeError):
         return None
 
 
 def _database_version(path: Path) -> int | None:
     try:
-        with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)) as opened:
-            row = opened.execute("SELECT version FROM schema").fetchone()
+        with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)) as database:
+            row = database.execute("SELECT version FROM schema").fetchone()
     except sqlite3.Error:
         return None
     return int(row[0]) if row else None

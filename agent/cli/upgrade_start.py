@@ -27,7 +27,7 @@ _WARNING = "warning: "
 
 @dataclass(frozen=True, slots=True)
 class CommandLine:
-    """The daemon's arguments, and the directory in which their relative paths begin."""
+    """The daemon's arguments, and the directory against which relative paths resolve."""
 
     arguments: Sequence[str] = ()
     directory: Path = Path("/")
@@ -42,27 +42,27 @@ def running_command_line(socket: Path, data_root: Path) -> CommandLine | None:
             pids.append(int((root / LOCK).read_text()))
     for pid in pids:
         with suppress(OSError, ValueError):
-            words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
-            arguments = words[words.index("daemon") + 1 :]
+            argv = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
+            arguments = argv[argv.index("daemon") + 1 :]
             return CommandLine(arguments, Path(f"/proc/{pid}/cwd").readlink())
     return None
 
 
 def check_start(release: Path, line: CommandLine) -> Iterator[UpgradeFinding]:
-    """Yield the warnings and errors of the version in the folder `release`, in its own words."""
-    validated = _python(release, line, "-m", "agent", "daemon", *line.arguments, "--validate")
+    """Yield the warnings and errors with which the version in `release` would start."""
+    validated = _run_python(release, line, "-m", "agent", "daemon", *line.arguments, "--validate")
     lines = validated.stderr.splitlines()
-    for warning in (each for each in lines if each.startswith(_WARNING)):
+    for warning in (text for text in lines if text.startswith(_WARNING)):
         yield UpgradeFinding(f"Configuration: {warning.removeprefix(_WARNING)}.")
     # Releases up to 0.2.0 have the manager's wiring in manager/manager.py.
     wiring = "wiring" if (release / "manager/wiring.py").exists() else "manager"
     imports = f"import agent.daemon, manager.{wiring}"
-    outcome = validated if validated.returncode else _python(release, line, "-c", imports)
+    outcome = validated if validated.returncode else _run_python(release, line, "-c", imports)
     if outcome.returncode:
         reason = outcome.stderr.strip().rpartition("\n")[2]
         yield UpgradeFinding(f"The daemon would not start: {reason}", is_blocker=True)
     else:
-        yield UpgradeFinding("The daemon will start with its present configuration.")
+        yield UpgradeFinding("The daemon will start with its current configuration.")
 
 
 def check_clients(line: CommandLine, running: str) -> Iterator[UpgradeFinding]:
@@ -76,7 +76,9 @@ def check_clients(line: CommandLine, running: str) -> Iterator[UpgradeFinding]:
         config = read_config(parsed.config_file, flags)
         keys = {**read_file(parsed.config_file or DEFAULT_FILE), **flags}
         tls = config.access.tls
-        if tls is not None and not all(isinstance(each, UnixAddress) for each in config.addresses):
+        if tls is not None and not all(
+            isinstance(address, UnixAddress) for address in config.addresses
+        ):
             yield from check_tls(
                 running,
                 had_tls=bool(keys.get("tls") or keys.get("tlsverify")),
@@ -84,8 +86,8 @@ def check_clients(line: CommandLine, running: str) -> Iterator[UpgradeFinding]:
             )
 
 
-def _python(release: Path, line: CommandLine, *words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-P", *words]
+def _run_python(release: Path, line: CommandLine, *argv: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-P", *argv]
     try:
         return subprocess.run(
             command,

@@ -10,7 +10,7 @@ from process.version import own_version, revision
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add none."""
+    """Add nothing: the command has no arguments."""
     del parser
 
 

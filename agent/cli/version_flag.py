@@ -9,7 +9,7 @@ import sys
 
 class _ShowVersion(argparse.Action):
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
-        """Print version and build, and end."""
+        """Print version and build, and exit."""
         # Import this only on use: every command has the flag.
         line = importlib.import_module("agent.cli.version_command").version_line()
         sys.stdout.write(f"{line}\n")

@@ -1,4 +1,4 @@
-"""One of the two daemons of a migration, used over its API."""
+"""API client for the old and the new daemon of a migration."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from agent.core.migration.inventory import Inventory, root_ids_of
 from api.errors import SkepError, Unavailable
 
 _TIMEOUT_S = 600.0
-_CHUNK = 1 << 20
+_CHUNK_BYTES = 1 << 20
 
 
-class Refused(SkepError):
-    """The daemon refused the request; the message is its own."""
+class DaemonError(SkepError):
+    """The daemon responded with an error, or a step on it failed."""
 
 
-class Daemon:
-    """A daemon behind a unix socket; each request has its own connection."""
+class DaemonClient:
+    """Sends requests to a daemon's unix socket, each on its own connection."""
 
     def __init__(self, path: Path, name: str) -> None:
         self._path = path
@@ -33,60 +33,62 @@ class Daemon:
 
     def get(self, target: str) -> Any:
         """Return a decoded answer. Errors: Unavailable, Refused."""
-        with self._ask("GET", target) as answer:
+        with self._request("GET", target) as answer:
             return json.loads(answer.read())
 
     def post(self, target: str, body: Mapping[str, object] | None = None) -> Any:
         """Send a request, and return the decoded answer, None for an empty one."""
-        with self._ask("POST", target, body) as answer:
+        with self._request("POST", target, body) as answer:
             content = answer.read()
         return json.loads(content) if content.strip() else None
 
     def delete(self, target: str) -> None:
-        """Send a request to delete something."""
-        with self._ask("DELETE", target) as answer:
+        """Send a DELETE request."""
+        with self._request("DELETE", target) as answer:
             answer.read()
 
     def stream(self, target: str) -> Iterator[bytes]:
         """Yield the bytes of an answer."""
-        with self._ask("GET", target) as answer:
-            while chunk := answer.read(_CHUNK):
+        with self._request("GET", target) as answer:
+            while chunk := answer.read(_CHUNK_BYTES):
                 yield chunk
 
     def upload(self, method: str, target: str, chunks: Iterator[bytes]) -> bytes:
         """Send bytes as they arrive; return the answer."""
-        with self._ask(method, target, chunks, {"Content-Type": "application/x-tar"}) as answer:
+        with self._request(method, target, chunks, {"Content-Type": "application/x-tar"}) as answer:
             return answer.read()
 
-    def side(self) -> Inventory:
+    def inventory(self) -> Inventory:
         """Return all objects, with containers and networks as `inspect` shows them."""
         containers = self.get("/containers/json?all=1")
         return Inventory(
             images=self.get("/images/json?all=1"),
             networks=self.get("/networks"),
             volumes=self.get("/volumes")["Volumes"] or (),
-            containers=[self.get(f"/containers/{each['Id']}/json") for each in containers],
+            containers=[
+                self.get(f"/containers/{container['Id']}/json") for container in containers
+            ],
             root_ids=root_ids_of(self.get("/info")),
         )
 
     def states(self) -> dict[str, str]:
         """Return the state of each container, under its name and under its id."""
         return {
-            ref.removeprefix("/"): each["State"]
-            for each in self.get("/containers/json?all=1")
-            for ref in (each["Id"], *each["Names"])
+            ref.removeprefix("/"): container["State"]
+            for container in self.get("/containers/json?all=1")
+            for ref in (container["Id"], *container["Names"])
         }
 
     def link_target(self, container_id: str, path: str) -> str:
         """Return the absolute target of a symbolic link in a container, "" for any other path."""
-        target = query(f"/containers/{container_id}/archive", path=path)
-        with suppress(Refused), self._ask("HEAD", target) as answer:
-            found = json.loads(base64.b64decode(answer.headers["X-Docker-Container-Path-Stat"]))
-            return str(found.get("linkTarget", ""))
+        target = with_query(f"/containers/{container_id}/archive", path=path)
+        with suppress(DaemonError), self._request("HEAD", target) as answer:
+            path_stat = json.loads(base64.b64decode(answer.headers["X-Docker-Container-Path-Stat"]))
+            return str(path_stat.get("linkTarget", ""))
         return ""
 
     @contextmanager
-    def _ask(
+    def _request(
         self,
         method: str,
         target: str,
@@ -97,11 +99,11 @@ class Daemon:
             with send_request(self._path, method, target, body, headers, _TIMEOUT_S) as answer:
                 yield answer
         except ErrorResponse as error:
-            raise Refused(f"{self._name}: {error.message}") from error
+            raise DaemonError(f"{self._name}: {error.message}") from error
         except (HTTPException, OSError) as error:
-            raise Unavailable(f"{self._name} broke off its answer: {error}") from error
+            raise Unavailable(f"{self._name} sent an incomplete response: {error}") from error
 
 
-def query(target: str, /, **values: object) -> str:
+def with_query(target: str, /, **values: object) -> str:
     """Return a target with its query."""
     return f"{target}?{urlencode(values, doseq=True, quote_via=quote)}"

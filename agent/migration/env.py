@@ -1,29 +1,19 @@
-"""The parts that every step of a migration uses."""
+"""The dependencies of every step of a migration."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Protocol
 
-from agent.migration.daemon import Daemon
+from agent.migration.daemon import DaemonClient
 from agent.migration.journal_file import JournalFile
-
-
-class Progress(Protocol):
-    """Shows the user how far the migration is."""
-
-    def say(self, line: str) -> None:
-        """Show a line that stays."""
-
-    def count(self, what: str, done_bytes: int) -> None:
-        """Show how much of a running transfer is done."""
+from agent.migration.progress import ProgressPrinter
 
 
 @dataclass(frozen=True, slots=True)
 class MigrationEnv:
-    """Both daemons, the journal, and the display."""
+    """Both daemons, the journal, and the progress output."""
 
-    old: Daemon
-    new: Daemon
+    old: DaemonClient
+    new: DaemonClient
     journal: JournalFile
-    progress: Progress
+    progress: ProgressPrinter

@@ -8,51 +8,53 @@ from contextlib import suppress
 
 from agent.core.migration.inventory import Json
 from agent.core.migration.plan import ImageMove
-from agent.migration.daemon import Daemon, Refused, query
+from agent.migration.daemon import DaemonClient, DaemonError, with_query
 from agent.migration.env import MigrationEnv
 
 
-def families_of(old: Daemon, images: Sequence[ImageMove]) -> list[list[ImageMove]]:
+def group_by_base_layer(old: DaemonClient, images: Sequence[ImageMove]) -> list[list[ImageMove]]:
     """Group named images by their lowest layer: one archive has each shared layer only once."""
-    found: dict[str, list[ImageMove]] = {}
+    groups: dict[str, list[ImageMove]] = {}
     for image in images:
         layers = []
         if image.names:
-            with suppress(Refused):  # Its transfer reports the reason.
+            with suppress(DaemonError):  # Its transfer reports the reason.
                 layers = old.get(f"/images/{image.image_id}/json")["RootFS"].get("Layers")
-        found.setdefault(layers[0] if layers else image.image_id, []).append(image)
-    return list(found.values())
+        groups.setdefault(layers[0] if layers else image.image_id, []).append(image)
+    return list(groups.values())
 
 
-def copy_images(env: MigrationEnv, family: Sequence[ImageMove]) -> None:
+def copy_images(env: MigrationEnv, images: Sequence[ImageMove]) -> None:
     """Transfer images in one archive, and record their new ids. Errors: Refused, Unavailable."""
-    refs = [ref for image in family for ref in image.names or [image.image_id]]
-    archive = _counted(env, f"image {refs[0]}", env.old.stream(query("/images/get", names=refs)))
+    refs = [ref for image in images for ref in image.names or [image.image_id]]
+    archive = _report_progress(
+        env, f"image {refs[0]}", env.old.stream(with_query("/images/get", names=refs))
+    )
     answer = env.new.upload("POST", "/images/load?quiet=1", archive)
     loaded = ""
     for line in map(json.loads, filter(None, answer.splitlines())):
         if error := line.get("error"):
-            raise Refused(error)
+            raise DaemonError(error)
         loaded = line.get("stream", "").strip().rpartition(" ")[2] or loaded
-    for image in family:
+    for image in images:
         ref = image.names[0] if image.names else loaded
-        env.journal.note_image(image.image_id, env.new.get(f"/images/{ref}/json")["Id"])
+        env.journal.record_image(image.image_id, env.new.get(f"/images/{ref}/json")["Id"])
 
 
 def image_for(env: MigrationEnv, container: Json) -> str:
-    """Return the image that a container runs: by id if its name has moved on to a newer one."""
+    """Return a container's image: by id if its tag now refers to another image."""
     name: str = container["Config"]["Image"]
     old_id: str = container["Image"]
     new_id = env.journal.current.images.get(old_id, old_id)
-    with suppress(Refused):
+    with suppress(DaemonError):
         if env.new.get(f"/images/{name}/json")["Id"] == new_id:
             return name
     return new_id
 
 
-def _counted(env: MigrationEnv, what: str, chunks: Iterator[bytes]) -> Iterator[bytes]:
+def _report_progress(env: MigrationEnv, label: str, chunks: Iterator[bytes]) -> Iterator[bytes]:
     done_bytes = 0
     for chunk in chunks:
         done_bytes += len(chunk)
-        env.progress.count(what, done_bytes)
+        env.progress.show_bytes(label, done_bytes)
         yield chunk

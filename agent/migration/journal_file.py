@@ -28,16 +28,16 @@ class JournalFile:
         except msgspec.MsgspecError as error:
             raise InvalidArgument(f"{path} is damaged: {error}") from error
 
-    def note_image(self, old_id: str, new_id: str) -> None:
-        """Record an image's id on the new side."""
+    def record_image(self, old_id: str, new_id: str) -> None:
+        """Record an image's id on the new daemon."""
         self._write(replace(self.current, images={**self.current.images, old_id: new_id}))
 
-    def note_volume(self, name: str, last_start: str | None) -> None:
+    def record_volume(self, name: str, last_start: str | None) -> None:
         """Record a volume's copy: see `MigrationJournal.volumes`."""
         self._write(replace(self.current, volumes={**self.current.volumes, name: last_start}))
 
-    def note_switch(self, switch: Switchover | None) -> None:
-        """Record the switch that is under way, or its end."""
+    def record_switch(self, switch: Switchover | None) -> None:
+        """Record the switchover in progress, or None after it."""
         self._write(replace(self.current, switch=switch))
 
     def _write(self, journal: MigrationJournal) -> None:
@@ -47,14 +47,14 @@ class JournalFile:
 
 @contextmanager
 def open_journal(data_root: Path, old_daemon_id: str) -> Iterator[JournalFile]:
-    """Lend the journal of the migration from a daemon.
+    """Lock and yield the journal of the migration from a daemon.
 
     Errors:  Conflict while another migration runs; InvalidArgument, OSError.
     """
-    folder = data_root / "migration"
+    directory = data_root / "migration"
     try:
-        folder.mkdir(mode=0o700, exist_ok=True)
-        lock = (folder / "lock").open("w")
+        directory.mkdir(mode=0o700, exist_ok=True)
+        lock = (directory / "lock").open("w")
     except (PermissionError, FileNotFoundError) as error:
         message = f"cannot use {data_root}: run this as root on the daemons' machine"
         raise InvalidArgument(message) from error
@@ -64,4 +64,4 @@ def open_journal(data_root: Path, old_daemon_id: str) -> Iterator[JournalFile]:
         except BlockingIOError as error:
             raise Conflict("another migration is running") from error
         name = hashlib.sha256(old_daemon_id.encode()).hexdigest()[:12]
-        yield JournalFile(folder / f"{name}.json")
+        yield JournalFile(directory / f"{name}.json")

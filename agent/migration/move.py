@@ -1,4 +1,4 @@
-"""Carry out a migration's plan. Nothing is deleted on the old side."""
+"""Execute a migration's plan. Nothing is deleted on the old daemon."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from agent.core.migration.inventory import Inventory, name_of, volumes_of
 from agent.core.migration.plan import MigrationPlan
 from agent.core.migration.requests import network_request
 from agent.migration.env import MigrationEnv
-from agent.migration.images import copy_images, families_of
-from agent.migration.switch import settle, switch_over
+from agent.migration.images import copy_images, group_by_base_layer
+from agent.migration.switch import finish_switchover, switch_over
 from agent.migration.volumes import copy_volume
 from api.errors import SkepError
 
@@ -19,31 +19,36 @@ def move(env: MigrationEnv, old: Inventory, plan: MigrationPlan) -> int:
     """Run all steps, also after one has failed; return the number of failures."""
     steps = list(_steps(env, old, plan))
     failures = 0
-    for number, (what, step) in enumerate(steps, 1):
-        env.progress.say(f"[{number}/{len(steps)}] {what}")
+    for number, (label, step) in enumerate(steps, 1):
+        env.progress.print_line(f"[{number}/{len(steps)}] {label}")
         try:
             step()
         except (SkepError, OSError) as error:
             failures += 1
-            env.progress.say(f"failed: {what}: {error}")
+            env.progress.print_line(f"failed: {label}: {error}")
         finally:
-            settle(env)
+            finish_switchover(env)
     return failures
 
 
 def _steps(
     env: MigrationEnv, old: Inventory, plan: MigrationPlan
 ) -> Iterator[tuple[str, Callable[[], object]]]:
-    for family in families_of(env.old, plan.images):
-        names = [name for image in family for name in image.names or [image.image_id[7:19]]]
-        yield f"image {', '.join(names)}", partial(copy_images, env, family)
+    for images in group_by_base_layer(env.old, plan.images):
+        names = [name for image in images for name in image.names or [image.image_id[7:19]]]
+        yield f"image {', '.join(names)}", partial(copy_images, env, images)
     for network in plan.networks:
         request = network_request(network)
         yield f"network {name_of(network)}", partial(env.new.post, "/networks/create", request)
-    left = {name_of(each): each for each in plan.volumes}
+    remaining = {name_of(volume): volume for volume in plan.volumes}
     for group in plan.groups:
-        volumes = [left.pop(name) for each in group for name in volumes_of(each) if name in left]
-        names = [name_of(each) for each in group]
+        volumes = [
+            remaining.pop(name)
+            for container in group
+            for name in volumes_of(container)
+            if name in remaining
+        ]
+        names = [name_of(container) for container in group]
         yield f"container {', '.join(names)}", partial(switch_over, env, old, group, volumes)
-    for name, volume in left.items():
+    for name, volume in remaining.items():
         yield f"volume {name}", partial(copy_volume, env, old, volume)

@@ -24,25 +24,29 @@ from agent.core.migration.swarm import (
     overlay_request,
     service_spec,
 )
-from agent.migration.daemon import Daemon, Refused, query
+from agent.migration.daemon import DaemonClient, DaemonError, with_query
 from api.errors import InvalidArgument
 from process.atomic_files import replace_file
 
 _Step = Callable[[], str]
-"""Creates one object, and returns the outcome in words. Errors: Missing, Refused."""
+"""Creates one object, and describes the outcome. Errors: MissingObject, DaemonError."""
 
 _EXISTS = "exists already, and is left as it is"
 
 
-def read_swarm(old: Daemon) -> SavedSwarm:
+def read_swarm(old: DaemonClient) -> SavedSwarm:
     """Return the objects of a manager's swarm. Errors: Refused, Unavailable."""
     services, secrets = old.get("/services"), old.get("/secrets")
     # The list of networks lacks the ids that the swarm has for `host` and `bridge`.
-    ids = {each["Target"] for service in services for each in attachments_of(service["Spec"])}
-    ids |= {each["Id"] for each in old.get("/networks") if each["Scope"] == "swarm"}
+    ids = {
+        attachment["Target"]
+        for service in services
+        for attachment in attachments_of(service["Spec"])
+    }
+    ids |= {network["Id"] for network in old.get("/networks") if network["Scope"] == "swarm"}
     return SavedSwarm(
         services=services,
-        networks=[{**old.get(f"/networks/{each}"), "Id": each} for each in sorted(ids)],
+        networks=[{**old.get(f"/networks/{id_}"), "Id": id_} for id_ in sorted(ids)],
         configs=old.get("/configs"),
         secrets=secrets,
         nodes=old.get("/nodes"),
@@ -51,7 +55,7 @@ def read_swarm(old: Daemon) -> SavedSwarm:
     )
 
 
-def save_swarm(old: Daemon, file: Path) -> list[str]:
+def save_swarm(old: DaemonClient, file: Path) -> list[str]:
     """Write a file that only its owner can read; return remarks. Errors: Refused, OSError."""
     saved = read_swarm(old)
     replace_file(file, msgspec.json.format(msgspec.json.encode(saved)) + b"\n")
@@ -64,7 +68,9 @@ def save_swarm(old: Daemon, file: Path) -> list[str]:
     return remarks
 
 
-def load_swarm(new: Daemon, file: Path, report: Callable[[str], None], *, rerun_jobs: bool) -> int:
+def load_swarm(
+    new: DaemonClient, file: Path, report: Callable[[str], None], *, rerun_jobs: bool
+) -> int:
     """Create the objects that the swarm lacks, and report each; return the number of failures.
 
     Errors:  InvalidArgument for another file; Refused if the daemon is no manager; OSError.
@@ -79,25 +85,27 @@ def load_swarm(new: Daemon, file: Path, report: Callable[[str], None], *, rerun_
     for name, step in steps:
         try:
             report(f"{name}: {step()}")
-        except (MissingObject, Refused) as error:
+        except (MissingObject, DaemonError) as error:
             failures += 1
             report(f"failed: {name}: {error}")
     return failures
 
 
-def _secret_data(old: Daemon, secrets: list[Json]) -> dict[str, str]:
+def _secret_data(old: DaemonClient, secrets: list[Json]) -> dict[str, str]:
     """Return the secrets of this node's tasks, from their tmpfs: the API never returns one."""
     containers = Path(old.get("/info")["DockerRootDir"]) / "containers"
-    found = {}
+    data = {}
     # A task has the result of a template, not the template.
-    for secret in (each for each in secrets if not each["Spec"].get("Templating")):
+    for secret in (candidate for candidate in secrets if not candidate["Spec"].get("Templating")):
         with suppress(OSError):  # The task has ended, or this is not root.
             for file in containers.glob(f"*/mounts/secrets/{secret['ID']}"):
-                found[secret["Spec"]["Name"]] = base64.b64encode(file.read_bytes()).decode()
-    return found
+                data[secret["Spec"]["Name"]] = base64.b64encode(file.read_bytes()).decode()
+    return data
 
 
-def _steps(new: Daemon, saved: SavedSwarm, *, rerun_jobs: bool) -> Iterator[tuple[str, _Step]]:
+def _steps(
+    new: DaemonClient, saved: SavedSwarm, *, rerun_jobs: bool
+) -> Iterator[tuple[str, _Step]]:
     for node in filter(has_node_settings, saved.nodes):
         yield f"node {hostname_of(node)}", partial(_update_node, new, node)
     for network in saved.networks:
@@ -105,42 +113,44 @@ def _steps(new: Daemon, saved: SavedSwarm, *, rerun_jobs: bool) -> Iterator[tupl
             yield f"network {network['Name']}", partial(_compare_ingress, new, network)
         elif network["Name"] not in PREDEFINED:
             yield f"network {network['Name']}", partial(_create_network, new, network)
-    for spec in (each["Spec"] for each in saved.configs):
+    for spec in (config["Spec"] for config in saved.configs):
         yield f"config {spec['Name']}", partial(_create_content, new, "config", spec)
-    for spec in (each["Spec"] for each in saved.secrets):
-        whole = {**spec, "Data": saved.secret_data.get(spec["Name"], "")}
-        yield f"secret {spec['Name']}", partial(_create_content, new, "secret", whole)
-    for spec in (each["Spec"] for each in saved.services):
+    for spec in (secret["Spec"] for secret in saved.secrets):
+        with_data = {**spec, "Data": saved.secret_data.get(spec["Name"], "")}
+        yield f"secret {spec['Name']}", partial(_create_content, new, "secret", with_data)
+    for spec in (service["Spec"] for service in saved.services):
         is_done = spec["Name"] in saved.completed_jobs and not rerun_jobs
         step = _skip_job if is_done else partial(_create_service, new, spec, saved)
         yield f"service {spec['Name']}", step
 
 
-def _ids(new: Daemon, kind: str) -> dict[str, str]:
+def _ids(new: DaemonClient, kind: str) -> dict[str, str]:
     """Return the ids of the swarm's objects by their names."""
-    listed = new.get(f"/{kind}s")
+    items = new.get(f"/{kind}s")
     if kind == "network":
-        own = {each["Name"]: each["Id"] for each in listed if each["Scope"] == "swarm"}
-        return {**{name: name for name in PREDEFINED}, **own}
+        swarm_scoped = {
+            network["Name"]: network["Id"] for network in items if network["Scope"] == "swarm"
+        }
+        return {**{name: name for name in PREDEFINED}, **swarm_scoped}
     if kind == "node":
         # Of two nodes with one name, the one that is ready counts.
-        listed.sort(key=lambda node: node["Status"]["State"] == "ready")
-        return {hostname_of(each): each["ID"] for each in listed}
-    return {each["Spec"]["Name"]: each["ID"] for each in listed}
+        items.sort(key=lambda node: node["Status"]["State"] == "ready")
+        return {hostname_of(node): node["ID"] for node in items}
+    return {item["Spec"]["Name"]: item["ID"] for item in items}
 
 
-def _update_node(new: Daemon, old: Json) -> str:
+def _update_node(new: DaemonClient, old: Json) -> str:
     node_id = _ids(new, "node").get(hostname_of(old))
     if node_id is None:
         raise MissingObject("it has not joined, so its labels and availability are not set")
     node = new.get(f"/nodes/{node_id}")
-    target = query(f"/nodes/{node_id}/update", version=node["Version"]["Index"])
+    target = with_query(f"/nodes/{node_id}/update", version=node["Version"]["Index"])
     new.post(target, node_spec(old, node))
     return "has its labels and availability"
 
 
-def _compare_ingress(new: Daemon, old: Json) -> str:
-    present = next((each for each in new.get("/networks") if each.get("Ingress")), None)
+def _compare_ingress(new: DaemonClient, old: Json) -> str:
+    present = next((network for network in new.get("/networks") if network.get("Ingress")), None)
     if present is None:
         new.post("/networks/create", {**overlay_request(old), "Ingress": True})
         return "created"
@@ -149,14 +159,14 @@ def _compare_ingress(new: Daemon, old: Json) -> str:
     return f"the swarm has its own{hint}"
 
 
-def _create_network(new: Daemon, network: Json) -> str:
+def _create_network(new: DaemonClient, network: Json) -> str:
     if network["Name"] in _ids(new, "network"):
         return _EXISTS
     new.post("/networks/create", overlay_request(network))
     return "created"
 
 
-def _create_content(new: Daemon, kind: str, spec: Json) -> str:
+def _create_content(new: DaemonClient, kind: str, spec: Json) -> str:
     if spec["Name"] in _ids(new, kind):
         return _EXISTS
     if not spec.get("Data") and not spec.get("Driver"):
@@ -173,7 +183,7 @@ def _skip_job() -> str:
     return "not created: this job has completed tasks, which would run again (--rerun-jobs)"
 
 
-def _create_service(new: Daemon, old: Json, saved: SavedSwarm) -> str:
+def _create_service(new: DaemonClient, old: Json, saved: SavedSwarm) -> str:
     if old["Name"] in _ids(new, "service"):
         return _EXISTS
     ids = {kind: _ids(new, kind) for kind in ("network", "secret", "config", "node")}
@@ -181,7 +191,9 @@ def _create_service(new: Daemon, old: Json, saved: SavedSwarm) -> str:
     created = new.post("/services/create", spec)
     stored = new.get(f"/services/{created['ID']}")["Spec"]
     # The swarm stores an id for the networks `host` and `bridge`.
-    lost = [each for each in lost_settings(spec, stored) if ".Networks.Target=" not in each]
+    lost = [
+        setting for setting in lost_settings(spec, stored) if ".Networks.Target=" not in setting
+    ]
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
     remarks = [
         *(created.get("Warnings") or ()),

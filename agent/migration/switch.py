@@ -1,10 +1,10 @@
-"""Move a group of containers: afterwards all of them run on the new side, or all on the old.
+"""Move a group of containers: afterwards all of them run on the new daemon, or all on the old.
 
-    stop the old ones, copy volumes, create successors ── error, interruption ──► undo
-    commit: restart policies of the old ones become "no" ┐ interruption ────────► complete
-    start the successors, wait for their health          ┘ error ───────────────► undo
+    stop the old ones, copy volumes, create replacements ── error, interruption ──► roll back
+    commit: restart policies of the old ones become "no" ┐ interruption ──────────► complete
+    start the replacements, wait until they are healthy  ┘ error ─────────────────► roll back
 
-The journal has each phase before it begins, and every step of both endings can be repeated.
+Each phase is written to the journal before it starts. Rolling back and completing are idempotent.
 """
 
 from __future__ import annotations
@@ -18,65 +18,71 @@ from msgspec.structs import replace
 from agent.core.migration.groups import Group
 from agent.core.migration.inventory import Inventory, Json, is_running, name_of, restart_policy_of
 from agent.core.migration.journal import MovedContainer, Switchover
-from agent.migration.daemon import Daemon, Refused
+from agent.migration.daemon import DaemonClient, DaemonError
 from agent.migration.env import MigrationEnv
-from agent.migration.successor import create_successor
+from agent.migration.successor import create_replacement
 from agent.migration.volumes import copy_volume
 from api.errors import Conflict
 
-_HEALTHY_S = 120.0
-_TRIAL_S = 1.0  # a container that ends within this time has failed to start
-_LOOK_S = 0.1
-_STOPS_AT_ONCE = 16
+_HEALTH_TIMEOUT_S = 120.0
+_MIN_UPTIME_S = 1.0  # a container that exits within this time has failed to start
+_POLL_S = 0.1
+_MAX_CONCURRENT_STOPS = 16
 
 
 def switch_over(env: MigrationEnv, old: Inventory, group: Group, volumes: Sequence[Json]) -> None:
-    """Move the containers with these volumes. After any exception, call `settle`."""
+    """Move the containers with these volumes. After any exception, call `finish_switchover`."""
     if taken := env.new.states().keys() & set(map(name_of, group)):
         raise Conflict(f"a container {min(taken)} was created on Skep meanwhile")
-    members = tuple(_member(env.old.get(f"/containers/{each['Id']}/json")) for each in group)
+    members = tuple(_record_state(env.old.get(f"/containers/{item['Id']}/json")) for item in group)
     switch = Switchover(members=members, volumes=tuple(map(name_of, volumes)))
-    env.journal.note_switch(switch)
+    env.journal.record_switch(switch)
     _stop(env.old, members)
     for volume in volumes:
         copy_volume(env, old, volume)
     members = tuple(
-        replace(member, new_id=create_successor(env, old, container))
+        replace(member, new_id=create_replacement(env, old, container))
         for member, container in zip(members, group, strict=True)
     )
     switch = replace(switch, members=members)
-    env.journal.note_switch(replace(switch, is_committed=True))
+    env.journal.record_switch(replace(switch, is_committed=True))
     try:
         for member in members:
-            _start_successor(env, member)
-        if running := [each for each in members if each.was_running and not each.was_paused]:
-            time.sleep(_TRIAL_S)
+            _start_replacement(env, member)
+        if running := [
+            member for member in members if member.was_running and not member.was_paused
+        ]:
+            time.sleep(_MIN_UPTIME_S)
         for member in running:
-            _await_health(env.new, member)
-    except Refused:
-        env.journal.note_switch(switch)
+            _wait_healthy(env.new, member)
+    except DaemonError:
+        env.journal.record_switch(switch)
         raise
-    env.journal.note_switch(None)
+    env.journal.record_switch(None)
 
 
-def settle(env: MigrationEnv) -> None:
-    """Complete or undo the switch that is under way, if there is one. Errors: Unavailable."""
+def finish_switchover(env: MigrationEnv) -> None:
+    """Complete or roll back the switchover in progress, if there is one. Errors: Unavailable."""
     switch = env.journal.current.switch
     if switch is None:
         return
-    names = ", ".join(each.name for each in switch.members)
+    names = ", ".join(container.name for container in switch.members)
     if not switch.is_committed:
-        _discard_successors(env, switch)
+        _discard_replacements(env, switch)
     for member in switch.members:
         try:
-            (_start_successor if switch.is_committed else _restore)(env, member)
-        except Refused as error:
-            env.progress.say(f"container {member.name} needs your attention: {error.message}")
-    env.journal.note_switch(None)
-    env.progress.say(f"{names}: {'now on Skep' if switch.is_committed else 'back on Docker'}")
+            (_start_replacement if switch.is_committed else _restore)(env, member)
+        except DaemonError as error:
+            env.progress.print_line(
+                f"container {member.name} needs your attention: {error.message}"
+            )
+    env.journal.record_switch(None)
+    env.progress.print_line(
+        f"{names}: {'now on Skep' if switch.is_committed else 'back on Docker'}"
+    )
 
 
-def _member(container: Json) -> MovedContainer:
+def _record_state(container: Json) -> MovedContainer:
     return MovedContainer(
         name=name_of(container),
         old_id=container["Id"],
@@ -86,54 +92,54 @@ def _member(container: Json) -> MovedContainer:
     )
 
 
-def _stop(old: Daemon, members: Sequence[MovedContainer]) -> None:
-    """Stop containers side by side: each may take its whole stop timeout."""
-    targets = [f"/containers/{each.old_id}/stop" for each in members if each.was_running]
-    with ThreadPoolExecutor(_STOPS_AT_ONCE) as pool:
+def _stop(old: DaemonClient, members: Sequence[MovedContainer]) -> None:
+    """Stop containers concurrently: each may take its whole stop timeout."""
+    targets = [f"/containers/{member.old_id}/stop" for member in members if member.was_running]
+    with ThreadPoolExecutor(_MAX_CONCURRENT_STOPS) as pool:
         list(pool.map(old.post, targets))
 
 
-def _start_successor(env: MigrationEnv, member: MovedContainer) -> None:
+def _start_replacement(env: MigrationEnv, member: MovedContainer) -> None:
     if env.old.states().get(member.name) == "running":
-        raise Refused(f"{member.name} was started on Docker meanwhile")
+        raise DaemonError(f"{member.name} was started on Docker meanwhile")
     _set_policy(env.old, member, {"Name": "no"})
     if member.was_running and env.new.states().get(member.name) == "created":
         _start(env.new, member.new_id, member)
 
 
-def _discard_successors(env: MigrationEnv, switch: Switchover) -> None:
-    """Remove the successors. Copied volumes stay until the next attempt replaces them."""
+def _discard_replacements(env: MigrationEnv, switch: Switchover) -> None:
+    """Remove the replacements. Copied volumes stay until the next attempt replaces them."""
     states = env.new.states()
     for member in reversed(switch.members):
-        # Without its id, only a container that never ran can be taken for the successor.
+        # Without its id, only a container that never ran can be assumed to be the replacement.
         if member.new_id in states or states.get(member.name) == "created":
             env.new.delete(f"/containers/{member.name}?force=1")
     for name in switch.volumes & env.journal.current.volumes.keys():
-        env.journal.note_volume(name, None)
+        env.journal.record_volume(name, None)
 
 
 def _restore(env: MigrationEnv, member: MovedContainer) -> None:
     _set_policy(env.old, member, member.restart_policy)
     if member.was_running:
-        # A stop of the interrupted run may still be under way, and would end it after the start.
+        # A stop of the interrupted run may still be in progress, and would stop it after the start.
         env.old.post(f"/containers/{member.old_id}/stop")
         _start(env.old, member.old_id, member)
 
 
-def _set_policy(old: Daemon, member: MovedContainer, policy: Json) -> None:
+def _set_policy(old: DaemonClient, member: MovedContainer, policy: Json) -> None:
     if member.restart_policy:
         old.post(f"/containers/{member.old_id}/update", {"RestartPolicy": policy})
 
 
-def _start(daemon: Daemon, container_id: str, member: MovedContainer) -> None:
+def _start(daemon: DaemonClient, container_id: str, member: MovedContainer) -> None:
     daemon.post(f"/containers/{container_id}/start")
     if member.was_paused:
         daemon.post(f"/containers/{container_id}/pause")
 
 
-def _await_health(new: Daemon, member: MovedContainer) -> None:
+def _wait_healthy(new: DaemonClient, member: MovedContainer) -> None:
     """Wait until a container runs and, if it has a health check, is healthy. Errors: Refused."""
-    deadline = time.monotonic() + _HEALTHY_S
+    deadline = time.monotonic() + _HEALTH_TIMEOUT_S
     has_retried = False
     while True:
         state = new.get(f"/containers/{member.new_id}/json")["State"]
@@ -146,8 +152,8 @@ def _await_health(new: Daemon, member: MovedContainer) -> None:
             # It may need an earlier container of its group, which is healthy only now.
             has_retried = True
             new.post(f"/containers/{member.new_id}/start")
-            time.sleep(_TRIAL_S)
+            time.sleep(_MIN_UPTIME_S)
         elif not state["Running"] or health == "unhealthy" or time.monotonic() > deadline:
-            found = health if state["Running"] else f"exit code {state['ExitCode']}"
-            raise Refused(f"it does not work on the new side ({member.name}: {found})")
-        time.sleep(_LOOK_S)
+            reason = health if state["Running"] else f"exit code {state['ExitCode']}"
+            raise DaemonError(f"it does not work on the new side ({member.name}: {reason})")
+        time.sleep(_POLL_S)

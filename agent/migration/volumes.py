@@ -12,7 +12,7 @@ from agent.core.migration.requests import volume_request
 from agent.migration.env import MigrationEnv
 from api.errors import Conflict, Internal
 
-_LOOK_S = 0.2
+_POLL_S = 0.2
 
 
 def copy_volume(env: MigrationEnv, old: Inventory, volume: Json) -> None:
@@ -25,7 +25,7 @@ def copy_volume(env: MigrationEnv, old: Inventory, volume: Json) -> None:
         if env.journal.current.volumes.get(name, "") is not None:
             raise Conflict(f"a volume {name} was created on Skep meanwhile")
         env.new.delete(f"/volumes/{name}")
-    env.journal.note_volume(name, None)
+    env.journal.record_volume(name, None)
     target = env.new.post("/volumes/create", volume_request(volume))["Mountpoint"]
     if is_managed_volume(volume):
         source = f"{volume['Mountpoint']}/."
@@ -36,21 +36,21 @@ def copy_volume(env: MigrationEnv, old: Inventory, volume: Json) -> None:
             # Half a copy may have filled the disk that the old containers need.
             env.new.delete(f"/volumes/{name}")
             raise
-    env.journal.note_volume(name, last_start(old, name))
+    env.journal.record_volume(name, last_start(old, name))
 
 
 def _run(env: MigrationEnv, name: str, *command: str) -> None:
-    """Run a program that ends with this process, and show how much it has written."""
+    """Run a command that dies with this process, and show how much it has written."""
     with subprocess.Popen(
         ["setpriv", "--pdeathsig", "SIGKILL", "--", *command], stderr=subprocess.PIPE
     ) as process:
         try:
             while True:
                 with suppress(subprocess.TimeoutExpired):
-                    _, errors = process.communicate(timeout=_LOOK_S)
+                    _, errors = process.communicate(timeout=_POLL_S)
                     break
                 if written := _written_bytes(process.pid):
-                    env.progress.count(f"volume {name}", written)
+                    env.progress.show_bytes(f"volume {name}", written)
         finally:
             process.kill()
     if process.returncode:

@@ -1,4 +1,4 @@
-"""Tell the managers what the node's HTTP gateway does: its draining tasks, counts and problems."""
+"""Report the state of the node's HTTP gateway: its draining tasks, counts and problems."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Confirmations:
             await self._send(dispatcher, session_id, await self._plane.draining())
 
     async def reset(self) -> None:
-        """Forget the last confirmation, before a new stream numbers its updates anew."""
+        """Forget the last confirmation, before a new stream restarts the sequence numbers."""
         async with self._lock:
             self._is_draining.clear()
 
@@ -84,11 +84,11 @@ class GatewayWatch:
         await self._updated.wait()
         while True:
             self._updated.clear()
-            found = await self._plane.gateway_report()
-            report = found or GatewayReport()
+            current = await self._plane.gateway_report()
+            report = current or GatewayReport()
             if report != sent and await _send_report(dispatcher, session_id, report):
                 sent = report
-            if found is None and report == sent:
+            if current is None and report == sent:
                 self._has_gateway.clear()
                 await self._updated.wait()
             else:
@@ -96,7 +96,7 @@ class GatewayWatch:
                 await self._clock.sleep(_REPORT_S)
 
     async def repair(self) -> None:
-        """Let the gateway repeat its failed steps."""
+        """Retry the gateway's failed steps periodically."""
         while True:
             await self._has_gateway.wait()
             await self._clock.sleep(_REPAIR_S)

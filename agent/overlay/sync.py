@@ -1,4 +1,4 @@
-"""Keep the node's overlay networks as the managers describe them."""
+"""Keep the node's overlay networks in sync with the managers' updates."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any
 import structlog
 
 from agent.core.overlay_updates import merge_updates
-from agent.overlay.connections import CountedConnections
+from agent.overlay.connections import ConnectionCounter
 from agent.overlay.gateway import Confirmations, GatewayWatch
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.overlay import OverlayPlane
@@ -24,18 +24,18 @@ from process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 
-_DROP_AGAIN_S = 2.0
-_APPLY_AGAIN = Backoff(first_s=2.0, longest_s=60.0)
-_KEEP_AGAIN_S = 0.5
-# Unanswered streams are deleted soon after their target was retired; datagram flows move to another
-# target after 15 to 30 times this interval.
-_LOOK_AT_FLOWS_S = 1.0
-_AGE_FLOWS_AFTER_LOOKS = 14
-_LOOK_AT_KEYS_S = 60.0
-# How long the end of a task waits for nodes that do not confirm it. This must exceed the time until
+_DROP_INTERVAL_S = 2.0
+_RESYNC_BACKOFF = Backoff(first_s=2.0, longest_s=60.0)
+_RELEASE_INTERVAL_S = 0.5
+# Unanswered TCP flows are deleted soon after their target was retired; datagram flows move to
+# another target after 15 to 30 times this interval.
+_FLOW_POLL_S = 1.0
+_POLLS_PER_FLOW_AGING = 14
+_KEY_POLL_S = 60.0
+# How long a task's shutdown waits for nodes that do not confirm it. This must exceed the time until
 # a node with a broken connection returns or counts as down.
-_SETTLE_S = 5.0
-_DRAIN_AGAIN_S = 0.5
+_SETTLE_TIMEOUT_S = 5.0
+_DRAIN_RETRY_S = 0.5
 _DRAIN_ATTEMPTS = 30
 
 
@@ -64,18 +64,18 @@ class OverlaySync:
         self._clock = clock
         self._node_id = node_id
         self._address = address
-        self._leaving: set[str] = set()
+        self._to_drop: set[str] = set()
         self._announced: set[str] = set()
         self._held: Counter[str] = Counter()
-        self._left = asyncio.Event()
+        self._release_needed = asyncio.Event()
         self._session: tuple[DispatcherClient, str] | None = None
         self._attaching = 0
-        self._none_attaches = asyncio.Event()
-        self._none_attaches.set()
-        self._keeping = asyncio.Lock()
+        self._no_attach_pending = asyncio.Event()
+        self._no_attach_pending.set()
+        self._attach_lock = asyncio.Lock()
         self._confirmations = Confirmations(plane, clock)
         self._gateway = GatewayWatch(plane, clock)
-        self.connections = CountedConnections(plane, clock)
+        self.connections = ConnectionCounter(plane, clock)
 
     @property
     def is_connected(self) -> bool:
@@ -95,8 +95,8 @@ class OverlaySync:
         failures = 0
         while failures < (_DRAIN_ATTEMPTS if serves_http else 1):
             if failures:
-                await self._clock.sleep(_DRAIN_AGAIN_S)
-            answer = await self._ask_settled(task_id)
+                await self._clock.sleep(_DRAIN_RETRY_S)
+            answer = await self._query_settled(task_id)
             if answer is None:
                 failures += 1
             elif answer.is_draining:
@@ -104,17 +104,17 @@ class OverlaySync:
             else:
                 return
 
-    async def _ask_settled(self, task_id: str) -> Settled | None:
+    async def _query_settled(self, task_id: str) -> Settled | None:
         if self._session is None:
             return None
         dispatcher, session_id = self._session
         try:
-            answer = await dispatcher.settle_overlays(session_id, _SETTLE_S, task_id)
+            answer = await dispatcher.settle_overlays(session_id, _SETTLE_TIMEOUT_S, task_id)
         except SkepError as error:
             log.info("overlay.not_settled", reason=error.message)
             return None
         if not answer.is_settled:
-            log.info("overlay.not_settled", after_s=_SETTLE_S)
+            log.info("overlay.not_settled", after_s=_SETTLE_TIMEOUT_S)
         return answer
 
     async def attach(
@@ -124,31 +124,33 @@ class OverlaySync:
 
         Errors:  NotFound, Forbidden and others from the managers; NoManagers without a session.
         """
-        async with self._keeping:
+        async with self._attach_lock:
             if self._session is None:
                 raise NoManagers
             dispatcher, session_id = self._session
-            if addresses and self._left.is_set():
+            if addresses and self._release_needed.is_set():
                 # A container that was just removed may still hold the requested address.
-                await self._give_places_up(dispatcher, session_id)
+                await self._release_unused_addresses(dispatcher, session_id)
             self._attaching += 1
-            self._none_attaches.clear()
+            self._no_attach_pending.clear()
         try:
-            place = await dispatcher.attach(session_id, container_id, network, names, addresses)
-            await self.put(place.network)
+            attachment = await dispatcher.attach(
+                session_id, container_id, network, names, addresses
+            )
+            await self.put(attachment.network)
         finally:
             self._attaching -= 1
             if not self._attaching:
-                self._none_attaches.set()
-        return place
+                self._no_attach_pending.set()
+        return attachment
 
     def on_detached(self) -> None:
         """Record that a container left a network: its addresses are released soon."""
-        self._left.set()
+        self._release_needed.set()
 
     async def put(self, network: ClusterNetwork) -> None:
         """Create a network that a task needs. Errors: SkepError."""
-        self._leaving.discard(network.ID)
+        self._to_drop.discard(network.ID)
         await self._plane.put(network, self._address())
 
     @asynccontextmanager
@@ -166,7 +168,7 @@ class OverlaySync:
                     network.ID not in self._announced
                     and network.ID not in self._plane.network_ids()
                 ):
-                    self._leaving.add(network.ID)  # unless that update arrives
+                    self._to_drop.add(network.ID)  # unless that update arrives
                 await self._plane.put(network, self._address())
             yield
         finally:
@@ -175,11 +177,11 @@ class OverlaySync:
     def session_loops(
         self, dispatcher: DispatcherClient, session_id: str
     ) -> list[Coroutine[Any, Any, None]]:
-        """Return the work of a session: apply updates, and drop unused networks."""
+        """Return the loops of a session: apply updates, clean up, and report to the managers."""
         return [
-            self._listen(dispatcher, session_id),
+            self._watch_updates(dispatcher, session_id),
             self._drop_unused(),
-            self._keep_places(dispatcher, session_id),
+            self._release_loop(dispatcher, session_id),
             self._age_flows(),
             self._watch_keys(dispatcher, session_id),
             self.connections.count(),
@@ -193,24 +195,24 @@ class OverlaySync:
 
         The failure of one network does not affect the others.
         """
-        is_whole = True
+        succeeded = True
         await self._plane.prepare_routes(update, self._node_id())
         if update.is_complete:
-            self._announced = {each.network_id for each in update.networks}
-            self._leaving |= self._plane.network_ids() - self._announced
+            self._announced = {change.network_id for change in update.networks}
+            self._to_drop |= self._plane.network_ids() - self._announced
         for network in update.networks:
             try:
-                await self._take_over(network)
+                await self._apply_network(network)
             except SkepError as error:
                 log.warning("overlay.not_applied", network=network.network_id, error=error.message)
-                is_whole = False
+                succeeded = False
         # After a daemon start, keys come after the peers, so that the kernel's existing state stays
         # in use.
         if update.keys is not None:
-            is_whole = await self._set_keys(update.keys) and is_whole
+            succeeded = await self._set_keys(update.keys) and succeeded
         await self._plane.apply_routes(update)
         self._gateway.note_update()
-        return is_whole
+        return succeeded
 
     async def _set_keys(self, keys: Sequence[OverlayKey]) -> bool:
         try:
@@ -220,20 +222,22 @@ class OverlaySync:
             return False
         return True
 
-    async def _take_over(self, update: NetworkUpdate) -> None:
+    async def _apply_network(self, update: NetworkUpdate) -> None:
         if update.is_gone:
             self._announced.discard(update.network_id)
-            self._leaving.add(update.network_id)
+            self._to_drop.add(update.network_id)
             return
         self._announced.add(update.network_id)
         if update.network is not None:
             await self.put(update.network)
         await self._plane.apply(update, self._node_id())
 
-    async def _listen(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def _watch_updates(self, dispatcher: DispatcherClient, session_id: str) -> None:
         failures = 0
         try:
-            while not await self._follow(dispatcher, session_id, _APPLY_AGAIN.wait_s(failures, 0)):
+            while not await self._apply_stream(
+                dispatcher, session_id, _RESYNC_BACKOFF.wait_s(failures, 0)
+            ):
                 failures += 1
         except Unsupported as error:
             log.warning("overlay.not_told", reason=error.message)
@@ -242,66 +246,70 @@ class OverlaySync:
             self._session = None
         raise SessionClosed
 
-    async def _follow(self, dispatcher: DispatcherClient, session_id: str, again_s: float) -> bool:
-        """Apply updates until they end; return False if everything must be sent again.
+    async def _apply_stream(
+        self, dispatcher: DispatcherClient, session_id: str, resync_after_s: float
+    ) -> bool:
+        """Apply updates until the stream ends; return False if a full resync is needed.
 
-        This happens some time after a failure, whose cause may have passed.
+        A resync follows some time after a failure, whose cause may have passed by then.
         """
         await self._confirmations.reset()
-        inbox = _Inbox()
-        hearing = asyncio.ensure_future(inbox.hear(dispatcher.overlays(session_id)))
-        again: asyncio.Future[None] | None = None
+        inbox = _UpdateInbox()
+        receiver = asyncio.ensure_future(inbox.receive(dispatcher.overlays(session_id)))
+        resync: asyncio.Future[None] | None = None
         try:
             while (update := await inbox.next()) is not None:
                 self._session = dispatcher, session_id
-                if not await self.apply_update(update) and again is None:
-                    again = asyncio.ensure_future(self._end_later(inbox, again_s))
+                if not await self.apply_update(update) and resync is None:
+                    resync = asyncio.ensure_future(self._close_later(inbox, resync_after_s))
                 await self._confirmations.confirm(dispatcher, session_id, update.sequence)
-            if not hearing.done():
+            if not receiver.done():
                 return False
-            await hearing
+            await receiver
             return True
         finally:
-            parts = [each for each in (hearing, again) if each is not None]
-            for each in parts:
-                each.cancel()
-            await asyncio.gather(*parts, return_exceptions=True)
+            helpers = [future for future in (receiver, resync) if future is not None]
+            for helper in helpers:
+                helper.cancel()
+            await asyncio.gather(*helpers, return_exceptions=True)
 
-    async def _end_later(self, inbox: _Inbox, after_s: float) -> None:
+    async def _close_later(self, inbox: _UpdateInbox, after_s: float) -> None:
         await self._clock.sleep(after_s)
-        inbox.end()
+        inbox.close()
 
-    async def _keep_places(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def _release_loop(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Release the addresses of removed containers, also after a crash."""
-        self._left.set()
+        self._release_needed.set()
         while True:
-            await self._left.wait()
+            await self._release_needed.wait()
             if self._session is not None:
-                async with self._keeping:
-                    await self._give_places_up(dispatcher, session_id)
-            await self._clock.sleep(_KEEP_AGAIN_S)
+                async with self._attach_lock:
+                    await self._release_unused_addresses(dispatcher, session_id)
+            await self._clock.sleep(_RELEASE_INTERVAL_S)
 
-    async def _give_places_up(self, dispatcher: DispatcherClient, session_id: str) -> None:
+    async def _release_unused_addresses(
+        self, dispatcher: DispatcherClient, session_id: str
+    ) -> None:
         # A reservation in progress is not on the list yet.
-        await self._none_attaches.wait()
-        self._left.clear()
+        await self._no_attach_pending.wait()
+        self._release_needed.clear()
         try:
             await dispatcher.keep_attachments(session_id, self._plane.attachments())
         except BaseException:
-            self._left.set()
+            self._release_needed.set()
             raise
 
     async def _age_flows(self) -> None:
         while True:
-            for _ in range(_AGE_FLOWS_AFTER_LOOKS):
-                await self._clock.sleep(_LOOK_AT_FLOWS_S)
+            for _ in range(_POLLS_PER_FLOW_AGING):
+                await self._clock.sleep(_FLOW_POLL_S)
                 await self._plane.delete_unanswered_flows()
-            await self._clock.sleep(_LOOK_AT_FLOWS_S)
+            await self._clock.sleep(_FLOW_POLL_S)
             await self._plane.age_flows()
 
     async def _watch_keys(self, dispatcher: DispatcherClient, session_id: str) -> None:
         while True:
-            await self._clock.sleep(_LOOK_AT_KEYS_S)
+            await self._clock.sleep(_KEY_POLL_S)
             try:
                 if await self._plane.is_rekeying_due():
                     await dispatcher.renew_keys(session_id)
@@ -310,44 +318,44 @@ class OverlaySync:
 
     async def _drop_unused(self) -> None:
         while True:
-            await self._clock.sleep(_DROP_AGAIN_S)
-            for network_id in sorted(self._leaving):
+            await self._clock.sleep(_DROP_INTERVAL_S)
+            for network_id in sorted(self._to_drop):
                 # Dropping an earlier one takes time, in which a task may have arrived for this one.
-                if network_id not in self._leaving or network_id in self._held:
+                if network_id not in self._to_drop or network_id in self._held:
                     continue
                 try:
                     if await self._plane.drop(network_id):
-                        self._leaving.discard(network_id)
+                        self._to_drop.discard(network_id)
                 except SkepError as error:
                     log.warning("overlay.not_dropped", network=network_id, error=error.message)
 
 
-class _Inbox:
-    """Waiting updates; those that arrive while others are applied are merged into one."""
+class _UpdateInbox:
+    """Pending updates; all that arrive while another is being applied are merged into one."""
 
     def __init__(self) -> None:
-        self._waiting: OverlayUpdate | None = None
-        self._is_over = False
+        self._pending: OverlayUpdate | None = None
+        self._is_closed = False
         self._changed = Notifier()
 
-    async def hear(self, told: AsyncIterator[OverlayUpdate]) -> None:
+    async def receive(self, updates: AsyncIterator[OverlayUpdate]) -> None:
         """Receive updates until they end. Errors: those of the stream."""
         try:
-            async for update in told:
-                waiting = self._waiting
-                self._waiting = update if waiting is None else merge_updates(waiting, update)
+            async for update in updates:
+                pending = self._pending
+                self._pending = update if pending is None else merge_updates(pending, update)
                 self._changed.notify()
         finally:
-            self.end()
+            self.close()
 
-    def end(self) -> None:
+    def close(self) -> None:
         """Stop waiting for updates."""
-        self._is_over = True
+        self._is_closed = True
         self._changed.notify()
 
     async def next(self) -> OverlayUpdate | None:
         """Return the next update, once there is one; None at the end."""
-        while self._waiting is None and not self._is_over:
+        while self._pending is None and not self._is_closed:
             await self._changed.wait()
-        update, self._waiting = self._waiting, None
+        update, self._pending = self._pending, None
         return update

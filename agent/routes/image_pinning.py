@@ -17,7 +17,7 @@ from api.types.services import ServiceSpec
 log = structlog.get_logger(__name__)
 
 FindDigest = Callable[[str, str], Awaitable[str]]
-"""Asks the registry for an image's digest, with an X-Registry-Auth header. Errors: SkepError."""
+"""Queries the registry for an image's digest, with an X-Registry-Auth header. Errors: SkepError."""
 
 _CLIENTS_PIN_SINCE = (1, 30)
 _SERVICE_WRITE = re.compile(r"/services/(?:create|[^/]+/update)")
@@ -52,7 +52,7 @@ async def pin_image(body: bytes, auth: str, find_digest: FindDigest) -> tuple[by
     return msgspec.json.encode(replace(spec, TaskTemplate=template)), []
 
 
-def with_warnings(answer: bytes, warnings: list[str]) -> bytes:
+def with_warnings(response_body: bytes, warnings: list[str]) -> bytes:
     """Add warnings to the answer to a service's creation or update."""
-    fields = msgspec.json.decode(answer)
+    fields = msgspec.json.decode(response_body)
     return msgspec.json.encode({**fields, "Warnings": [*warnings, *(fields.get("Warnings") or ())]})

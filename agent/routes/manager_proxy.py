@@ -24,20 +24,20 @@ from api.http.hijack import connection_of
 from api.versions import spell, version_of
 
 PREFIXES = ("swarm", "nodes", "services", "tasks", "secrets", "configs", "cluster")
-# Nouns whose requests all go to the manager, and whose answers are short, except for logs.
+# Prefixes whose requests all go to the manager, and whose responses are short, except for logs.
 SHORTCUT_PREFIXES = ("nodes", "services", "tasks", "secrets", "configs")
 _METHODS = ["GET", "POST", "PUT", "DELETE"]
 # Smaller bodies are read completely, and sent together with their request.
 _SMALL_BODY_BYTES = 256 << 10
 # Headers that the daemon itself adds to every answer.
 _OWN_HEADERS = frozenset({b"api-version", b"docker-experimental", b"ostype", b"server", b"date"})
-_BODILESS = frozenset({204, 304})
+_STATUSES_WITHOUT_BODY = frozenset({204, 304})
 _SAFE = "/:@!$&'()*+,;=~"
 
 
 @dataclass(frozen=True, slots=True)
 class ManagerProxyEnv:
-    """The gateway's environment: the node's standing, once it is known, and its manager."""
+    """The proxy's dependencies; call `wait_for_status` before `status`."""
 
     status: Callable[[], SwarmStatus]
     wait_for_status: Callable[[], Awaitable[None]]
@@ -78,84 +78,91 @@ for prefix in PREFIXES:
 async def relay_to_manager(env: ManagerProxyEnv, request: Request) -> Response:
     """Forward a request and return the answer, complete or as a stream."""
     await env.wait_for_status()
-    refused = manager_unavailable_error(env.status())
-    if refused is not None:
-        raise refused
-    outgoing, warnings = await _outgoing(env, request)
+    error = manager_unavailable_error(env.status())
+    if error is not None:
+        raise error
+    manager_request, warnings = await _build_request(env, request)
     async with AsyncExitStack() as stack:
         # If the client disconnects before the answer starts, stop waiting.
         answer = await while_connected(
-            request, stack.enter_async_context(env.manager.send(outgoing))
+            request, stack.enter_async_context(env.manager.send(manager_request))
         )
-        whole = answer.buffered_body()
+        content = answer.buffered_body()
         if warnings and answer.status < 300:
-            whole = whole or b"".join([piece async for piece in answer.iter_chunks()])
-            whole = with_warnings(whole, warnings)
-        if whole is not None:
-            return Whole(answer.status, _whole_lines(answer, whole), whole)
+            content = content or b"".join([chunk async for chunk in answer.iter_chunks()])
+            content = with_warnings(content, warnings)
+        if content is not None:
+            return Whole(answer.status, _render_headers(answer, content), content)
         headers = {
-            name.decode("latin-1"): value.decode("latin-1") for name, value in _headers(answer)
+            name.decode("latin-1"): value.decode("latin-1")
+            for name, value in _response_headers(answer)
         }
         media_type = headers.pop("content-type", "application/octet-stream")
-        pieces = _Pieces(answer, stack.pop_all())
-        return StreamAnswer(pieces, media_type, status=answer.status, headers=headers)
+        chunks = _ResponseBody(answer, stack.pop_all())
+        return StreamAnswer(chunks, media_type, status=answer.status, headers=headers)
 
 
-async def _outgoing(env: ManagerProxyEnv, request: Request) -> tuple[ManagerRequest, list[str]]:
+async def _build_request(
+    env: ManagerProxyEnv, request: Request
+) -> tuple[ManagerRequest, list[str]]:
     """Return the request for the manager, and warnings to add to its answer."""
-    method, target, headers = request.method.encode(), _target(request), _with_author(request)
+    method, target, headers = (
+        request.method.encode(),
+        _build_target(request),
+        _headers_with_author(request),
+    )
     is_rollback = request.query_params.get("rollback") == "previous"
     if not needs_pinning(request.method, request.scope["path"], version_of(request)) or is_rollback:
-        return ManagerRequest(method, target, headers, await _body(request)), []
+        return ManagerRequest(method, target, headers, await _request_body(request)), []
     auth = request.headers.get("x-registry-auth", "")
     body, warnings = await pin_image(await read_body(request), auth, env.find_digest)
     return ManagerRequest(method, target, headers, body), warnings
 
 
-def _target(request: Request) -> bytes:
+def _build_target(request: Request) -> bytes:
     path = quote(request.scope["path"], safe=_SAFE)
     query: bytes = request.scope["query_string"]
     target = f"/v{spell(version_of(request))}{path}".encode()
     return target + b"?" + query if query else target
 
 
-def _with_author(request: Request) -> Sequence[Header]:
+def _headers_with_author(request: Request) -> Sequence[Header]:
     connection = connection_of(request.scope)
-    own = [] if connection is None else [header(connection.author)]
-    return [*own, *request.scope["headers"]]
+    author = [] if connection is None else [header(connection.author)]
+    return [*author, *request.scope["headers"]]
 
 
-async def _body(request: Request) -> bytes | AsyncIterator[bytes]:
+async def _request_body(request: Request) -> bytes | AsyncIterator[bytes]:
     length = request.headers.get("content-length")
     if length is None:
         return request.stream() if "transfer-encoding" in request.headers else b""
     return await request.body() if int(length) <= _SMALL_BODY_BYTES else request.stream()
 
 
-def _headers(answer: ResponseStream) -> list[Header]:
+def _response_headers(answer: ResponseStream) -> list[Header]:
     return [pair for pair in answer.headers if pair[0] not in _OWN_HEADERS]
 
 
-def _whole_lines(answer: ResponseStream, whole: bytes) -> bytes:
+def _render_headers(answer: ResponseStream, content: bytes) -> bytes:
     """Return the headers of a complete answer, which may have arrived in chunks."""
-    headers = [pair for pair in _headers(answer) if pair[0] != b"content-length"]
-    if answer.status not in _BODILESS:
-        headers.append((b"content-length", str(len(whole)).encode()))
+    headers = [pair for pair in _response_headers(answer) if pair[0] != b"content-length"]
+    if answer.status not in _STATUSES_WITHOUT_BODY:
+        headers.append((b"content-length", str(len(content)).encode()))
     return b"".join(b"%b: %b\r\n" % (canonical(name), value) for name, value in headers)
 
 
-class _Pieces:
-    """The body of an answer. Closing it releases the connection, even before the first piece."""
+class _ResponseBody:
+    """The body of an answer. Closing it releases the connection, even before the first chunk."""
 
     def __init__(self, answer: ResponseStream, stack: AsyncExitStack) -> None:
-        self._pieces = answer.iter_chunks()
+        self._chunks = answer.iter_chunks()
         self._stack = stack
 
-    def __aiter__(self) -> _Pieces:
+    def __aiter__(self) -> _ResponseBody:
         return self
 
     async def __anext__(self) -> bytes:
-        return await anext(self._pieces)
+        return await anext(self._chunks)
 
     async def aclose(self) -> None:
         """Release the connection."""

@@ -39,16 +39,16 @@ class NodeMetrics:
         del receive
         match scope["method"], scope["path"]:
             case "GET" | "HEAD", "/metrics":
-                status, media_type, body = _OK, _PROMETHEUS, await self._text()
+                status, media_type, body = _OK, _PROMETHEUS, await self._render_metrics()
             case "GET" | "HEAD", "/traefik":
-                status, media_type, body = await self._traefik(scope["query_string"])
+                status, media_type, body = await self._fetch_traefik_config(scope["query_string"])
             case _:
-                status, media_type, body = 404, _PLAIN, b"the measurements are at /metrics\n"
+                status, media_type, body = 404, _PLAIN, b"the metrics are at /metrics\n"
         headers = [(b"content-type", media_type), (b"content-length", str(len(body)).encode())]
         await send({"type": "http.response.start", "status": status, "headers": headers})
         await send({"type": "http.response.body", "body": body})
 
-    async def _traefik(self, query: bytes) -> tuple[int, bytes, bytes]:
+    async def _fetch_traefik_config(self, query: bytes) -> tuple[int, bytes, bytes]:
         """Return the manager's answer. After an error, Traefik keeps its last configuration."""
         if not has_control(self.membership.status):
             return _UNAVAILABLE, _PLAIN, b"this node is not a running manager: ask a manager\n"
@@ -61,16 +61,16 @@ class NodeMetrics:
             return _UNAVAILABLE, _PLAIN, b"this node's manager does not answer\n"
         return reply.status, b"application/json", reply.body
 
-    async def _text(self) -> bytes:
+    async def _render_metrics(self) -> bytes:
         # Imported at the first scrape: a daemon without metrics never loads prometheus_client.
         from agent.routes.prometheus import NodeCollector  # noqa: PLC0415
 
         node = self.membership.node
-        certificate_end_s = 0 if node is None else node.certificate_end_s
-        collector = NodeCollector(self.data_root, self.counts(), certificate_end_s)
-        return await asyncio.to_thread(collector.render) + await self._manager()
+        certificate_expiry_s = 0 if node is None else node.certificate_expiry_s
+        collector = NodeCollector(self.data_root, self.counts(), certificate_expiry_s)
+        return await asyncio.to_thread(collector.render) + await self._fetch_manager_metrics()
 
-    async def _manager(self) -> bytes:
+    async def _fetch_manager_metrics(self) -> bytes:
         """Return the local manager's metrics; b"" without an answer."""
         if not has_control(self.membership.status):
             return b""

@@ -55,12 +55,12 @@ async def get_networks(env: Networks, query: Query, request: Request) -> Answer:
 async def create_network(
     env: Networks,
     request: Request,
-    wanted: Annotated[NetworkCreateRequest, body(NetworkCreateRequest)],
+    spec: Annotated[NetworkCreateRequest, body(NetworkCreateRequest)],
 ) -> Answer:
     """Create a network of the node or, on a manager, of the cluster."""
     if version_of(request) < _ENABLE_IPV4_SINCE:
-        wanted = replace(wanted, EnableIPv4=None)
-    return Answer(await create_any(env, wanted), status=201)
+        spec = replace(spec, EnableIPv4=None)
+    return Answer(await create_any(env, spec), status=201)
 
 
 @router.post("/networks/prune")
@@ -80,9 +80,9 @@ async def get_differences(env: Networks) -> Answer:
 async def get_network(ref: str, env: Networks, query: Query, request: Request) -> Answer:
     """Show a network with its containers on this node; its status only from API 1.52 on."""
     scope, is_verbose = query.text("scope"), query.boolean("verbose")
-    shown = await inspect_any(env, ref, scope=scope, is_verbose=is_verbose)
+    inspected = await inspect_any(env, ref, scope=scope, is_verbose=is_verbose)
     has_status = version_of(request) >= _WITH_STATUS
-    return Answer(shown if has_status else replace(shown, Status=UNSET))
+    return Answer(inspected if has_status else replace(inspected, Status=UNSET))
 
 
 @router.delete("/networks/{ref:path}")
@@ -94,6 +94,6 @@ async def remove_network(ref: str, env: Networks) -> Empty:
 
 async def _with_containers(env: NodeNetworks, network: Network) -> Network:
     with suppress(NotFound):  # it may have been removed meanwhile
-        shown = await inspect_any(env, network.Id, scope="", is_verbose=False)
-        return replace(network, Containers=shown.Containers)
+        inspected = await inspect_any(env, network.Id, scope="", is_verbose=False)
+        return replace(network, Containers=inspected.Containers)
     return network

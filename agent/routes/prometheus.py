@@ -19,11 +19,11 @@ _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 @dataclass(frozen=True)
 class NodeCollector(Collector):
-    """Collects the metrics of one scrape. `certificate_end_s` is 0 outside a swarm."""
+    """Collects the metrics of one scrape. `certificate_expiry_s` is 0 outside a swarm."""
 
     data_root: Path
     counts: ObjectCounts
-    certificate_end_s: float
+    certificate_expiry_s: float
 
     def render(self) -> bytes:
         """Return the metrics as text. Blocks: call it in a thread."""
@@ -47,11 +47,11 @@ class NodeCollector(Collector):
         containers.add_metric(["paused"], self.counts.paused)
         containers.add_metric(["stopped"], self.counts.stopped)
         yield containers
-        if self.certificate_end_s:
+        if self.certificate_expiry_s:
             yield GaugeMetricFamily(
                 "skep_certificate_end_timestamp_seconds",
                 "Expiry of the node's certificate, which is renewed at half its lifetime.",
-                self.certificate_end_s,
+                self.certificate_expiry_s,
             )
 
 

@@ -36,21 +36,23 @@ Swarm = Annotated[SwarmEnv, Depends(_from_app)]
 
 @router.post("/swarm/init")
 async def init_swarm(
-    env: Swarm, request: Request, order: Annotated[SwarmInitRequest, body(SwarmInitRequest)]
+    env: Swarm, request: Request, swarm_request: Annotated[SwarmInitRequest, body(SwarmInitRequest)]
 ) -> Answer:
     """Create a swarm with this node as its manager; return the node's id."""
-    order, warnings = without_newer_fields(order, version_of(request), _ADDED_TO_INIT)
+    swarm_request, warnings = without_newer_fields(
+        swarm_request, version_of(request), _ADDED_TO_INIT
+    )
     for warning in warnings:
         log.warning("swarm.option_ignored", reason=warning)
-    return Answer(await init(env, order))
+    return Answer(await init(env, swarm_request))
 
 
 @router.post("/swarm/join")
 async def join_swarm(
-    env: Swarm, order: Annotated[SwarmJoinRequest, body(SwarmJoinRequest)]
+    env: Swarm, swarm_request: Annotated[SwarmJoinRequest, body(SwarmJoinRequest)]
 ) -> Empty:
     """Join a swarm."""
-    await join(env, order)
+    await join(env, swarm_request)
     return Empty(200)
 
 
@@ -63,16 +65,16 @@ async def leave_swarm(env: Swarm, query: Query) -> Empty:
 
 @router.post("/swarm/unlock")
 async def unlock_swarm(
-    env: Swarm, order: Annotated[SwarmUnlockRequest, body(SwarmUnlockRequest)]
+    env: Swarm, swarm_request: Annotated[SwarmUnlockRequest, body(SwarmUnlockRequest)]
 ) -> Empty:
     """Unlock the local manager."""
-    await unlock(env, order)
+    await unlock(env, swarm_request)
     return Empty(200)
 
 
 @router.post("/cluster/restore")
 async def restore_cluster(
-    env: Swarm, order: Annotated[RestoreRequest, body(RestoreRequest)]
+    env: Swarm, swarm_request: Annotated[RestoreRequest, body(RestoreRequest)]
 ) -> Answer:
     """Create a swarm from a backup with this node as its manager; return the node's id."""
-    return Answer(await restore(env, order))
+    return Answer(await restore(env, swarm_request))

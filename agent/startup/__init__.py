@@ -1,1 +1,1 @@
-"""Start of the daemon: its options, its directories, and the id maps of containers."""
+"""Daemon startup: its configuration, its directories, and the id maps of containers."""

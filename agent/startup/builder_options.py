@@ -1,4 +1,4 @@
-"""The key `builder` of daemon.json: size of the build cache, and rights of builds."""
+"""The key `builder` of daemon.json: garbage collection, entitlements and limits of builds."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from process.durations import duration_ns
 _SIZE = re.compile(r"([0-9]{1,15})\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
 _UNITS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
 _UNUSED_FOR = ("unused-for", "until")
-_LEAST_MEMORY_BYTES = 6 << 20
-_LEAST_CPUS = 0.01
+_MIN_MEMORY_BYTES = 6 << 20
+_MIN_CPUS = 0.01
 
 Filter = list[str] | dict[str, dict[str, bool] | list[str]]
 
 
 class PolicyOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """A rule for cleaning the cache; `keep_storage` is the older name of `reserved_space`."""
+    """A garbage collection rule; `keep_storage` is the older name of `reserved_space`."""
 
     keep_storage: str = ""
     reserved_space: str = ""
@@ -36,7 +36,7 @@ class PolicyOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rena
 
 
 class GcOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """Settings for cleaning the cache after builds."""
+    """Settings for the garbage collection of the build cache."""
 
     enabled: bool = True
     policy: list[PolicyOption] = []
@@ -47,7 +47,7 @@ class GcOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="
 
 
 class EntitlementsOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
-    """Rights that clients may grant to build steps (`docker build --allow`)."""
+    """Entitlements that clients may grant to build steps (`docker build --allow`)."""
 
     network_host: bool = True
     security_insecure: bool = False
@@ -71,87 +71,87 @@ class BuilderOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True, ren
 def builder_settings(option: BuilderOption) -> BuilderSettings:
     """Return the engine's settings. Errors: InvalidArgument."""
     return BuilderSettings(
-        step_memory_bytes=_memory_bytes("step-memory", option.step_memory),
-        step_cpus=_cpus("step-cpus", option.step_cpus),
+        step_memory_bytes=_parse_memory("step-memory", option.step_memory),
+        step_cpus=_check_cpus("step-cpus", option.step_cpus),
         step_pids=option.step_pids,
-        step_timeout_s=_span_ns("step-timeout", option.step_timeout) // 10**9,
-        build_timeout_s=_span_ns("build-timeout", option.build_timeout) // 10**9,
+        step_timeout_s=_parse_duration_ns("step-timeout", option.step_timeout) // 10**9,
+        build_timeout_s=_parse_duration_ns("build-timeout", option.build_timeout) // 10**9,
         build_limits=CgroupLimits(
-            memory_bytes=_memory_bytes("build-memory", option.build_memory),
-            cpus=_cpus("build-cpus", option.build_cpus),
+            memory_bytes=_parse_memory("build-memory", option.build_memory),
+            cpus=_check_cpus("build-cpus", option.build_cpus),
             pids=option.build_pids,
         ),
         allows_host_network=option.entitlements.network_host,
         allows_insecure=option.entitlements.security_insecure,
-        rules=_rules(option.gc),
+        rules=_prune_rules(option.gc),
     )
 
 
-def _memory_bytes(key: str, text: str) -> int:
-    found = _bytes(text)
-    if 0 < found < _LEAST_MEMORY_BYTES:
+def _parse_memory(key: str, text: str) -> int:
+    size_bytes = _parse_size(text)
+    if 0 < size_bytes < _MIN_MEMORY_BYTES:
         raise InvalidArgument(f"builder: {key} must be at least 6MB")
-    return found
+    return size_bytes
 
 
-def _cpus(key: str, cpus: float) -> float:
-    if cpus and cpus < _LEAST_CPUS:
-        raise InvalidArgument(f"builder: {key} must be at least {_LEAST_CPUS}")
+def _check_cpus(key: str, cpus: float) -> float:
+    if cpus and cpus < _MIN_CPUS:
+        raise InvalidArgument(f"builder: {key} must be at least {_MIN_CPUS}")
     return cpus
 
 
-def _rules(gc: GcOption) -> tuple[PruneRule, ...] | None:
+def _prune_rules(gc: GcOption) -> tuple[PruneRule, ...] | None:
     if not gc.enabled:
         return ()
     if gc.policy:
-        return tuple(map(_rule, gc.policy))
+        return tuple(map(_prune_rule, gc.policy))
     rule = PruneRule(
-        reserved_bytes=_bytes(gc.default_reserved_space or gc.default_keep_storage),
-        max_used_bytes=_bytes(gc.default_max_used_space),
-        min_free_bytes=_bytes(gc.default_min_free_space),
+        reserved_bytes=_parse_size(gc.default_reserved_space or gc.default_keep_storage),
+        max_used_bytes=_parse_size(gc.default_max_used_space),
+        min_free_bytes=_parse_size(gc.default_min_free_space),
     )
     return None if rule == PruneRule() else (rule,)
 
 
-def _rule(policy: PolicyOption) -> PruneRule:
-    filters = _filters(policy.filter)
-    spans = [text for name in _UNUSED_FOR for text in filters.pop(name, [])]
+def _prune_rule(policy: PolicyOption) -> PruneRule:
+    filters = _parse_filters(policy.filter)
+    durations = [text for name in _UNUSED_FOR for text in filters.pop(name, [])]
     check_filters(filters)
     return PruneRule(
         filters=filters,
         all=policy.all,
         keep_ns=max(
             [
-                _span_ns("keepDuration", policy.keep_duration),
-                *(_span_ns("filter", it) for it in spans),
+                _parse_duration_ns("keepDuration", policy.keep_duration),
+                *(_parse_duration_ns("filter", duration) for duration in durations),
             ]
         ),
-        reserved_bytes=_bytes(policy.reserved_space or policy.keep_storage),
-        max_used_bytes=_bytes(policy.max_used_space),
-        min_free_bytes=_bytes(policy.min_free_space),
+        reserved_bytes=_parse_size(policy.reserved_space or policy.keep_storage),
+        max_used_bytes=_parse_size(policy.max_used_space),
+        min_free_bytes=_parse_size(policy.min_free_space),
     )
 
 
-def _filters(given: Filter) -> dict[str, list[str]]:
+def _parse_filters(option: Filter) -> dict[str, list[str]]:
     """Return the values by name, from `["unused-for=48h"]` or `{"unused-for": {"48h": true}}`."""
-    if isinstance(given, Mapping):
-        return {name: list(values) for name, values in given.items()}
-    found: dict[str, list[str]] = {}
-    for text in given:
+    if isinstance(option, Mapping):
+        return {name: list(values) for name, values in option.items()}
+    filters: dict[str, list[str]] = {}
+    for text in option:
         name, _, value = text.partition("=")
-        found.setdefault(name, []).append(value.removeprefix("="))
-    return found
+        filters.setdefault(name, []).append(value.removeprefix("="))
+    return filters
 
 
-def _bytes(text: str) -> int:
-    found = _SIZE.fullmatch(text.strip()) if text else None
-    if text and found is None:
+def _parse_size(text: str) -> int:
+    match = _SIZE.fullmatch(text.strip()) if text else None
+    if text and match is None:
         raise InvalidArgument(f"builder: invalid size: {text!r}")
-    return int(found[1]) << _UNITS[found[2].lower()] if found else 0
+    return int(match[1]) << _UNITS[match[2].lower()] if match else 0
 
 
-def _span_ns(key: str, text: str) -> int:
-    found = duration_ns(text) if text else 0
-    if found is None:
+def _parse_duration_ns(key: str, text: str) -> int:
+    parsed_ns = duration_ns(text) if text else 0
+    if parsed_ns is None:
         raise InvalidArgument(f"builder: {key}: invalid duration: {text!r}")
-    return found
+    return parsed_ns

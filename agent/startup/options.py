@@ -1,4 +1,4 @@
-"""The daemon's options by the names that daemon.json gives them, as they stand in the file."""
+"""The daemon's options, with the names and types that they have in daemon.json."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from api.types.containers import Ulimit
 
 
 class PoolOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One of default-address-pools."""
+    """An entry of default-address-pools."""
 
     base: str
     size: int
@@ -19,7 +19,7 @@ class PoolOption(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class RuntimeOption(
     msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename={"runtime_args": "runtimeArgs"}
 ):
-    """One of runtimes, by its name."""
+    """An entry of runtimes."""
 
     path: str
     runtime_args: list[str] = []
@@ -36,7 +36,7 @@ class ProxyOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rena
 class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     """The options in file and flags; UNSET where neither has one.
 
-    Names are Docker's, but for our own allow-plain-tcp, firewall-table, log-format,
+    Names are Docker's, except for allow-plain-tcp, firewall-table, log-format,
     monitor-cgroup, monitor-path.
     """
 

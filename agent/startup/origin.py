@@ -1,6 +1,6 @@
-"""The meanings that a node keeps where releases 0.1.0 and 0.2.0 read a setting differently.
+"""Compatibility defaults for settings that releases 0.1.0 and 0.2.0 interpreted differently.
 
-The first start after these releases tells them apart by the data root, and records the result.
+The first start after an upgrade detects the release from the data root, and records the result.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ _FILE: Final = "origin.json"
 
 
 class Origin(msgspec.Struct, frozen=True, kw_only=True):
-    """The defaults are those of a new node.
+    """The legacy behaviours that a node keeps; the defaults are those of a new node.
 
-    allows_anonymous_tls:      `tls` without an authority's file accepts every client, as in 0.1.0.
-    has_exact_registry_ports:  an insecure registry without a port means 443 alone, as in 0.2.0.
+    allows_anonymous_tls:      `tls` without a CA file accepts every client, as in 0.1.0.
+    has_exact_registry_ports:  an insecure registry without a port means only 443, as in 0.2.0.
     """
 
     allows_anonymous_tls: bool = False
@@ -35,9 +35,9 @@ _STRICT: Final = Origin(has_exact_registry_ports=True)
 
 
 def read_origin(data_root: Path) -> Origin:
-    """Return the origin of a data root; the strict meanings if it cannot be read."""
+    """Return the origin of a data root; the strict defaults if it cannot be read."""
     try:
-        roots = [data_root, *_remapped_parts(data_root)]
+        roots = [data_root, *_remapped_roots(data_root)]
         for root in roots:
             with suppress(FileNotFoundError):
                 return msgspec.json.decode((root / _FILE).read_bytes(), type=Origin)
@@ -58,5 +58,5 @@ def write_origin(data_root: Path, origin: Origin) -> None:
         log.warning("daemon.origin_not_recorded", path=str(path), error=error.strerror)
 
 
-def _remapped_parts(data_root: Path) -> list[Path]:
+def _remapped_roots(data_root: Path) -> list[Path]:
     return sorted(path for path in data_root.glob("*.*") if REMAPPED_ROOT_NAME.fullmatch(path.name))

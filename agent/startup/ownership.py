@@ -21,24 +21,24 @@ from api.errors import SkepError
 
 _DATA_ROOT_MODE = 0o710
 _EXEC_ROOT_MODE = 0o711
-_LONGEST_PID = 64
+_MAX_PID_BYTES = 64
 
 
-class InUse(SkepError):
+class DataRootInUse(SkepError):
     """Another daemon uses the data root, or the pid file names a running one."""
 
 
-class NoPidFile(SkepError):
+class NotAPidFile(SkepError):
     """The configured pid file has other content."""
 
 
-class Unreachable(SkepError):
+class DataRootInaccessible(SkepError):
     """The remapped root user has no access to its containers' files."""
 
 
 @dataclass(frozen=True, slots=True)
-class Inner:
-    """The part of a data root for one id mapping: its path, and its root's ids."""
+class RemappedRoot:
+    """The subdirectory of a data root for one id mapping, and the host ids of its root user."""
 
     path: Path
     uid: int
@@ -48,14 +48,16 @@ class Inner:
 class DataRoot:
     """Locks a daemon's directories for its lifetime; the kernel releases the lock with the process.
 
-    With remapped ids, the data root and its inner part belong to root. The containers' root user
-    may pass through them, but neither list nor change them (CVE-2021-21284).
+    With remapped ids, the data root and its subdirectory belong to root. The containers' root user
+    may traverse them, but neither list nor change them (CVE-2021-21284).
     """
 
-    def __init__(self, data_root: Path, exec_root: Path, inner: Inner | None = None) -> None:
+    def __init__(
+        self, data_root: Path, exec_root: Path, remapped: RemappedRoot | None = None
+    ) -> None:
         self._data_root = data_root
         self._exec_root = exec_root
-        self._inner = inner
+        self._remapped = remapped
         self._lock: int | None = None
 
     def __enter__(self) -> None:
@@ -65,15 +67,15 @@ class DataRoot:
         """
         try:
             self._refuse_foreign()
-            self._lock = self._locked()
+            self._lock = self._acquire_lock()
             self._claim_exec_root()
-            self._let_pass()
-            _mark(self._inner.path if self._inner else self._data_root)
+            self._set_permissions()
+            _mark(self._remapped.path if self._remapped else self._data_root)
         except OSError as error:
-            self._let_go()
+            self._unlock()
             raise SkepError(f"cannot use {error.filename}: {error.strerror}") from error
         except SkepError:
-            self._let_go()
+            self._unlock()
             raise
 
     def __exit__(
@@ -83,20 +85,20 @@ class DataRoot:
         trace: TracebackType | None,
     ) -> None:
         """Release the lock. The file stays: another daemon could already hold its lock."""
-        self._let_go()
+        self._unlock()
 
-    def _let_go(self) -> None:
+    def _unlock(self) -> None:
         if self._lock is not None:
             os.close(self._lock)
             self._lock = None
 
     def _refuse_foreign(self) -> None:
-        inner = self._inner
-        if inner is None or not (inner.path / DATA_MARK).exists():
+        remapped = self._remapped
+        if remapped is None or not (remapped.path / DATA_MARK).exists():
             _check_foreign("data-root", self._data_root, DATA_MARK)
         _check_foreign("exec-root", self._exec_root, EXEC_MARK)
 
-    def _locked(self) -> int:
+    def _acquire_lock(self) -> int:
         self._data_root.mkdir(mode=_DATA_ROOT_MODE, parents=True, exist_ok=True)
         self._exec_root.mkdir(parents=True, exist_ok=True)
         self._exec_root.chmod(_EXEC_ROOT_MODE)
@@ -107,7 +109,7 @@ class DataRoot:
         except BlockingIOError as error:
             holder = os.read(lock, 32).decode("ascii", "replace").strip()
             os.close(lock)
-            raise InUse(
+            raise DataRootInUse(
                 f"another daemon (process {holder or 'unknown'}) uses the data root "
                 f"{self._data_root}: stop it, or choose another --data-root"
             ) from error
@@ -115,72 +117,75 @@ class DataRoot:
         os.write(lock, f"{os.getpid()}\n".encode())
         return lock
 
-    def _let_pass(self) -> None:
+    def _set_permissions(self) -> None:
         """Set the directories' owners and modes."""
-        inner = self._inner
-        for path in (self._data_root, inner.path) if inner else (self._data_root,):
+        remapped = self._remapped
+        for path in (self._data_root, remapped.path) if remapped else (self._data_root,):
             path.mkdir(mode=_DATA_ROOT_MODE, exist_ok=True)
-            os.chown(path, -1, inner.gid if inner else os.getegid())
+            os.chown(path, -1, remapped.gid if remapped else os.getegid())
             path.chmod(_DATA_ROOT_MODE)
-        if inner:
+        if remapped:
             for parent in self._data_root.parents:
-                _check_passage(parent, inner)
+                _check_traversable(parent, remapped)
 
     def _claim_exec_root(self) -> None:
-        """Record the owner of the exec root's containers. Errors: InUse for another data root's."""
-        data_root = self._inner.path if self._inner else self._data_root
-        note = self._exec_root / EXEC_MARK
-        before = note.read_text().strip() if note.exists() else ""
+        """Record which data root uses the exec root.
+
+        Errors:  DataRootInUse if containers of another data root still run there.
+        """
+        data_root = self._remapped.path if self._remapped else self._data_root
+        marker = self._exec_root / EXEC_MARK
+        before = marker.read_text().strip() if marker.exists() else ""
         running = self._exec_root / "containers"
         if before not in {"", str(data_root)} and running.is_dir() and any(running.iterdir()):
-            raise InUse(
+            raise DataRootInUse(
                 f"containers of the data root {before} run in {self._exec_root}: start the daemon "
                 "as before (data-root, userns-remap) and stop them, or choose another --exec-root"
             )
-        note.write_text(f"{data_root}\n")
+        marker.write_text(f"{data_root}\n")
 
 
 def _check_foreign(key: str, directory: Path, mark: str) -> None:
     """Refuse a directory that is neither empty nor marked. Errors: ForeignDirectory."""
-    found = find_foreign_entries(_entries(directory, mark), mark)
-    if found:
-        raise ForeignDirectory(key, str(directory), mark, found)
+    foreign = find_foreign_entries(_list_entries(directory, mark), mark)
+    if foreign:
+        raise ForeignDirectory(key, str(directory), mark, foreign)
 
 
-def _entries(directory: Path, mark: str) -> list[str]:
-    """Return the names in a directory, except sockets and known parts of a data root."""
+def _list_entries(directory: Path, mark: str) -> list[str]:
+    """Return the names in a directory, except sockets and our own remapped roots."""
     try:
-        with os.scandir(directory) as found:
-            return [each.name for each in found if not _is_passed_over(each, mark)]
+        with os.scandir(directory) as entries:
+            return [entry.name for entry in entries if not _is_ignored(entry, mark)]
     except FileNotFoundError:
         return []
 
 
-def _is_passed_over(entry: os.DirEntry[str], mark: str) -> bool:
+def _is_ignored(entry: os.DirEntry[str], mark: str) -> bool:
     if entry.is_dir(follow_symlinks=False):
-        is_part = mark == DATA_MARK and REMAPPED_ROOT_NAME.fullmatch(entry.name)
-        return bool(is_part) and not find_foreign_entries(os.listdir(entry.path), mark)
+        is_remapped_root = mark == DATA_MARK and REMAPPED_ROOT_NAME.fullmatch(entry.name)
+        return bool(is_remapped_root) and not find_foreign_entries(os.listdir(entry.path), mark)
     # A socket of systemd or another program holds no data, and is never replaced while in use.
     return stat.S_ISSOCK(entry.stat(follow_symlinks=False).st_mode)
 
 
 def _mark(data_root: Path) -> None:
-    """Create the records' file first: it marks the directory even if the start is interrupted."""
+    """Create the database file first: it marks the directory even if the start is interrupted."""
     os.close(os.open(data_root / DATA_MARK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
 
 
-def _check_passage(directory: Path, inner: Inner) -> None:
-    found = directory.stat()
-    if found.st_uid == inner.uid:
+def _check_traversable(directory: Path, remapped: RemappedRoot) -> None:
+    info = directory.stat()
+    if info.st_uid == remapped.uid:
         needed = stat.S_IXUSR
-    elif found.st_gid == inner.gid:
+    elif info.st_gid == remapped.gid:
         needed = stat.S_IXGRP
     else:
         needed = stat.S_IXOTH
-    if not found.st_mode & needed:
-        raise Unreachable(
+    if not info.st_mode & needed:
+        raise DataRootInaccessible(
             f"a subdirectory in your data-root path ({directory}) restricts access to the remapped "
-            f"root uid/gid {inner.uid}:{inner.gid}; please fix by allowing 'o+x' permissions"
+            f"root uid/gid {remapped.uid}:{remapped.gid}; please fix by allowing 'o+x' permissions"
         )
 
 
@@ -191,12 +196,14 @@ class PidFile:
         self._path = path
 
     def __enter__(self) -> None:
-        """Write the file. Errors: InUse if it names a running engine; NoPidFile."""
+        """Write the file. Errors: DataRootInUse if it names a running engine; NoPidFile."""
         if self._path is None:
             return
-        holder = _daemon_in(self._path)
+        holder = _find_running_daemon(self._path)
         if holder is not None:
-            raise InUse(f"process {holder} named in {self._path} is a daemon that still runs")
+            raise DataRootInUse(
+                f"process {holder} named in {self._path} is a daemon that still runs"
+            )
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
             self._path.write_text(f"{os.getpid()}\n")
@@ -214,20 +221,20 @@ class PidFile:
             self._path.unlink(missing_ok=True)
 
 
-def _daemon_in(path: Path) -> int | None:
+def _find_running_daemon(path: Path) -> int | None:
     """Return the process in a pid file, if it is an engine other than this process.
 
-    Errors:  NoPidFile if the file has other content.
+    Errors:  NotAPidFile if the file has other content.
     """
     try:
-        text = path.read_bytes()[:_LONGEST_PID].strip()
+        text = path.read_bytes()[:_MAX_PID_BYTES].strip()
     except OSError:
         return None
     if text and not text.isdigit():
-        raise NoPidFile(f"pidfile: {path} is not a pid file, so it is not overwritten")
+        raise NotAPidFile(f"pidfile: {path} is not a pid file, so it is not overwritten")
     try:
-        words = Path(f"/proc/{int(text)}/cmdline").read_bytes().split(b"\0")
+        arguments = Path(f"/proc/{int(text)}/cmdline").read_bytes().split(b"\0")
     except (OSError, ValueError):
         return None
-    is_engine = b"daemon" in words or words[0].endswith(b"dockerd")
+    is_engine = b"daemon" in arguments or arguments[0].endswith(b"dockerd")
     return int(text) if int(text) != os.getpid() and is_engine else None

@@ -19,8 +19,8 @@ log = structlog.get_logger(__name__)
 DEFAULT, DEFAULT_USER = "default", "dockremap"
 _SUBUID, _SUBGID = Path("/etc/subuid"), Path("/etc/subgid")
 _NAMESPACES = Path("/proc/sys/user/max_user_namespaces")
-_FIRST_FREE, _COUNT = 100_000, 65_536
-_LARGEST_ID = (1 << 32) - 2
+_FIRST_SUBORDINATE_ID, _RANGE_SIZE = 100_000, 65_536
+_MAX_ID = (1 << 32) - 2
 _TIMEOUT_S = 30.0
 
 
@@ -44,11 +44,11 @@ def apply_userns_remap(settings: Settings) -> Settings:
     """
     if not settings.userns_remap:
         return settings
-    account = _account(settings.userns_remap)
+    account = _look_up_account(settings.userns_remap)
     if account.uid == 0:
         log.warning("daemon.root_not_remapped", reason="root cannot be remapped to itself")
         return settings
-    if not _may_make_namespaces():
+    if not _has_user_namespaces():
         raise CannotRemap(
             "user namespaces are not enabled in the kernel: see the sysctl user.max_user_namespaces"
         )
@@ -68,34 +68,36 @@ def parse_subordinate_ids(text: str, account: str, uid: int) -> list[tuple[int, 
     """
     by_name: dict[str, list[tuple[int, int]]] = {}
     for line in text.splitlines():
-        words = line.partition("#")[0].strip().split(":")
-        if words == [""]:
+        columns = line.partition("#")[0].strip().split(":")
+        if columns == [""]:
             continue
-        if len(words) != 3 or not all(word.isascii() and word.isdigit() for word in words[1:]):
+        if len(columns) != 3 or not all(
+            column.isascii() and column.isdigit() for column in columns[1:]
+        ):
             raise ValueError(f"not of the form user:first:count: {line!r}")
-        first, count = int(words[1]), int(words[2])
-        if not 0 < count <= _LARGEST_ID or first + count - 1 > _LARGEST_ID:
+        first, count = int(columns[1]), int(columns[2])
+        if not 0 < count <= _MAX_ID or first + count - 1 > _MAX_ID:
             raise ValueError(f"no range of ids: {line!r}")
-        by_name.setdefault(words[0], []).append((first, count))
+        by_name.setdefault(columns[0], []).append((first, count))
     return by_name.get(str(uid)) or by_name.get(account, [])
 
 
-def _account(spec: str) -> _Account:
+def _look_up_account(spec: str) -> _Account:
     """Look up "user", "user:group", "uid" or "uid:gid". Errors: CannotRemap."""
     user, _, group = spec.partition(":")
     if user == DEFAULT:
         return _default_account()
-    account = _user(user)
+    account = _look_up_user(user)
     _check_group(group or (user if user.isdigit() else account.name))
     return account
 
 
-def _user(text: str) -> _Account:
+def _look_up_user(text: str) -> _Account:
     try:
-        found = pwd.getpwuid(int(text)) if _is_number(text) else pwd.getpwnam(text)
+        entry = pwd.getpwuid(int(text)) if _is_number(text) else pwd.getpwnam(text)
     except (KeyError, OverflowError) as error:
         raise CannotRemap(f"userns-remap: there is no user {text} on this machine") from error
-    return _Account(found.pw_name, found.pw_uid)
+    return _Account(entry.pw_name, entry.pw_uid)
 
 
 def _check_group(text: str) -> None:
@@ -111,14 +113,14 @@ def _is_number(text: str) -> bool:
 
 def _default_account() -> _Account:
     try:
-        return _user(DEFAULT_USER)
+        return _look_up_user(DEFAULT_USER)
     except CannotRemap:
         _run(
             "useradd", "--system", "--user-group", "--no-create-home",
             "--home-dir", "/nonexistent", "--shell", "/usr/sbin/nologin", DEFAULT_USER,
         )  # fmt: skip
         log.info("daemon.user_made", user=DEFAULT_USER)
-        return _user(DEFAULT_USER)
+        return _look_up_user(DEFAULT_USER)
 
 
 def _ensure_ranges(account: _Account) -> None:
@@ -133,7 +135,7 @@ def _ensure_ranges(account: _Account) -> None:
         except ValueError as error:
             raise CannotRemap(f"{file}: {error}") from error
         if first is not None:
-            _run("usermod", flag, f"{first}-{first + _COUNT - 1}", account.name)
+            _run("usermod", flag, f"{first}-{first + _RANGE_SIZE - 1}", account.name)
             log.info("daemon.ids_given", user=account.name, file=str(file), first=first)
 
 
@@ -142,7 +144,7 @@ def find_free_range(text: str) -> int:
 
     Errors:  ValueError.
     """
-    first = _FIRST_FREE
+    first = _FIRST_SUBORDINATE_ID
     for line in text.splitlines():
         name = line.partition(":")[0]
         for start, count in parse_subordinate_ids(line, name, -1):
@@ -158,7 +160,7 @@ def _map_of(account: _Account, file: Path, kind: str) -> IdMap:
     if not ranges:
         raise CannotRemap(
             f'no {kind} ranges found for user "{account.name}" in {file}: add a line '
-            f"{account.name}:{_FIRST_FREE}:{_COUNT}, with unused ids"
+            f"{account.name}:{_FIRST_SUBORDINATE_ID}:{_RANGE_SIZE}, with unused ids"
         )
     return IdMap.of_subordinates(ranges)
 
@@ -172,7 +174,7 @@ def _read(file: Path) -> str:
         raise CannotRemap(f"cannot read {file}: {error.strerror}") from error
 
 
-def _may_make_namespaces() -> bool:
+def _has_user_namespaces() -> bool:
     try:
         return int(_NAMESPACES.read_text()) > 0
     except (OSError, ValueError):
@@ -181,12 +183,12 @@ def _may_make_namespaces() -> bool:
 
 def _run(*command: str) -> None:
     """Run a tool of the host's user database. Errors: CannotRemap with its message."""
-    what = f"the user {DEFAULT_USER} for userns-remap"
+    subject = f"the user {DEFAULT_USER} for userns-remap"
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise CannotRemap(f"cannot make {what}: {command[0]}: {error}") from error
-    if done.returncode != 0:
-        raise CannotRemap(f"cannot make {what}: {command[0]}: {done.stderr.strip()}")
+        raise CannotRemap(f"cannot create {subject}: {command[0]}: {error}") from error
+    if result.returncode != 0:
+        raise CannotRemap(f"cannot create {subject}: {command[0]}: {result.stderr.strip()}")

@@ -1,7 +1,8 @@
-"""Make room for the control groups of containers when the daemon itself runs in a container.
+"""Leave the root cgroup when the daemon itself runs in a container, so that limits work.
 
-In version 2, a group with processes cannot pass limits of memory on to groups below it. Only the
-machine's root is exempt; the root that a container sees is not, and has a file `cgroup.type`.
+In cgroup v2, a cgroup with processes cannot enable controllers for its children. Only the host's
+root cgroup is exempt; the root that a container sees is not, and has a file `cgroup.type`.
+
 Source:  cgroup-v2.rst, "No Internal Process Constraint".
 """
 
@@ -17,7 +18,7 @@ log = structlog.get_logger(__name__)
 
 
 def leave_root_cgroup(root: Path = Path("/sys/fs/cgroup")) -> None:
-    """Move all processes from a container's root group to /init, if the daemon is among them."""
+    """Move all processes from a container's root cgroup to /init, if the daemon is among them."""
     if not (root / "cgroup.type").exists():
         return
     try:

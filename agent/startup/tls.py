@@ -32,7 +32,7 @@ def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None,
     if options.tlsverify is False and options.tls is not True and _is_missing(files.cert):
         return None, f"tlsverify: there is no certificate {files.cert}, so TCP has no TLS"
     if options.tlsverify is UNSET and _is_missing(files.ca):
-        problem = f"tls: there is no authority {files.ca} to verify clients"
+        problem = f"tls: there is no CA file {files.ca} to verify clients"
         if origin.allows_anonymous_tls:
             return replace(files, verify=False), (
                 f"{problem}, so whoever reaches the TCP port is root on this machine, as with "

@@ -1,1 +1,1 @@
-"""The node's membership of a swarm: verbs that change it, and the work that it involves."""
+"""The node's swarm membership: init, join, leave and unlock, and the loops of a member."""

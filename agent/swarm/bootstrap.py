@@ -1,4 +1,4 @@
-"""How a node starts its membership of a swarm."""
+"""The ways in which a swarm node starts."""
 
 from __future__ import annotations
 
@@ -6,22 +6,22 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Create:
-    """Create the swarm; `orders` is the manager's input as JSON."""
+class CreateSwarm:
+    """Create the swarm; `init_json` is the manager's input."""
 
-    orders: bytes
+    init_json: bytes
 
 
 @dataclass(frozen=True, slots=True)
-class Join:
+class JoinSwarm:
     """Join the swarm that the node's state names."""
 
 
 @dataclass(frozen=True, slots=True)
-class Resume:
+class ResumeSwarm:
     """Continue an earlier membership; `force_new_cluster` makes its manager the only one."""
 
     force_new_cluster: bool = False
 
 
-Beginning = Create | Join | Resume
+StartMode = CreateSwarm | JoinSwarm | ResumeSwarm

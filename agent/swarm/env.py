@@ -17,7 +17,7 @@ from process.clock import Clock
 
 
 class SwarmMembership:
-    """The node while this machine is in a swarm. Verbs that change it hold the lock."""
+    """Holds the node while this machine is in a swarm. Operations that change it take the lock."""
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
@@ -27,15 +27,15 @@ class SwarmMembership:
 
     @property
     def status(self) -> SwarmStatus:
-        """The node's place in the swarm."""
+        """The node's swarm status."""
         if self.node is not None:
             return self.node.status
         return SwarmStatus(in_swarm=bool(self.error), error=self.error)
 
     async def wait_for_status(self) -> None:
-        """Wait until the node's place is known, a short time after a daemon start.
+        """Wait until the node's status is known, shortly after a daemon start.
 
-        An earlier answer could describe a manager as a worker, or a locked one as open.
+        An earlier response could describe a manager as a worker, or a locked one as unlocked.
         """
         if self.node is not None:
             await self.node.wait_for_status()
@@ -43,21 +43,24 @@ class SwarmMembership:
 
 @dataclass(frozen=True, slots=True)
 class SwarmEnv:
-    """The ports of the verbs.
+    """The dependencies of the swarm operations.
 
-    `machine` returns the machine's present addresses. `source_towards` returns the address from
-    which managers (host:port) are reached, "" if unknown. `describe` describes the node. `new_node`
-    creates a node from a state. `remove_tasks` removes the containers of the node with this id, or
-    of all nodes for "", and everything else of the swarm; failures are logged. `join_timeout_s` is
-    how long a client waits for a join, `manager_timeout_s` for a new swarm or an answer of the
-    local manager, `recovery_timeout_s` until a manager has read a backup or its log.
+    host_network:        returns the machine's current interfaces and addresses.
+    source_towards:      returns the local address that reaches managers (host:port), or "".
+    describe:            returns the node's description.
+    new_node:            creates a node from a saved state.
+    remove_tasks:        removes the containers of the node with this id (of all nodes for ""),
+                         and the swarm's other resources; failures are logged.
+    join_timeout_s:      how long a client waits for a join.
+    manager_timeout_s:   how long it waits for a new swarm, or for the local manager's response.
+    recovery_timeout_s:  how long it waits until a manager has read a backup or its Raft log.
     """
 
     membership: SwarmMembership
     file: NodeFile
     manager: ManagerClient
     clock: Clock
-    machine: Callable[[], Awaitable[HostNetwork]]
+    host_network: Callable[[], Awaitable[HostNetwork]]
     source_towards: Callable[[Sequence[str]], Awaitable[str]]
     describe: Callable[[], Awaitable[NodeDescription]]
     new_node: Callable[[SavedNodeState], Awaitable[SwarmNode]]

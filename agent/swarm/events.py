@@ -1,4 +1,4 @@
-"""Add the cluster's events to this node's."""
+"""Republish the cluster's events as events of this node."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from api.errors import Internal
 Publish = Callable[[str, str, str, Mapping[str, str]], None]
 
 
-class _Told(msgspec.Struct):
+class _ClusterEvent(msgspec.Struct):
     Type: str
     Action: str
     ID: str
@@ -25,15 +25,15 @@ async def follow_events(manager: ManagerClient, publish: Publish) -> None:
     async with manager.send(ManagerRequest(b"GET", b"/cluster/events")) as answer:
         if answer.status != 200:
             raise Internal(f"the manager sends no events: status {answer.status}")
-        async for line in _lines(answer):
+        async for line in _iter_lines(answer):
             if line:
-                told = msgspec.json.decode(line, type=_Told)
-                publish(told.Type, told.Action, told.ID, told.Attributes)
+                event = msgspec.json.decode(line, type=_ClusterEvent)
+                publish(event.Type, event.Action, event.ID, event.Attributes)
 
 
-async def _lines(answer: ResponseStream) -> AsyncIterator[bytes]:
+async def _iter_lines(answer: ResponseStream) -> AsyncIterator[bytes]:
     rest = b""
-    async for piece in answer.iter_chunks():
-        *lines, rest = (rest + piece).split(b"\n")
+    async for chunk in answer.iter_chunks():
+        *lines, rest = (rest + chunk).split(b"\n")
         for line in lines:
             yield line

@@ -1,4 +1,4 @@
-"""The node's place in a swarm, in the form for clients."""
+"""The `Swarm` section of GET /info, and the `Swarm` header of GET /_ping."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ class SwarmView:
         return ping_header(self.membership.status)
 
     async def info(self) -> SwarmInfo:
-        """Return the node's place in the swarm; the local manager adds its own part."""
+        """Return the node's swarm status; the local manager adds the cluster's part."""
         await self.membership.wait_for_status()
         status = self.membership.status
         node = self.membership.node
         if node is None:
             return SwarmInfo(LocalNodeState=local_state(status), Error=status.error)
         managers = sorted(
-            (PeerNode(each.node_id, each.address) for each in node.state.managers),
-            key=lambda each: each.NodeID,
+            (PeerNode(manager.node_id, manager.address) for manager in node.state.managers),
+            key=lambda peer: peer.NodeID,
         )
-        seen = SwarmInfo(
+        local = SwarmInfo(
             NodeID=node.node_id,
             NodeAddr=split_host_port(node.state.advertise, 0)[0],
             LocalNodeState=local_state(status),
@@ -49,38 +49,38 @@ class SwarmView:
             Error=status.error or node.problem,
             RemoteManagers=managers or None,
         )
-        return await self._with_cluster(seen) if has_control(status) else seen
+        return await self._add_cluster_info(local) if has_control(status) else local
 
-    async def _with_cluster(self, seen: SwarmInfo) -> SwarmInfo:
+    async def _add_cluster_info(self, local: SwarmInfo) -> SwarmInfo:
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):
                 reply = await fetch(self.manager, ManagerRequest(b"GET", b"/info"))
-                obstacle = await self._obstacle()
+                reason = await self._not_ready_reason()
             if reply.status != 200:
-                return msgspec.structs.replace(seen, Error=_message(reply.body))
-            known = msgspec.json.decode(reply.body, type=SwarmInfo)
+                return msgspec.structs.replace(local, Error=_error_message(reply.body))
+            remote = msgspec.json.decode(reply.body, type=SwarmInfo)
         except (SkepError, TimeoutError, msgspec.MsgspecError) as error:
-            return msgspec.structs.replace(seen, Error=str(error) or "the manager does not answer")
+            return msgspec.structs.replace(local, Error=str(error) or "the manager does not answer")
         return msgspec.structs.replace(
-            seen,
-            Nodes=known.Nodes,
-            Managers=known.Managers,
-            Cluster=known.Cluster,
-            Error=seen.Error or known.Error or obstacle,
-            Warnings=known.Warnings,
+            local,
+            Nodes=remote.Nodes,
+            Managers=remote.Managers,
+            Cluster=remote.Cluster,
+            Error=local.Error or remote.Error or reason,
+            Warnings=remote.Warnings,
         )
 
-    async def _obstacle(self) -> str:
-        """Return why the manager does not serve. After a long silence, it has found no leader."""
+    async def _not_ready_reason(self) -> str:
+        """Return why the manager is not ready; a timeout means that it has found no leader."""
         try:
             async with asyncio.timeout(_LEADER_TIMEOUT_S):
                 ready = await fetch(self.manager, ManagerRequest(b"GET", b"/health/ready"))
         except TimeoutError:
             return NoLeader().message
-        return "" if ready.status == 200 else _message(ready.body)
+        return "" if ready.status == 200 else _error_message(ready.body)
 
 
-def _message(body: bytes) -> str:
+def _error_message(body: bytes) -> str:
     try:
         return str(msgspec.json.decode(body)["message"])
     except (msgspec.MsgspecError, KeyError, TypeError):

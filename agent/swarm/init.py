@@ -1,4 +1,4 @@
-"""Create a swarm with this machine, or take over an old one without its other managers."""
+"""Create a swarm on this machine, or force a new cluster from the local manager's state."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ import msgspec
 
 from agent.core.addresses import NodeAddresses, choose_addresses
 from agent.core.node_state import SavedNodeState, initial_state
-from agent.swarm.bootstrap import Create, Resume
+from agent.swarm.bootstrap import CreateSwarm, ResumeSwarm
 from agent.swarm.env import SwarmEnv
-from agent.swarm.leave import forget
+from agent.swarm.leave import discard_node
 from agent.swarm.node import SwarmNode
 from api.errors import SkepError, Unavailable
 from api.swarm_errors import AlreadyInSwarm, NotManager
@@ -21,14 +21,14 @@ from api.types.swarm import SwarmInitRequest
 class InitTimedOut(Unavailable):
     """The new swarm's manager or its node did not become ready."""
 
-    def __init__(self, timeout_s: float, obstacle: str) -> None:
+    def __init__(self, timeout_s: float, reason: str) -> None:
         super().__init__(
-            f"the swarm was not ready after {timeout_s:g} s ({obstacle}): see the daemon's log, "
+            f"the swarm was not ready after {timeout_s:g} s ({reason}): see the daemon's log, "
             "and check that this machine can connect to --listen-addr"
         )
 
 
-class InitOrders(msgspec.Struct, frozen=True, kw_only=True):
+class ManagerInitInput(msgspec.Struct, frozen=True, kw_only=True):
     """The manager's input for an init, as JSON.
 
     `Backup` is the path of a backup to start from, and `BackupKey` its key.
@@ -46,18 +46,21 @@ async def init(
     """Create a swarm, wait until its only manager serves, and return the node's id.
 
     Errors:  AlreadyInSwarm, BadAddress and others; the manager's refusal of the spec; the manager's
-             failure; InitTimedOut. Nothing is left then.
+             failure; InitTimedOut. A failed init leaves no state behind.
     """
     async with env.membership.lock:
         old = env.membership.node
         if old is not None and not request.ForceNewCluster:
             raise AlreadyInSwarm
         addresses = choose_addresses(
-            await env.machine(), request.ListenAddr, request.AdvertiseAddr, request.DataPathAddr
+            await env.host_network(),
+            request.ListenAddr,
+            request.AdvertiseAddr,
+            request.DataPathAddr,
         )
         if old is not None:
-            return await _take_over(env, old, addresses)
-        orders = InitOrders(
+            return await _force_new_cluster(env, old, addresses)
+        init_input = ManagerInitInput(
             Request=request,
             Description=await env.describe(),
             Backup=backup,
@@ -67,16 +70,16 @@ async def init(
         node = await env.new_node(initial_state(addresses))
         env.membership.error = ""
         env.membership.node = node
-        node.start(Create(msgspec.json.encode(orders)))
+        node.start(CreateSwarm(msgspec.json.encode(init_input)))
         try:
-            await _ready(node, env.recovery_timeout_s if backup else env.manager_timeout_s)
+            await _wait_ready(node, env.recovery_timeout_s if backup else env.manager_timeout_s)
         except BaseException:
-            await forget(env, node)
+            await discard_node(env, node)
             raise
         return node.node_id
 
 
-async def _ready(node: SwarmNode, timeout_s: float) -> None:
+async def _wait_ready(node: SwarmNode, timeout_s: float) -> None:
     """Wait until the node is ready. Errors: InitTimedOut, and those of `SwarmNode.wait_ready`."""
     try:
         async with asyncio.timeout(timeout_s):
@@ -85,22 +88,22 @@ async def _ready(node: SwarmNode, timeout_s: float) -> None:
         raise InitTimedOut(timeout_s, node.not_ready_reason) from error
 
 
-async def _take_over(env: SwarmEnv, old: SwarmNode, addresses: NodeAddresses) -> str:
+async def _force_new_cluster(env: SwarmEnv, old: SwarmNode, addresses: NodeAddresses) -> str:
     """Make the local manager the only one. After a failure, its state is unchanged."""
     if not old.status.is_manager:
         raise NotManager
     await old.stop()
-    fresh: SavedNodeState = msgspec.structs.replace(
+    state: SavedNodeState = msgspec.structs.replace(
         initial_state(addresses), data_path=addresses.data_path or old.state.data_path
     )
-    node = await env.new_node(fresh)
+    node = await env.new_node(state)
     env.membership.node = node
-    node.start(Resume(force_new_cluster=True))
+    node.start(ResumeSwarm(force_new_cluster=True))
     try:
-        await _ready(node, env.recovery_timeout_s)
+        await _wait_ready(node, env.recovery_timeout_s)
     except SkepError:
         await node.stop()
         env.membership.node = await env.new_node(old.state)
-        env.membership.node.start(Resume())
+        env.membership.node.start(ResumeSwarm())
         raise
     return node.node_id

@@ -16,14 +16,14 @@ from api.swarm_errors import CutOffManagerLeaves, LeaveLocked, NotInSwarm
 
 log = structlog.get_logger(__name__)
 
-# The manager's own limit is shorter.
-_FAREWELL_S = 10.0
+# The manager's own timeout is shorter.
+_REMOVAL_TIMEOUT_S = 10.0
 
 
 async def leave(env: SwarmEnv, *, force: bool) -> None:
     """Leave; return once node, manager, their files and the node's tasks are removed.
 
-    Errors:  NotInSwarm. Without `force`: LeaveLocked, or the danger of removing a manager.
+    Errors:  NotInSwarm. Without `force`: LeaveLocked, or the manager's refusal.
     """
     async with env.membership.lock:
         node = env.membership.node
@@ -36,7 +36,7 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
             return
         await node.wait_for_status()
         if not force:
-            await _check(env, node)
+            await _check_may_leave(env, node)
         else:
             await _request_removal(env, node)
         node_id = node.node_id
@@ -44,18 +44,18 @@ async def leave(env: SwarmEnv, *, force: bool) -> None:
         # Remove the tasks first: after a crash, the node can then still leave again.
         if node_id:
             await env.remove_tasks(node_id)
-        await forget(env, node)
+        await discard_node(env, node)
 
 
-async def forget(env: SwarmEnv, node: SwarmNode) -> None:
+async def discard_node(env: SwarmEnv, node: SwarmNode) -> None:
     """Stop a node and delete its state."""
     await node.stop()
     env.membership.node = None
     await env.file.clear()
 
 
-async def _check(env: SwarmEnv, node: SwarmNode) -> None:
-    """Ask the manager what the cluster would lose; only it knows the other managers."""
+async def _check_may_leave(env: SwarmEnv, node: SwarmNode) -> None:
+    """Let the manager check the effect on the quorum; only it knows the other managers."""
     status = node.status
     if status.manager is ManagerPhase.LOCKED:
         raise LeaveLocked
@@ -69,7 +69,7 @@ async def _check(env: SwarmEnv, node: SwarmNode) -> None:
     except TimeoutError as error:
         raise CutOffManagerLeaves from error
     if reply.status >= 400:
-        raise Refused(reply.status, reply.body)
+        raise ManagerErrorResponse(reply.status, reply.body)
 
 
 async def _request_removal(env: SwarmEnv, node: SwarmNode) -> None:
@@ -78,14 +78,14 @@ async def _request_removal(env: SwarmEnv, node: SwarmNode) -> None:
     if not status.is_manager or status.manager is not ManagerPhase.SERVING:
         return
     try:
-        async with asyncio.timeout(_FAREWELL_S):
+        async with asyncio.timeout(_REMOVAL_TIMEOUT_S):
             await fetch(env.manager, ManagerRequest(b"POST", b"/swarm/leave?force=1"))
     except (SkepError, TimeoutError) as error:
         log.warning("swarm.left_without_farewell", reason=str(error))
 
 
-class Refused(SkepError):
-    """A refusal by the local manager."""
+class ManagerErrorResponse(SkepError):
+    """An error response of the local manager, with its status and message."""
 
     def __init__(self, status: int, body: bytes) -> None:
         try:
@@ -93,4 +93,4 @@ class Refused(SkepError):
         except (msgspec.MsgspecError, KeyError, TypeError):
             raise Internal(f"the manager answered {status}: {body[:200]!r}") from None
         super().__init__(message)
-        self.http = status  # type: ignore[misc] # an instance's own status, as it came
+        self.http = status  # type: ignore[misc] # the manager reports the status per instance

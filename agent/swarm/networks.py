@@ -39,9 +39,9 @@ T = TypeVar("T")
 
 _NETWORKS = list[Network]
 _OVERLAY = "overlay"
-_OK = 300
+_FIRST_ERROR_STATUS = 300
 # Creating a node's own network must not wait for managers without a leader.
-_NAME_CHECK_S = 1.0
+_NAME_CHECK_TIMEOUT_S = 1.0
 
 
 class ManagerRefused(SkepError):
@@ -49,7 +49,7 @@ class ManagerRefused(SkepError):
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
-        self.http = status  # type: ignore[misc]  # each refusal has its own
+        self.http = status  # type: ignore[misc]  # the manager reports the status per instance
 
 
 class ScopeDowngrade(Forbidden):
@@ -70,101 +70,103 @@ class NodeNetworks:
     manager: ManagerClient
 
 
-async def list_all(env: NodeNetworks, wanted: Filters) -> list[Network]:
+async def list_all(env: NodeNetworks, filters: Filters) -> list[Network]:
     """Return the matching networks of node and cluster. Errors: InvalidFilter."""
-    own = await list_networks(env.engine, wanted)
+    local = await list_networks(env.engine, filters)
     if not has_control(env.status()):
-        return own
-    cluster = await _ask(env, "GET", "/networks", kind=_NETWORKS)
-    kinds = set(wanted.get("type", ()))
-    is_dangling = wanted.flag("dangling")
-    shown = [
-        each
-        for each in cluster
-        if matches(each, wanted)
+        return local
+    cluster = await _call_manager(env, "GET", "/networks", kind=_NETWORKS)
+    kinds = set(filters.get("type", ()))
+    is_dangling = filters.flag("dangling")
+    matching = [
+        network
+        for network in cluster
+        if matches(network, filters)
         and (not kinds or "custom" in kinds)
-        and (is_dangling is None or is_dangling == (not env.engine.store.sandboxes_on(each.Id)))
+        and (is_dangling is None or is_dangling == (not env.engine.store.sandboxes_on(network.Id)))
     ]
-    return [*(each for each in own if each.Scope != SWARM), *shown]
+    return [*(network for network in local if network.Scope != SWARM), *matching]
 
 
 async def inspect_any(env: NodeNetworks, ref: str, *, scope: str, is_verbose: bool) -> Network:
-    """Return a network; one of the cluster with its containers on this node.
+    """Inspect a network; a cluster network lists its containers on this node.
 
     `scope` is "local", "swarm" or "" for any. Predefined networks match "swarm" too, since services
     can use them.
     Errors:  NoSuchNetwork, AmbiguousPrefix, AmbiguousRef.
     """
-    own = _own(env, ref)
-    if own is not None and (scope in {"", LOCAL} or own.name in NODE_NETWORKS):
-        return await inspect(env.engine, own.id)
+    local = _find_local(env, ref)
+    if local is not None and (scope in {"", LOCAL} or local.name in NODE_NETWORKS):
+        return await inspect(env.engine, local.id)
     if scope == LOCAL:
         raise NoSuchNetwork(ref)
     if not has_control(env.status()):
-        found = await inspect(env.engine, ref)
-        if found.Scope != SWARM:
+        network = await inspect(env.engine, ref)
+        if network.Scope != SWARM:
             raise NoSuchNetwork(ref)
-        return found
+        return network
     path = f"/networks/{quote(ref, safe='')}?verbose={str(is_verbose).lower()}"
     try:
-        shown: Network = await _ask(env, "GET", path, kind=Network)
+        cluster_network: Network = await _call_manager(env, "GET", path, kind=Network)
     except ManagerRefused as error:
         if error.http != NoSuchNetwork.http:
             raise
         raise NoSuchNetwork(ref) from error
-    here = env.engine.store.find(shown.Id)
-    containers = (await inspect(env.engine, here.id)).Containers if here else {}
-    return replace(shown, Containers={} if containers is UNSET else containers)
+    record = env.engine.store.find(cluster_network.Id)
+    containers = (await inspect(env.engine, record.id)).Containers if record else {}
+    return replace(cluster_network, Containers={} if containers is UNSET else containers)
 
 
-async def create_any(env: NodeNetworks, wanted: NetworkCreateRequest) -> NetworkCreateResponse:
+async def create_any(env: NodeNetworks, request: NetworkCreateRequest) -> NetworkCreateResponse:
     """Create a network of this node or, for overlays, of the cluster.
 
     Errors:  those of engine and manager; the reason why this node has no manager; ScopeDowngrade;
              NetworkExists, also if the other kind of network has the name.
     """
-    if wanted.ConfigOnly or (wanted.Driver != _OVERLAY and wanted.Scope != SWARM):
-        if await _has_cluster_name(env, wanted.Name):
-            raise NetworkExists(wanted.Name)
-        warning = check_network_labels(wanted)
-        created = await create(env.engine, wanted)
+    if request.ConfigOnly or (request.Driver != _OVERLAY and request.Scope != SWARM):
+        if await _has_cluster_name(env, request.Name):
+            raise NetworkExists(request.Name)
+        warning = check_network_labels(request)
+        created = await create(env.engine, request)
         return replace(created, Warning="; ".join(filter(None, (created.Warning, warning))))
-    if wanted.Scope == LOCAL:
+    if request.Scope == LOCAL:
         raise ScopeDowngrade
-    _check_control(env)
-    if any(each.name == wanted.Name for each in env.engine.store.all() if each.scope == LOCAL):
-        raise NetworkExists(wanted.Name)
-    made: NetworkCreateResponse = await _ask(
-        env, "POST", "/networks/create", wanted, kind=NetworkCreateResponse
+    _require_manager(env)
+    if any(
+        record.name == request.Name for record in env.engine.store.all() if record.scope == LOCAL
+    ):
+        raise NetworkExists(request.Name)
+    response: NetworkCreateResponse = await _call_manager(
+        env, "POST", "/networks/create", request, kind=NetworkCreateResponse
     )
-    return made
+    return response
 
 
 async def remove_any(env: NodeNetworks, ref: str) -> None:
     """Remove a network of this node or of the cluster. Errors: as `create_any`."""
-    own = _own(env, ref)
-    if own is not None:
-        await remove(env.engine, own.id)
+    local = _find_local(env, ref)
+    if local is not None:
+        await remove(env.engine, local.id)
         return
     if not has_control(env.status()):
         if (record := env.engine.store.find(ref)) is None or record.scope == LOCAL:
             raise NoSuchNetwork(ref)
-        _check_control(env)
-    await _ask(env, "DELETE", f"/networks/{quote(ref, safe='')}")
+        _require_manager(env)
+    await _call_manager(env, "DELETE", f"/networks/{quote(ref, safe='')}")
 
 
-async def prune_all(env: NodeNetworks, wanted: Filters, in_use: set[str]) -> NetworkPruneResponse:
+async def prune_all(env: NodeNetworks, filters: Filters, in_use: set[str]) -> NetworkPruneResponse:
     """Remove the unused networks of node and cluster.
 
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
-    removed = (await prune(env.engine, wanted, in_use)).NetworksDeleted or []
-    if has_control(env.status()) and not wanted.get("until", ()):
-        for network in await _ask(env, "GET", "/networks", kind=_NETWORKS):
-            if network.Ingress or not passes_label_filters(network.Labels, wanted):
+    removed = (await prune(env.engine, filters, in_use)).NetworksDeleted or []
+    if has_control(env.status()) and not filters.get("until", ()):
+        for network in await _call_manager(env, "GET", "/networks", kind=_NETWORKS):
+            if network.Ingress or not passes_label_filters(network.Labels, filters):
                 continue
             try:
-                await _ask(env, "DELETE", f"/networks/{network.Id}")
+                await _call_manager(env, "DELETE", f"/networks/{network.Id}")
             except ManagerRefused:
                 continue
             removed = [*removed, network.Name]
@@ -173,21 +175,21 @@ async def prune_all(env: NodeNetworks, wanted: Filters, in_use: set[str]) -> Net
 
 async def _has_cluster_name(env: NodeNetworks, name: str) -> bool:
     """Return whether a network of the cluster is known to have this name."""
-    if any(each.name == name for each in env.engine.store.all() if each.scope == SWARM):
+    if any(record.name == name for record in env.engine.store.all() if record.scope == SWARM):
         return True
     if not name or not has_control(env.status()):
         return False
     try:
-        async with asyncio.timeout(_NAME_CHECK_S):
-            found: Network = await _ask(
+        async with asyncio.timeout(_NAME_CHECK_TIMEOUT_S):
+            network: Network = await _call_manager(
                 env, "GET", f"/networks/{quote(name, safe='')}", kind=Network
             )
     except (SkepError, TimeoutError):
         return False
-    return found.Name == name
+    return network.Name == name
 
 
-def _own(env: NodeNetworks, ref: str) -> NetworkRecord | None:
+def _find_local(env: NodeNetworks, ref: str) -> NetworkRecord | None:
     """Return one of the node's own networks; the manager serves the cluster's."""
     try:
         record = env.engine.store.get(ref)
@@ -196,13 +198,13 @@ def _own(env: NodeNetworks, ref: str) -> NetworkRecord | None:
     return record if record.scope == LOCAL else None
 
 
-def _check_control(env: NodeNetworks) -> None:
-    refused = manager_unavailable_error(env.status())
-    if refused is not None:
-        raise refused
+def _require_manager(env: NodeNetworks) -> None:
+    error = manager_unavailable_error(env.status())
+    if error is not None:
+        raise error
 
 
-async def _ask(
+async def _call_manager(
     env: NodeNetworks,
     method: str,
     path: str,
@@ -216,12 +218,12 @@ async def _ask(
     reply = await fetch(
         env.manager, ManagerRequest(method.encode(), target, headers if body else (), body)
     )
-    if reply.status >= _OK:
-        raise ManagerRefused(reply.status, _words(reply.body))
+    if reply.status >= _FIRST_ERROR_STATUS:
+        raise ManagerRefused(reply.status, _error_message(reply.body))
     return msgspec.json.decode(reply.body, type=kind) if kind is not None else None
 
 
-def _words(body: bytes) -> str:
+def _error_message(body: bytes) -> str:
     try:
         return str(msgspec.json.decode(body)["message"])
     except (msgspec.MsgspecError, KeyError, TypeError):

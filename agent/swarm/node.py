@@ -1,7 +1,7 @@
-"""A node in a swarm: its certificate, its session, and its manager if it has one.
+"""A swarm node: its certificate, its session, and its manager if it has one.
 
-Everything follows the certificate. A manager runs while the certificate has the manager's role.
-When the managers want another role, the session tells the node to request another certificate.
+The certificate defines the role: a manager runs while the certificate has the manager's role. When
+a session message shows another role, the node requests a new certificate.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ from agent.ports.dispatcher import DispatcherClient, Dispatchers, Registration, 
 from agent.ports.manager_process import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.ports.random_source import RandomSource
-from agent.swarm.bootstrap import Beginning, Create, Join, Resume
-from agent.swarm.role import Role, Word
+from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
+from agent.swarm.role import FirstReady, RoleReconciler
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
 from agent.tasks.worker import TaskWorker
@@ -45,7 +45,7 @@ log = structlog.get_logger(__name__)
 
 _EVENTS_RETRY_S = 1.0
 # How long requests wait for the local manager after a daemon start, as with Docker.
-_KNOWN_WITHIN_S = 20.0
+_STATUS_TIMEOUT_S = 20.0
 _JOIN_BACKOFF = Backoff(first_s=0.5, longest_s=30.0)
 
 
@@ -76,17 +76,17 @@ class SwarmNode:
         self._task: asyncio.Task[None] | None = None
         self._session: ManagerSession | None = None
         self._has_session = False
-        self._refusal = ""
+        self._membership_error = ""
         self._failure = ""
         self._session_error = ""
-        self._known_by_s = 0.0
+        self._status_deadline_s = 0.0
 
-    def start(self, beginning: Beginning) -> None:
+    def start(self, mode: StartMode) -> None:
         """Start the node; `wait_ready` returns the outcome."""
-        if isinstance(beginning, Resume):
-            self._known_by_s = asyncio.get_running_loop().time() + _KNOWN_WITHIN_S
-        self._task = asyncio.create_task(self._run(beginning), name="swarm.node")
-        self._task.add_done_callback(self._on_end)
+        if isinstance(mode, ResumeSwarm):
+            self._status_deadline_s = asyncio.get_running_loop().time() + _STATUS_TIMEOUT_S
+        self._task = asyncio.create_task(self._run(mode), name="swarm.node")
+        self._task.add_done_callback(self._on_task_done)
 
     async def pause(self) -> None:
         """Inform the managers that this agent stops, while its tasks continue."""
@@ -94,26 +94,26 @@ class SwarmNode:
             await self._session.pause()
 
     async def stop(self) -> None:
-        """End the session and the manager; the files stay."""
+        """Stop the session and the manager; the files stay."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait({self._task})
 
     @property
     def status(self) -> SwarmStatus:
-        """The node's place in the swarm."""
+        """The node's swarm status."""
         return SwarmStatus(
             in_swarm=True,
             role=self._env.certificates.role,
             manager=self._supervisor.status.phase,
             has_session=self._has_session,
             is_expired=self._env.certificates.is_expired,
-            error=self._supervisor.status.error or self._refusal or self._failure,
+            error=self._supervisor.status.error or self._membership_error or self._failure,
         )
 
     @property
     def problem(self) -> str:
-        """Why the node has had no session yet, or accepts no tasks despite one; or nothing."""
+        """Why the node has had no session yet, or accepts no tasks despite one; "" otherwise."""
         if self._session_error and not self._has_session:
             return f"no session with a manager: {self._session_error}"
         return self._env.worker.problem
@@ -124,7 +124,7 @@ class SwarmNode:
         return self._env.certificates.node_id
 
     @property
-    def certificate_end_s(self) -> float:
+    def certificate_expiry_s(self) -> float:
         """The certificate's expiry in seconds since the epoch; 0 without one."""
         return self._env.certificates.expiry_s
 
@@ -135,11 +135,11 @@ class SwarmNode:
 
     async def wait_for_status(self) -> None:
         """Wait until the local manager's state is known, for a limited time after a start."""
-        if self._known_by_s:
+        if self._status_deadline_s:
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(self._known_by_s):
-                    await self._changed.wait_for(self._is_known)
-            self._known_by_s = 0.0
+                async with asyncio.timeout_at(self._status_deadline_s):
+                    await self._changed.wait_for(self._is_status_known)
+            self._status_deadline_s = 0.0
 
     async def wait_ready(self) -> None:
         """Wait until the managers know this node and, if it is a manager, it serves.
@@ -147,13 +147,13 @@ class SwarmNode:
         A locked manager counts as ready.
         Errors:  the reason if the node can never become ready.
         """
-        await self._changed.wait_for(self._is_settled)
+        await self._changed.wait_for(self._is_ready_or_stopped)
         if self._task is not None and self._task.done():
             await self._task
 
     @property
     def not_ready_reason(self) -> str:
-        """What `wait_ready` still waits for."""
+        """The condition for which `wait_ready` still waits."""
         status = self.status
         if status.role is None:
             fallback = "the node has no certificate yet"
@@ -166,25 +166,25 @@ class SwarmNode:
             fallback = self.problem or "no manager has answered yet"
         return status.error or fallback
 
-    async def changed(self, condition: Callable[[SwarmStatus], bool]) -> None:
-        """Wait until the node's place in the swarm meets the condition."""
+    async def wait_until(self, condition: Callable[[SwarmStatus], bool]) -> None:
+        """Wait until the node's status meets the condition."""
         await self._changed.wait_for(lambda: condition(self.status))
 
     async def on_unlocked(self, unlock_key: str) -> None:
-        """Record that the manager accepted its unlock key, which also opens the node's own key."""
+        """Record that the manager accepted the unlock key, and decrypt the node's key with it."""
         await self._env.certificates.unlock(unlock_key)
         self._supervisor.on_unlocked()
 
-    def _is_known(self) -> bool:
+    def _is_status_known(self) -> bool:
         status = self.status
-        is_over = self._task is None or self._task.done()
-        if is_over or self.state.pending is not None or status.error:
+        has_stopped = self._task is None or self._task.done()
+        if has_stopped or self.state.pending is not None or status.error:
             return True
         if status.is_manager:
             return status.manager in {ManagerPhase.SERVING, ManagerPhase.LOCKED}
         return status.role is not None
 
-    def _is_settled(self) -> bool:
+    def _is_ready_or_stopped(self) -> bool:
         if self._task is None or self._task.done():
             return True
         phase = self._supervisor.status.phase
@@ -193,32 +193,33 @@ class SwarmNode:
         serves = phase is ManagerPhase.SERVING or not self.status.is_manager
         return self._has_session and serves
 
-    def _on_end(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         error = None if task.cancelled() else task.exception()
         if error is not None:
             self._failure = str(error)
-            log.error("swarm.failed", error=self._failure, exc_info=_unexpected(error))
+            log.error("swarm.failed", error=self._failure, exc_info=_if_unexpected(error))
         self._changed.notify()
 
-    async def _run(self, beginning: Beginning) -> None:
+    async def _run(self, mode: StartMode) -> None:
         try:
-            if not isinstance(beginning, Create):
-                await self._get_certificate(is_patient=isinstance(beginning, Resume))
+            if not isinstance(mode, CreateSwarm):
+                await self._get_certificate(should_retry=isinstance(mode, ResumeSwarm))
             async with asyncio.TaskGroup() as group:
-                await self._begin(group, beginning)
+                await self._start_role(group, mode)
                 group.create_task(self._env.worker.run(), name="swarm.tasks")
-                group.create_task(self._keep_session(), name="swarm.session")
+                group.create_task(self._run_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")
                 group.create_task(
-                    self._env.certificates.run_renewal(self._routes), name="swarm.certificate"
+                    self._env.certificates.run_renewal(self._dial_addresses),
+                    name="swarm.certificate",
                 )
         except BaseExceptionGroup as errors:
             if (first := first_error(errors, SkepError)) is None:
                 raise
             raise first from errors
 
-    async def _get_certificate(self, *, is_patient: bool) -> None:
-        """Load the certificate or obtain the first one; if patient, retry without an answer."""
+    async def _get_certificate(self, *, should_retry: bool) -> None:
+        """Load the certificate, or obtain the first one; `should_retry` retries on Unavailable."""
         pending = self.state.pending
         await self._env.certificates.load()
         failures = 0
@@ -228,48 +229,50 @@ class SwarmNode:
                     pending.remotes, pending.token, pending.availability
                 )
             except Unavailable as error:
-                if not is_patient:
+                if not should_retry:
                     raise
                 failures += 1
-                self._refusal = error.message
+                self._membership_error = error.message
                 self._changed.notify()
                 wait_s = _JOIN_BACKOFF.wait_s(failures, self._env.random())
                 log.warning("swarm.join_failed", error=error.message, again_in_s=round(wait_s, 1))
                 await self._env.clock.sleep(wait_s)
-        self._refusal = ""
+        self._membership_error = ""
         self._changed.notify()
         if pending is not None:
             await self._save(msgspec.structs.replace(self.state, pending=None))
 
-    async def _begin(self, group: asyncio.TaskGroup, beginning: Beginning) -> None:
+    async def _start_role(self, group: asyncio.TaskGroup, mode: StartMode) -> None:
         """Start the tasks for the node's role. For a new cluster, wait until it exists."""
         arguments = ManagerArguments(
             state_dir=self._env.file.directory,
             listen=self.state.listen,
             advertise=self.state.advertise,
         )
-        role = Role(self._supervisor, self._env.certificates, self._env.file, self._others)
-        match beginning:
-            case Create(orders=orders):
-                arguments = replace(arguments, init=orders)
-            case Resume(force_new_cluster=True):
+        role = RoleReconciler(
+            self._supervisor, self._env.certificates, self._env.file, self._join_addresses
+        )
+        match mode:
+            case CreateSwarm(init_json=init_json):
+                arguments = replace(arguments, init=init_json)
+            case ResumeSwarm(force_new_cluster=True):
                 arguments = replace(arguments, force_new_cluster=True)
-            case Join() | Resume():
-                group.create_task(role.follow(arguments), name="swarm.role")
+            case JoinSwarm() | ResumeSwarm():
+                group.create_task(role.run(arguments), name="swarm.role")
                 return
             case _:
-                assert_never(beginning)
-        word: Word = asyncio.get_running_loop().create_future()
-        group.create_task(role.follow(arguments, word), name="swarm.role")
-        await word
+                assert_never(mode)
+        first_ready: FirstReady = asyncio.get_running_loop().create_future()
+        group.create_task(role.run(arguments, first_ready), name="swarm.role")
+        await first_ready
         await self._env.certificates.load()
         await self._save(self.state)
 
-    async def _keep_session(self) -> None:
+    async def _run_session(self) -> None:
         while self._env.certificates.credentials is None:
             await self._env.certificates.changed()
         peers = WeightedPeers().with_managers(
-            (each.node_id, each.address) for each in self.state.managers
+            (manager.node_id, manager.address) for manager in self.state.managers
         )
         self._session = ManagerSession(
             SessionEnv(
@@ -278,8 +281,8 @@ class SwarmNode:
                 random=self._env.random,
                 credentials=self._credentials,
                 credentials_changed=self._until_credentials_change,
-                register=self._registration,
-                on_message=self._on_news,
+                register=self._build_registration,
+                on_message=self._on_session_message,
                 on_loss=self._on_loss,
                 loops=self._session_loops,
                 send_heartbeat=self._env.overlays.connections.send_heartbeat,
@@ -299,14 +302,14 @@ class SwarmNode:
 
     async def _follow_events(self) -> None:
         while True:
-            await self.changed(lambda status: status.manager is ManagerPhase.SERVING)
+            await self.wait_until(lambda status: status.manager is ManagerPhase.SERVING)
             try:
                 await self._env.follow_events()
             except SkepError as error:
                 log.debug("swarm.events_missed", reason=error.message)
             await self._env.clock.sleep(_EVENTS_RETRY_S)
 
-    async def _registration(self, previous_session_id: str) -> Registration:
+    async def _build_registration(self, previous_session_id: str) -> Registration:
         host, _ = split_host_port(self.state.advertise, 0)
         return Registration(
             description=msgspec.structs.replace(
@@ -318,21 +321,21 @@ class SwarmNode:
             data_path_address=self.data_path_address,
         )
 
-    async def _on_news(self, news: SessionMessage) -> None:
+    async def _on_session_message(self, message: SessionMessage) -> None:
         self._has_session = True
-        self._refusal = ""
+        self._membership_error = ""
         certificates = self._env.certificates
-        await certificates.update_roots(news.roots)
-        if news.renew_certificate or news.role is not certificates.role:
+        await certificates.update_roots(message.roots)
+        if message.renew_certificate or message.role is not certificates.role:
             certificates.request_renewal()
-        managers = tuple(KnownManager(*each) for each in news.managers)
+        managers = tuple(KnownManager(*manager) for manager in message.managers)
         if managers and managers != self.state.managers:
             await self._save(msgspec.structs.replace(self.state, managers=managers))
         self._changed.notify()
 
     def _on_loss(self, error: SkepError) -> None:
         self._session_error = error.message
-        self._refusal = error.message if isinstance(error, RemovedFromSwarm) else ""
+        self._membership_error = error.message if isinstance(error, RemovedFromSwarm) else ""
         self._changed.notify()
 
     def _credentials(self) -> Credentials:
@@ -344,11 +347,11 @@ class SwarmNode:
         while self._env.certificates.credentials in (before, None):
             await self._env.certificates.changed()
 
-    def _managers(self) -> list[str]:
+    def _manager_addresses(self) -> list[str]:
         if self._session is None:
-            return [each.address for each in self.state.managers]
-        known = sorted(self._session.peers.entries, key=lambda each: -each.weight)
-        return [each.address for each in known]
+            return [manager.address for manager in self.state.managers]
+        peers = sorted(self._session.peers.entries, key=lambda peer: -peer.weight)
+        return [peer.address for peer in peers]
 
     def _route(self, address: str) -> str:
         """Return the address to dial for a manager: a local one for this node's own."""
@@ -364,11 +367,13 @@ class SwarmNode:
             return address
         return local_address(self.state.listen)
 
-    def _routes(self) -> list[str]:
-        return [self._route(address) for address in self._managers()]
+    def _dial_addresses(self) -> list[str]:
+        return [self._route(address) for address in self._manager_addresses()]
 
-    def _others(self) -> list[str]:
-        others = [each for each in self._managers() if each != self.state.advertise]
+    def _join_addresses(self) -> list[str]:
+        others = [
+            address for address in self._manager_addresses() if address != self.state.advertise
+        ]
         return others or [self.state.advertise]
 
     async def _save(self, state: SavedNodeState) -> None:
@@ -376,5 +381,6 @@ class SwarmNode:
         self.state = state
 
 
-def _unexpected(error: BaseException) -> BaseException | None:
+def _if_unexpected(error: BaseException) -> BaseException | None:
+    """Return the error if its traceback is worth logging."""
     return None if isinstance(error, SkepError) else error

@@ -23,7 +23,7 @@ class RestoreRequest(Struct, frozen=True, kw_only=True):
 async def restore(env: SwarmEnv, request: RestoreRequest) -> str:
     """Restore a swarm, wait until its only manager serves, and return the node's id.
 
-    Errors:  AlreadyInSwarm; the manager's refusal of the backup. Nothing is left then.
+    Errors:  AlreadyInSwarm; the manager's refusal of the backup. A failure leaves no state behind.
     """
     if not request.Path.startswith("/"):
         raise InvalidArgument("the backup's path must be absolute")

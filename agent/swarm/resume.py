@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import structlog
 
-from agent.swarm.bootstrap import Resume
+from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from api.errors import SkepError
 
@@ -28,4 +28,4 @@ async def resume(env: SwarmEnv) -> None:
             env.membership.error = error.message
             return
         env.membership.node = node
-        node.start(Resume())
+        node.start(ResumeSwarm())

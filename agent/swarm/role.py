@@ -17,57 +17,66 @@ from process.tasks import race
 
 log = structlog.get_logger(__name__)
 
-Word = asyncio.Future[ManagerReady]
+FirstReady = asyncio.Future[ManagerReady]
 
 
-class Role:
-    """Runs the manager when needed; `others` returns managers to join, the best first."""
+class RoleReconciler:
+    """Starts and stops the manager; `join_addresses` returns other managers, the best first."""
 
     def __init__(
         self,
         supervisor: Supervisor,
         certificates: Certificates,
         file: NodeFile,
-        others: Callable[[], Sequence[str]],
+        join_addresses: Callable[[], Sequence[str]],
     ) -> None:
         self._supervisor = supervisor
         self._certificates = certificates
         self._file = file
-        self._others = others
+        self._join_addresses = join_addresses
 
-    async def follow(self, arguments: ManagerArguments, word: Word | None = None) -> None:
-        """Follow the certificate until cancelled.
+    async def run(self, arguments: ManagerArguments, first_ready: FirstReady | None = None) -> None:
+        """Follow the certificate's role until cancelled.
 
-        If a caller waits for the first manager's `word`, the manager starts at once, and its
-        failure ends this call.
+        With `first_ready`, a manager starts immediately and reports its outcome there; its failure
+        ends this call.
         """
-        plain = replace(arguments, init=b"", join=(), force_new_cluster=False)
-        if word is not None:
-            await self._be_manager(arguments, word)
+        resume = replace(arguments, init=b"", join=(), force_new_cluster=False)
+        if first_ready is not None:
+            await self._run_as_manager(arguments, first_ready)
         elif self._certificates.role is NodeRole.MANAGER:
             has_log = await self._file.has_manager()
-            await self._be_manager(plain if has_log else replace(plain, join=tuple(self._others())))
+            await self._run_as_manager(
+                resume if has_log else replace(resume, join=tuple(self._join_addresses()))
+            )
         while True:
             # Do this even if the node was promoted again while its manager stopped: the cluster has
             # removed that member, and accepts none with its log.
-            await self._be_worker()
-            await self._be_manager(replace(plain, join=tuple(self._others())))
+            await self._run_as_worker()
+            await self._run_as_manager(replace(resume, join=tuple(self._join_addresses())))
 
-    async def _be_manager(self, arguments: ManagerArguments, word: Word | None = None) -> None:
-        async with race(self._supervisor.run(arguments, word), self._until(NodeRole.WORKER)):
+    async def _run_as_manager(
+        self, arguments: ManagerArguments, first_ready: FirstReady | None = None
+    ) -> None:
+        async with race(
+            self._supervisor.run(arguments, first_ready), self._wait_for_role(NodeRole.WORKER)
+        ):
             pass
-        if word is not None:
+        if first_ready is not None:
             # The supervisor ended by itself because the first manager failed.
-            word.result()
+            first_ready.result()
 
-    async def _be_worker(self) -> None:
-        """Delete the manager's files. Its keys go last: the node's own key depends on them."""
+    async def _run_as_worker(self) -> None:
+        """Delete the manager's files, and wait for a promotion.
+
+        The manager's keys are deleted last, because the node's own key is encrypted with them.
+        """
         if await self._file.has_manager():
             log.info("manager.demoted")
         await self._certificates.release(self._file.clear_manager)
-        await self._until(NodeRole.MANAGER)
+        await self._wait_for_role(NodeRole.MANAGER)
         log.info("manager.promoted")
 
-    async def _until(self, role: NodeRole) -> None:
+    async def _wait_for_role(self, role: NodeRole) -> None:
         while self._certificates.role is not role:
             await self._certificates.changed()

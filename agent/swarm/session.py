@@ -1,7 +1,7 @@
 """A node's session with the managers: registration with the leader, heartbeats, reconnection.
 
-The session follows the leader. A manager that does not lead names the one that does; a manager that
-does not answer is replaced by another. The managers' information is passed to the node.
+The session follows the leader. A follower redirects the agent to the leader; if a manager does not
+respond, the agent tries another. Session messages are passed to the node.
 """
 
 from __future__ import annotations
@@ -34,22 +34,24 @@ if TYPE_CHECKING:  # gRPC uses much memory, and a daemon without a swarm needs n
 log = structlog.get_logger(__name__)
 
 _BACKOFF = Backoff(first_s=0.1, longest_s=8.0)
-# How many times in a row managers may refer an agent to another one before it pauses.
-_MOST_HOPS = 3
-# The share of the period by which heartbeats may be early, so that nodes do not send in step.
+# How many times in a row managers may redirect an agent before it backs off.
+_MAX_REDIRECTS = 3
+# The fraction of the period by which heartbeats may be early, so that nodes do not synchronize.
 _JITTER = 0.2
 # Periods to wait for the answer to a heartbeat; after that, the session has expired.
-_PATIENCE = 3
+_HEARTBEAT_TIMEOUT_PERIODS = 3
 _DESCRIPTION_CHECK_S = 20.0
-_FIRST_NEWS_TIMEOUT_S = 5.0
+_FIRST_MESSAGE_TIMEOUT_S = 5.0
 _PAUSE_TIMEOUT_S = 1.0
 
 
-def _nothing_more(_dispatcher: DispatcherClient, _session_id: str) -> Sequence[Never]:
+def _no_loops(_dispatcher: DispatcherClient, _session_id: str) -> Sequence[Never]:
     return ()
 
 
-async def _beat_alone(dispatcher: DispatcherClient, session_id: str, timeout_s: float) -> float:
+async def _send_plain_heartbeat(
+    dispatcher: DispatcherClient, session_id: str, timeout_s: float
+) -> float:
     return (await dispatcher.heartbeat(session_id, timeout_s)).period_s
 
 
@@ -74,8 +76,10 @@ class SessionEnv:
     register: Callable[[str], Awaitable[Registration]]
     on_message: Callable[[SessionMessage], Awaitable[None]]
     on_loss: Callable[[SkepError], None]
-    loops: Callable[[DispatcherClient, str], Sequence[Coroutine[Any, Any, None]]] = _nothing_more
-    send_heartbeat: Callable[[DispatcherClient, str, float], Awaitable[float]] = _beat_alone
+    loops: Callable[[DispatcherClient, str], Sequence[Coroutine[Any, Any, None]]] = _no_loops
+    send_heartbeat: Callable[[DispatcherClient, str, float], Awaitable[float]] = (
+        _send_plain_heartbeat
+    )
     route: Callable[[str], str] = str
 
 
@@ -97,66 +101,67 @@ class ManagerSession:
         self.peers = peers
         self._session_id = ""
         self._failures = 0
-        self._held: DispatcherClient | None = None
+        self._dispatcher: DispatcherClient | None = None
 
     async def pause(self) -> None:
         """Inform the managers that this agent stops and will return, if there is a session."""
-        if self._held is None:
+        if self._dispatcher is None:
             return
         try:
-            await self._held.pause(self._session_id, _PAUSE_TIMEOUT_S)
+            await self._dispatcher.pause(self._session_id, _PAUSE_TIMEOUT_S)
         except SkepError as error:
             log.info("session.not_paused", error=error.message)
 
     async def run(self) -> None:
         """Keep the session until cancelled."""
         leader = ""
-        hops = 0
+        redirects = 0
         tried: list[str] = []
         while True:
             address = leader or self.peers.choose(self._env.random(), tried)
             leader = ""
             if address is None:
-                await self._wait()
+                await self._back_off()
                 continue
             tried = [*tried[-len(self.peers.entries) :], address]
             try:
-                found = await self._try(address)
+                redirect = await self._connect(address)
             except SkepError as error:
-                self._note_failure(address, error)
-                await self._wait()
+                self._record_failure(address, error)
+                await self._back_off()
                 continue
-            if found is None:
+            if redirect is None:
                 # The session is restarted on purpose; the same manager still leads.
-                leader, hops = address, 0
-            elif found.address and hops < _MOST_HOPS:
-                self.peers = self.peers.with_address(found.node_id, found.address)
-                leader, hops = found.address, hops + 1
+                leader, redirects = address, 0
+            elif redirect.address and redirects < _MAX_REDIRECTS:
+                self.peers = self.peers.with_address(redirect.node_id, redirect.address)
+                leader, redirects = redirect.address, redirects + 1
             else:
-                hops = 0
+                redirects = 0
                 self._failures += 1
-                await self._wait()
+                await self._back_off()
 
-    async def _try(self, address: str) -> LeaderRedirect | None:
-        """Hold a session with this manager until it ends.
+    async def _connect(self, address: str) -> LeaderRedirect | None:
+        """Run a session with this manager until it ends.
 
-        Returns the leader if it is another manager, None to restart the session at once. Errors:
-        SkepError if it failed.
+        Returns a redirect if another manager leads, None to restart the session immediately.
+
+        Errors:  SkepError if the session failed.
         """
         credentials = self._env.credentials()
         dispatcher = self._env.dispatchers.connect(self._env.route(address), credentials)
         try:
-            return await self._hold(dispatcher, address, credentials)
+            return await self._run_session(dispatcher, address, credentials)
         finally:
             await dispatcher.close()
 
-    async def _hold(
+    async def _run_session(
         self, dispatcher: DispatcherClient, address: str, credentials: Credentials
     ) -> LeaderRedirect | None:
         registration = await self._env.register(self._session_id)
         messages = dispatcher.session(registration)
         try:
-            async with asyncio.timeout(_FIRST_NEWS_TIMEOUT_S):
+            async with asyncio.timeout(_FIRST_MESSAGE_TIMEOUT_S):
                 first = await anext(messages)
         except (TimeoutError, StopAsyncIteration) as error:
             raise SessionClosed from error
@@ -166,47 +171,47 @@ class ManagerSession:
         self._session_id = first.session_id
         self.peers = self.peers.observe(address, succeeded=True)
         log.info("session.registered", manager=address, session_id=first.session_id)
-        await self._hear(first)
-        self._held = dispatcher
+        await self._handle_message(first)
+        self._dispatcher = dispatcher
         try:
             return await wait_first(
-                self._listen(messages),
-                self._beat(dispatcher, first),
-                self._until_described_anew(registration),
+                self._receive_messages(messages),
+                self._heartbeat_loop(dispatcher, first),
+                self._wait_for_new_description(registration),
                 self._env.credentials_changed(credentials),
                 *self._env.loops(dispatcher, first.session_id),
             )
         finally:
-            self._held = None
+            self._dispatcher = None
 
-    async def _listen(
+    async def _receive_messages(
         self, messages: AsyncIterator[SessionMessage | LeaderRedirect]
     ) -> LeaderRedirect:
-        async for news in messages:
-            if isinstance(news, LeaderRedirect):
-                return news
-            await self._hear(news)
+        async for message in messages:
+            if isinstance(message, LeaderRedirect):
+                return message
+            await self._handle_message(message)
         raise SessionClosed
 
-    async def _hear(self, news: SessionMessage) -> None:
-        self.peers = self.peers.with_managers(news.managers)
-        await self._env.on_message(news)
+    async def _handle_message(self, message: SessionMessage) -> None:
+        self.peers = self.peers.with_managers(message.managers)
+        await self._env.on_message(message)
 
-    async def _beat(self, dispatcher: DispatcherClient, news: SessionMessage) -> None:
-        period_s = news.heartbeat_s
+    async def _heartbeat_loop(self, dispatcher: DispatcherClient, message: SessionMessage) -> None:
+        period_s = message.heartbeat_s
         while True:
             await self._env.clock.sleep(period_s * (1 - _JITTER * self._env.random()))
             # A connected manager may be slow to answer under load.
-            limit_s = period_s * _PATIENCE
-            period_s = await self._env.send_heartbeat(dispatcher, news.session_id, limit_s)
+            timeout_s = period_s * _HEARTBEAT_TIMEOUT_PERIODS
+            period_s = await self._env.send_heartbeat(dispatcher, message.session_id, timeout_s)
 
-    async def _until_described_anew(self, told: Registration) -> None:
+    async def _wait_for_new_description(self, registration: Registration) -> None:
         while True:
             await self._env.clock.sleep(_DESCRIPTION_CHECK_S)
-            if (await self._env.register("")).description != told.description:
+            if (await self._env.register("")).description != registration.description:
                 return
 
-    def _note_failure(self, address: str, error: SkepError) -> None:
+    def _record_failure(self, address: str, error: SkepError) -> None:
         self._failures += 1
         self.peers = self.peers.observe(address, succeeded=False)
         log.warning("session.failed", manager=address, error=error.message)
@@ -215,5 +220,5 @@ class ManagerSession:
         is_refusal = isinstance(error, Forbidden | Unauthenticated | NotFound)
         self._env.on_loss(RemovedFromSwarm(error.message) if is_refusal else error)
 
-    async def _wait(self) -> None:
+    async def _back_off(self) -> None:
         await self._env.clock.sleep(_BACKOFF.wait_s(self._failures, self._env.random()))

@@ -25,8 +25,8 @@ from process.manager_exit import REMOVED_CODE
 log = structlog.get_logger(__name__)
 
 _BACKOFF = Backoff(first_s=0.1, longest_s=30.0)
-# After serving this long, a manager's failure counts as the first one.
-_SETTLED_NS = 10_000_000_000
+# The back-off starts over after a manager has run for this long.
+_BACKOFF_RESET_NS = 10_000_000_000
 _REMOVED = (
     "this node's manager was removed from the cluster; for a new one demote the node and promote "
     "it again (docker node demote, docker node promote), or let it leave the swarm (docker swarm "
@@ -35,15 +35,15 @@ _REMOVED = (
 
 
 @dataclass(frozen=True, slots=True)
-class ManagerStatus:
-    """The manager's state; `error` is the reason of its last end, until another one serves."""
+class SupervisorStatus:
+    """The manager's state; `error` is the reason of its last exit, until another one serves."""
 
     phase: ManagerPhase = ManagerPhase.ABSENT
     error: str = ""
 
 
 class _Removed(Exception):
-    """The manager ended because the cluster removed it."""
+    """The manager exited because the cluster removed it."""
 
 
 class Supervisor:
@@ -58,45 +58,49 @@ class Supervisor:
     ) -> None:
         self._launcher = launcher
         self._clock = clock
-        self._chance = random
+        self._random = random
         self._on_change = on_change
-        self.status = ManagerStatus()
+        self.status = SupervisorStatus()
 
     async def run(
-        self, arguments: ManagerArguments, first: asyncio.Future[ManagerReady] | None = None
+        self, arguments: ManagerArguments, first_ready: asyncio.Future[ManagerReady] | None = None
     ) -> None:
-        """Keep a manager running until cancelled, and wait for its end.
+        """Keep a manager running until cancelled, and then wait until it exits.
 
-        `first` receives the first manager's Ready or ManagerFailed; after a failure there is no
-        second attempt. Only the first manager that serves gets arguments to create or join a
-        cluster. A manager removed from the cluster is not restarted: the status shows this until
-        the caller, on a node that is now a worker or leaves, cancels.
+        `first_ready` receives the first manager's ManagerReady or ManagerFailed; after a failure
+        there is no second attempt. The arguments that create or join a cluster are dropped once a
+        manager has served. A manager that the cluster removed is not restarted: the status shows
+        this until the caller cancels, on a demotion or a leave.
         """
         try:
-            await self._run(arguments, first)
+            await self._run(arguments, first_ready)
         except _Removed:
             self._set(ManagerPhase.ABSENT, _REMOVED)
-            log.error("manager.removed")  # noqa: TRY400 - that is all there is to say
+            log.error("manager.removed")  # noqa: TRY400 - a traceback would add nothing
             await asyncio.Event().wait()
         finally:
             self._set(ManagerPhase.ABSENT, "")
 
     async def _run(
-        self, arguments: ManagerArguments, first: asyncio.Future[ManagerReady] | None
+        self, arguments: ManagerArguments, first_ready: asyncio.Future[ManagerReady] | None
     ) -> None:
         failures = 0
         while True:
             self._set(ManagerPhase.STARTING, self.status.error)
-            began_ns = self._clock.now_ns()
-            has_served, error = await self._run_one(arguments, first)
-            if first is not None and first.done() and first.exception() is not None:
+            started_ns = self._clock.now_ns()
+            has_served, error = await self._run_one(arguments, first_ready)
+            if (
+                first_ready is not None
+                and first_ready.done()
+                and first_ready.exception() is not None
+            ):
                 return
             if has_served:
                 arguments = replace(arguments, init=b"", join=(), force_new_cluster=False)
-                if self._clock.now_ns() - began_ns > _SETTLED_NS:
+                if self._clock.now_ns() - started_ns > _BACKOFF_RESET_NS:
                     failures = 0
             failures += 1
-            wait_s = _BACKOFF.wait_s(failures, self._chance())
+            wait_s = _BACKOFF.wait_s(failures, self._random())
             log.warning("manager.ended", error=error, again_in_s=round(wait_s, 1))
             self._set(ManagerPhase.STARTING, error)
             await self._clock.sleep(wait_s)
@@ -107,9 +111,9 @@ class Supervisor:
             self._set(ManagerPhase.SERVING, "")
 
     async def _run_one(
-        self, arguments: ManagerArguments, first: asyncio.Future[ManagerReady] | None
+        self, arguments: ManagerArguments, first_ready: asyncio.Future[ManagerReady] | None
     ) -> tuple[bool, str]:
-        """Run one manager until it ends; return whether it ever served, and why it ended."""
+        """Run one manager until it exits; return whether it ever served, and why it exited."""
         child: ManagerProcess | None = None
         try:
             child = await self._launcher.launch(arguments)
@@ -119,30 +123,30 @@ class Supervisor:
                 self._set(ManagerPhase.LOCKED, self.status.error)
             else:
                 self._set(ManagerPhase.SERVING, "")
-            if first is not None and not first.done():
-                first.set_result(ready)
-            return True, _why(await child.wait_exit())
+            if first_ready is not None and not first_ready.done():
+                first_ready.set_result(ready)
+            return True, _exit_reason(await child.wait_exit())
         except ManagerFailed as error:
-            if first is not None and not first.done():
-                first.set_exception(error)
+            if first_ready is not None and not first_ready.done():
+                first_ready.set_exception(error)
             return False, error.message
         finally:
             if child is not None:
                 await child.stop()
 
     def _set(self, phase: ManagerPhase, error: str) -> None:
-        status = ManagerStatus(phase, error)
+        status = SupervisorStatus(phase, error)
         if status != self.status:
             self.status = status
             self._on_change()
 
 
-def _why(ended: ManagerExit) -> str:
+def _exit_reason(exit_: ManagerExit) -> str:
     """Return the reason for a restart. Errors: _Removed if there must be none."""
-    if ended.code == REMOVED_CODE:
+    if exit_.code == REMOVED_CODE:
         raise _Removed
     return (
-        f"the manager ended: {ended.reason}"
-        if ended.reason
-        else (f"the manager ended with {ended.code}")
+        f"the manager ended: {exit_.reason}"
+        if exit_.reason
+        else (f"the manager ended with {exit_.code}")
     )

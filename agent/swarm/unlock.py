@@ -10,7 +10,7 @@ import msgspec
 from agent.core.swarm_status import ManagerPhase, manager_unavailable_error
 from agent.ports.manager_api import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
-from agent.swarm.leave import Refused
+from agent.swarm.leave import ManagerErrorResponse
 from api.errors import Unavailable
 from api.swarm_errors import NotManager, SwarmNotLocked
 from api.types.swarm import SwarmUnlockRequest
@@ -44,9 +44,9 @@ async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
                 "the daemon, and unlock the swarm again"
             ) from error
         if reply.status >= 400:
-            raise Refused(reply.status, reply.body)
+            raise ManagerErrorResponse(reply.status, reply.body)
         await node.on_unlocked(request.UnlockKey)
-        # The manager is open, but there is no quorum while others are locked.
+        # The manager is unlocked, but there is no quorum while others are locked.
         with suppress(TimeoutError):
             async with asyncio.timeout(_QUORUM_TIMEOUT_S):
                 await node.wait_ready()

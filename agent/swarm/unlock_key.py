@@ -1,4 +1,4 @@
-"""The cluster's unlock key, from the local manager."""
+"""Fetch the cluster's unlock key from the local manager."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from api.errors import Unavailable
 from api.types.swarm import UnlockKeyResponse
 
 
-async def ask_unlock_key(manager: ManagerClient) -> str:
+async def fetch_unlock_key(manager: ManagerClient) -> str:
     """Return the cluster's unlock key. Errors: Unavailable while the manager does not serve."""
     reply = await fetch(manager, ManagerRequest(b"GET", b"/swarm/unlockkey"))
     try:
-        found = msgspec.json.decode(reply.body, type=UnlockKeyResponse)
+        unlock = msgspec.json.decode(reply.body, type=UnlockKeyResponse)
     except msgspec.MsgspecError:
-        found = UnlockKeyResponse()
-    if reply.status >= 400 or not found.UnlockKey:
+        unlock = UnlockKeyResponse()
+    if reply.status >= 400 or not unlock.UnlockKey:
         raise Unavailable("the local manager cannot show its unlock key yet")
-    return found.UnlockKey
+    return unlock.UnlockKey

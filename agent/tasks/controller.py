@@ -1,4 +1,4 @@
-"""One task's container: prepared, started, awaited, stopped, removed.
+"""The controller of one task's container: prepare, start, wait, shut down, remove.
 
 Every call may be repeated after a cancellation or a daemon restart: it continues from the
 container's present state.
@@ -41,7 +41,7 @@ class NonZeroExit(TaskFailed):
 
 
 class ContainerGone(TaskFailed):
-    """The container was removed by somebody else."""
+    """The container was removed outside of the agent."""
 
     def __init__(self) -> None:
         super().__init__("task: the container was removed")
@@ -49,7 +49,7 @@ class ContainerGone(TaskFailed):
 
 @dataclass(frozen=True, slots=True)
 class ControllerEnv:
-    """The environment of controllers; `container` and `contents` translate the task.
+    """The dependencies of controllers; `build_container` and `build_files` translate a task.
 
     `settle` waits, for a limited time, until all nodes know that the task gets no new connections.
     `hold_networks` keeps the task's networks on the node while its block runs.
@@ -57,8 +57,8 @@ class ControllerEnv:
 
     executor: Executor
     files: TaskFiles
-    container: Callable[[AssignedTask], TaskContainer]
-    contents: Callable[[AssignedTask], Sequence[TaskFile]]
+    build_container: Callable[[AssignedTask], TaskContainer]
+    build_files: Callable[[AssignedTask], Sequence[TaskFile]]
     settle: Callable[[AssignedTask], Awaitable[None]]
     hold_networks: Callable[[AssignedTask], AbstractAsyncContextManager[None]]
 
@@ -77,16 +77,16 @@ class Controller:
         return self._env.executor.find(task_name(self._task))
 
     def inspect(self) -> RunningContainer | None:
-        """Return the container's details for reports; None when it does not exist."""
+        """Return the container's pid and ports; None if it does not exist."""
         container_id = self.container_id
         return None if container_id is None else self._env.executor.inspect(container_id)
 
     async def prepare(self) -> None:
         """Create the container. Errors: SkepError, with a message for the user."""
-        container = self._env.container(self._task)
+        container = self._env.build_container(self._task)
         if self.container_id is not None:
             return
-        files = self._env.contents(self._task)
+        files = self._env.build_files(self._task)
         await self._env.executor.ensure_image(container.request.Image, self._task.RegistryAuth)
         placed = await self._env.files.place(self._task.ID, files)
         async with self._env.hold_networks(self._task):
@@ -98,7 +98,7 @@ class Controller:
         Without a health check, a running container is healthy.
         Errors:  SkepError; NonZeroExit if it failed, or was unhealthy and is stopped.
         """
-        container_id = self._existing()
+        container_id = self._require_container()
         await self._restore_files()
         try:
             async with self._env.hold_networks(self._task):
@@ -108,7 +108,7 @@ class Controller:
         if not await self._env.executor.wait_healthy(container_id):
             await self._env.executor.stop(container_id)
             raise NonZeroExit(await self._env.executor.wait_exit(container_id), UNHEALTHY)
-        await self._await_ports(container_id)
+        await self._wait_for_ports(container_id)
         self._has_started = True
         if not self._env.executor.inspect(container_id).pid:
             exit_ = await self._env.executor.wait_exit(container_id)
@@ -121,7 +121,7 @@ class Controller:
         If it becomes unhealthy, call `on_unhealthy`, keep new connections away, and stop it.
         Errors:  NonZeroExit; ContainerGone.
         """
-        container_id = self._existing()
+        container_id = self._require_container()
         executor = self._env.executor
         cause = ""
         try:
@@ -137,7 +137,7 @@ class Controller:
                 if not exiting.done():
                     cause = UNHEALTHY
                     await on_unhealthy()
-                    await self._withdraw(container_id)
+                    await self._drain(container_id)
                     await executor.stop(container_id)
                 exit_ = await exiting
         except NotFound as error:
@@ -145,13 +145,15 @@ class Controller:
         if exit_.code != 0 or cause:
             raise NonZeroExit(exit_, cause)
 
-    async def _await_ports(self, container_id: str) -> None:
+    async def _wait_for_ports(self, container_id: str) -> None:
         """Keep traffic away from an HTTP task, or a rollout's new task, until it listens."""
         labels = self._task.ServiceLabels
         ports = {port} if (port := http_port(self._task)) else set()
         timeout_ns = duration_ns(labels.get(PORT_TIMEOUT_LABEL, _HTTP_TIMEOUT if ports else ""))
         if PORT_TIMEOUT_LABEL in labels:
-            ports |= {own.TargetPort for own in self._task.Ports if own.Protocol in ("", "tcp")}
+            ports |= {
+                config.TargetPort for config in self._task.Ports if config.Protocol in ("", "tcp")
+            }
         if timeout_ns:
             await self._env.executor.wait_listening(container_id, ports, timeout_ns / 1e9)
 
@@ -170,7 +172,7 @@ class Controller:
         container_id = self.container_id
         if container_id is not None:
             try:
-                await self._withdraw(container_id)
+                await self._drain(container_id)
                 await self._env.executor.stop(container_id)
                 code = (await self._env.executor.wait_exit(container_id)).code
             except NotFound:
@@ -185,21 +187,21 @@ class Controller:
         except SkepError as error:
             log.warning("task.files_not_removed", task=task_name(self._task), error=error.message)
 
-    async def _withdraw(self, container_id: str) -> None:
+    async def _drain(self, container_id: str) -> None:
         """Keep new connections away from a running container before it is stopped."""
-        is_on_networks = any(each.Addresses for each in self._task.Networks)
+        is_on_networks = any(attachment.Addresses for attachment in self._task.Networks)
         if is_on_networks and self._env.executor.inspect(container_id).pid:
             await self._env.settle(self._task)
             await self._env.executor.wait_drained(container_id)
 
     async def remove(self) -> None:
-        """Stop the task and remove everything of it, if it exists."""
+        """Stop the task, and remove its container and files, if they exist."""
         await self.shut_down()
         container_id = self.container_id
         if container_id is not None:
             await self._env.executor.remove(container_id)
 
-    def _existing(self) -> str:
+    def _require_container(self) -> str:
         container_id = self.container_id
         if container_id is None:
             raise ContainerGone
@@ -208,4 +210,4 @@ class Controller:
     async def _restore_files(self) -> None:
         """Write the files again if the machine was rebooted, since they were in memory."""
         if self._task.ID not in await self._env.files.tasks():
-            await self._env.files.place(self._task.ID, self._env.contents(self._task))
+            await self._env.files.place(self._task.ID, self._env.build_files(self._task))

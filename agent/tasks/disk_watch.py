@@ -14,8 +14,7 @@ from process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 
-# The interval between checks.
-_LOOK_AGAIN_S = 5.0
+_CHECK_INTERVAL_S = 5.0
 _PAUSE_TIMEOUT_S = 3.0
 
 
@@ -41,11 +40,11 @@ class DiskWatch:
         while True:
             await self._requested.wait()
             self._requested.clear()
-            await self._look()
+            await self._check()
             while self.problem:
-                await self._clock.sleep(_LOOK_AGAIN_S)
-                await self._look()
-            await self._clock.sleep(_LOOK_AGAIN_S)
+                await self._clock.sleep(_CHECK_INTERVAL_S)
+                await self._check()
+            await self._clock.sleep(_CHECK_INTERVAL_S)
 
     async def pause_while_broken(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Wait until the node cannot accept tasks, and announce a pause to the managers.
@@ -58,7 +57,7 @@ class DiskWatch:
         await dispatcher.pause(session_id, _PAUSE_TIMEOUT_S)
         await self._changed.wait_for(lambda: not self.problem)
 
-    async def _look(self) -> None:
+    async def _check(self) -> None:
         before = self.problem
         try:
             await self._records.probe_disk()

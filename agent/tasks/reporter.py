@@ -9,58 +9,58 @@ from agent.ports.dispatcher import DispatcherClient
 from api.types.tasks import TaskStatus
 from process.notifier import Notifier
 
-_BATCH = 1000
+_MAX_BATCH_SIZE = 1000
 # A message may have 4 MiB, and only a status' texts can be long.
-_BATCH_CHARACTERS = 500_000
+_MAX_BATCH_CHARACTERS = 500_000
 
 
 class Reporter:
     """Keeps the latest status of each task until a manager has received it."""
 
     def __init__(self) -> None:
-        self._waiting: dict[str, TaskStatus] = {}
-        self._news = asyncio.Event()
-        self._moved = Notifier()
+        self._pending: dict[str, TaskStatus] = {}
+        self._has_pending = asyncio.Event()
+        self._dequeued = Notifier()
 
     def report(self, task_id: str, status: TaskStatus) -> None:
         """Queue a status, replacing an unsent one of the same task."""
-        self._waiting[task_id] = status
-        self._news.set()
+        self._pending[task_id] = status
+        self._has_pending.set()
 
     def forget(self, task_id: str) -> None:
         """Stop reporting a task that the managers no longer know."""
-        self._waiting.pop(task_id, None)
-        self._moved.notify()
+        self._pending.pop(task_id, None)
+        self._dequeued.notify()
 
-    async def sent(self, task_id: str) -> None:
+    async def wait_sent(self, task_id: str) -> None:
         """Wait until all reports on a task are sent."""
-        await self._moved.wait_for(lambda: task_id not in self._waiting)
+        await self._dequeued.wait_for(lambda: task_id not in self._pending)
 
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Send reports over this session until it fails. Errors: the SkepError of the call."""
         while True:
-            await self._news.wait()
-            batch = _first(self._waiting)
+            await self._has_pending.wait()
+            batch = _next_batch(self._pending)
             if not batch:
-                self._news.clear()
+                self._has_pending.clear()
                 continue
             await dispatcher.update_task_status(session_id, batch)
-            self._taken(batch)
+            self._acknowledge(batch)
 
-    def _taken(self, batch: Mapping[str, TaskStatus]) -> None:
+    def _acknowledge(self, batch: Mapping[str, TaskStatus]) -> None:
         for task_id, status in batch.items():
-            if self._waiting.get(task_id) is status:
-                del self._waiting[task_id]
-        self._moved.notify()
+            if self._pending.get(task_id) is status:
+                del self._pending[task_id]
+        self._dequeued.notify()
 
 
-def _first(waiting: Mapping[str, TaskStatus]) -> dict[str, TaskStatus]:
+def _next_batch(pending: Mapping[str, TaskStatus]) -> dict[str, TaskStatus]:
     """Return the statuses for the next message, at least one."""
     batch: dict[str, TaskStatus] = {}
     characters = 0
-    for task_id, status in waiting.items():
+    for task_id, status in pending.items():
         characters += len(status.Err) + len(status.Message)
-        if batch and (len(batch) >= _BATCH or characters > _BATCH_CHARACTERS):
+        if batch and (len(batch) >= _MAX_BATCH_SIZE or characters > _MAX_BATCH_CHARACTERS):
             break
         batch[task_id] = status
     return batch

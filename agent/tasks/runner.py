@@ -1,4 +1,4 @@
-"""Take one task to its desired state, step by step, and report each step."""
+"""Drive one task to its desired state, and report each step."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ from process.tasks import race
 log = structlog.get_logger(__name__)
 
 # Messages of registries and programs may have any length.
-_LONGEST_ERROR = 4000
+_MAX_ERROR_LENGTH = 4000
 
-_ENDED_BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
+_SELF_TERMINATED = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 # Stores and reports a task's status.
 Observe = Callable[[AssignedTask, TaskStatus], Awaitable[None]]
@@ -67,41 +67,41 @@ class TaskRunner:
     async def run(self) -> None:
         """Drive the task until it has ended."""
         while not is_terminal(self.status.State):
-            todo = next_step(self.status.State, self.task.DesiredState)
-            if todo is None:
+            step = next_step(self.status.State, self.task.DesiredState)
+            if step is None:
                 await self._changed.wait()
                 continue
             try:
-                is_done, exit_code = await self._perform(todo)
+                is_done, exit_code = await self._perform(step)
             except SkepError as error:
                 await self._fail(error)
             else:
                 if is_done:
-                    await self._advance(todo, exit_code)
+                    await self._advance(step, exit_code)
 
     async def remove(self) -> None:
-        """Remove everything of the task. Errors: SkepError."""
+        """Remove the task's container and files. Errors: SkepError."""
         await self._controller.remove()
 
     async def abort(self, reason: str) -> None:
-        """End a task that cannot continue."""
+        """Fail a task that cannot continue."""
         await self._fail(SkepError(reason))
 
-    async def _perform(self, todo: TaskStep) -> tuple[bool, int | None]:
+    async def _perform(self, step: TaskStep) -> tuple[bool, int | None]:
         """Carry out a step; return whether it succeeded, and the container's exit code if known.
 
-        A change of the desired state to an end interrupts the step.
+        The step is interrupted when the desired state changes to a shutdown.
         """
-        if todo.call is ControllerCall.TRANSITION:
+        if step.call is ControllerCall.TRANSITION:
             return True, None
-        async with race(self._call(todo.call), self._until_interrupted(todo)) as (work, _):
+        async with race(self._call(step.call), self._until_interrupted(step)) as (work, _):
             pass
         if work.cancelled():
             return False, None
         return True, work.result()
 
-    async def _until_interrupted(self, todo: TaskStep) -> None:
-        if todo.call is ControllerCall.SHUT_DOWN:
+    async def _until_interrupted(self, step: TaskStep) -> None:
+        if step.call is ControllerCall.SHUT_DOWN:
             await asyncio.get_running_loop().create_future()
         await self._changed.wait_for(lambda: intent_of(self.task.DesiredState) is Intent.STOP)
 
@@ -120,8 +120,10 @@ class TaskRunner:
                 raise AssertionError(call)
         return None
 
-    async def _advance(self, todo: TaskStep, exit_code: int | None) -> None:
-        await self._see(replace(self.status, State=todo.state, Message=todo.message), exit_code)
+    async def _advance(self, step: TaskStep, exit_code: int | None) -> None:
+        await self._set_status(
+            replace(self.status, State=step.state, Message=step.message), exit_code
+        )
 
     async def _fail(self, error: SkepError) -> None:
         state = failure_state(self.status.State)
@@ -133,39 +135,41 @@ class TaskRunner:
             error=error.message,
         )
         code = error.exit_code if isinstance(error, NonZeroExit) else None
-        await self._see(replace(self.status, State=state, Err=error.message[:_LONGEST_ERROR]), code)
+        await self._set_status(
+            replace(self.status, State=state, Err=error.message[:_MAX_ERROR_LENGTH]), code
+        )
 
     async def _report_unhealthy(self) -> None:
         """Report that the container is unhealthy: it still runs, but gets no new connections."""
         self.status = replace(self.status, Timestamp=self._now(), Err=UNHEALTHY)
         await self._observe(self.task, self.status)
 
-    async def _see(self, status: TaskStatus, exit_code: int | None) -> None:
+    async def _set_status(self, status: TaskStatus, exit_code: int | None) -> None:
         assert status.State > self.status.State, "an observed state only moves forward"
-        if status.State in _ENDED_BY_ITSELF:
+        if status.State in _SELF_TERMINATED:
             await self._controller.remove_files()
         self.status = replace(
             status,
             Timestamp=self._now(),
-            ContainerStatus=self._container(exit_code),
-            PortStatus=self._ports(status.State),
+            ContainerStatus=self._container_status(exit_code),
+            PortStatus=self._port_status(status.State),
         )
         await self._observe(self.task, self.status)
 
-    def _container(self, exit_code: int | None) -> ContainerStatus | None:
-        seen = self.status.ContainerStatus
+    def _container_status(self, exit_code: int | None) -> ContainerStatus | None:
+        previous = self.status.ContainerStatus
         container_id = self._controller.container_id
-        if container_id is None and seen is None:
+        if container_id is None and previous is None:
             return None
         running = self._controller.inspect() if container_id is not None else None
-        before = seen or ContainerStatus()
+        before = previous or ContainerStatus()
         return ContainerStatus(
             ContainerID=container_id or before.ContainerID,
             PID=running.pid if running is not None else 0,
             ExitCode=before.ExitCode if exit_code is None else exit_code,
         )
 
-    def _ports(self, state: TaskState) -> PortStatus:
+    def _port_status(self, state: TaskState) -> PortStatus:
         if state is not TaskState.RUNNING:
             return PortStatus()
         running = self._controller.inspect()

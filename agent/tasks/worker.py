@@ -1,4 +1,4 @@
-"""All tasks of this node: received from the managers, stored on disk, run, and ended.
+"""The worker: stores the node's assignments on disk, and runs and removes their tasks.
 
 Tasks continue without managers and across daemon restarts, since their assignments and statuses are
 on disk. Secrets are in memory only.
@@ -44,18 +44,18 @@ from process.times import to_api_time
 log = structlog.get_logger(__name__)
 
 # How long stopping a task waits for the managers to acknowledge its last status.
-_TOLD_WITHIN_S = 3.0
+_REPORT_TIMEOUT_S = 3.0
 _REMOVE_BACKOFF = Backoff(first_s=0.5, longest_s=60.0)
 # States that need no write to disk: after a crash, the step is simply repeated.
-_CHEAP = frozenset({TaskState.ACCEPTED, TaskState.PREPARING, TaskState.STARTING})
+_TRANSIENT_STATES = frozenset({TaskState.ACCEPTED, TaskState.PREPARING, TaskState.STARTING})
 
 # States that a full disk may have caused, whatever the error says.
-_MAYBE_FOR_DISK = frozenset({TaskState.REJECTED, TaskState.FAILED})
+_FAILURE_STATES = frozenset({TaskState.REJECTED, TaskState.FAILED})
 
 
 @dataclass(frozen=True, slots=True)
 class WorkerEnv:
-    """The environment of a worker; `node` returns the node's present state.
+    """The environment of a worker; `node` returns the node's current properties.
 
     `networks` are the cluster's networks that the node has or its tasks need.
     """
@@ -77,21 +77,21 @@ class TaskWorker:
         self._env = env
         self._assigned = Assignments()
         self._reporter = Reporter()
-        self._seen = Notifier()
+        self._task_changed = Notifier()
         self._runners: dict[str, TaskRunner] = {}
-        self._publisher = LogPublisher(env.logs, self._runners.get, self._seen)
-        self._driving: dict[str, asyncio.Task[None]] = {}
+        self._publisher = LogPublisher(env.logs, self._runners.get, self._task_changed)
+        self._run_tasks: dict[str, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
         self._is_restored = asyncio.Event()
         self._disk = DiskWatch(env.records, env.clock)
         # Received but not stored yet, because the session broke or the disk failed.
-        self._due_tasks: set[str] = set()
-        self._due_networks: set[str] = set()
+        self._unsaved_tasks: set[str] = set()
+        self._unsaved_networks: set[str] = set()
         self._controllers = ControllerEnv(
             executor=env.executor,
             files=env.files,
-            container=self._container_of,
-            contents=self._files_of,
+            build_container=self._container_of,
+            build_files=self._files_of,
             settle=self._settle,
             hold_networks=self._hold_networks,
         )
@@ -102,7 +102,7 @@ class TaskWorker:
         return self._disk.problem
 
     async def run(self) -> None:
-        """Continue stored tasks and run new ones, until cancelled."""
+        """Resume stored tasks and run new ones, until cancelled."""
         try:
             async with asyncio.TaskGroup() as group:
                 self._group = group
@@ -116,65 +116,71 @@ class TaskWorker:
     def session_loops(
         self, dispatcher: DispatcherClient, session_id: str
     ) -> list[Coroutine[Any, Any, None]]:
-        """Return the work of a session: apply assignments, report tasks, send logs.
+        """Return the loops of a session: apply assignments, report statuses, publish logs.
 
-        Each part raises the SkepError with which its calls fail. One part returns when the node can
-        accept tasks again.
+        Each loop raises the SkepError with which its calls fail. The last one returns when the disk
+        works again, which restarts the session.
         """
         is_assigned = asyncio.Event()
         return [
-            self._listen(dispatcher, session_id, is_assigned),
+            self._receive_assignments(dispatcher, session_id, is_assigned),
             self._report(dispatcher, session_id, is_assigned),
             self._publisher.run(dispatcher, session_id),
             self._disk.pause_while_broken(dispatcher, session_id),
         ]
 
-    async def take_over(self, pieces: Sequence[AssignmentsMessage]) -> None:
+    async def apply_assignments(self, messages: Sequence[AssignmentsMessage]) -> None:
         """Apply a complete change of the assignments.
 
         A new task that cannot be stored is rejected, so that another node gets it; all others
         continue. The next call completes an interrupted one.
         """
-        before, after = self._assigned, self._assigned.changed(pieces)
+        before, after = self._assigned, self._assigned.apply(messages)
         self._assigned = after
         for task in after.tasks.values():
             if before.tasks.get(task.ID) != task:
-                self._note(task)
-                self._due_tasks.add(task.ID)
-        self._due_networks |= {
-            each.ID for each in after.networks.values() if before.networks.get(each.ID) != each
+                self._add_or_update(task)
+                self._unsaved_tasks.add(task.ID)
+        self._unsaved_networks |= {
+            network.ID
+            for network in after.networks.values()
+            if before.networks.get(network.ID) != network
         }
-        await self._keep_due()
+        await self._store_unsaved()
         for task_id in after.tasks:
-            self._drive(task_id)
+            self._start_runner(task_id)
         # Includes tasks from before the restart that are no longer assigned.
-        for task_id in [each for each in self._runners if each not in after.tasks]:
-            self._end(task_id)
+        for task_id in [id_ for id_ in self._runners if id_ not in after.tasks]:
+            self._start_removal(task_id)
 
-    async def _keep_due(self) -> None:
-        tasks = [each for each in self._due_tasks if each in self._runners]
+    async def _store_unsaved(self) -> None:
+        tasks = [task_id for task_id in self._unsaved_tasks if task_id in self._runners]
         networks = [
             network
-            for each in self._due_networks
-            if (network := self._assigned.networks.get(each)) is not None
+            for network_id in self._unsaved_networks
+            if (network := self._assigned.networks.get(network_id)) is not None
         ]
         await self._put_networks(networks)
         try:
-            await self._keep(tasks, networks)
+            await self._store(tasks, networks)
         except SkepError as error:
             log.warning("tasks.not_kept", tasks=len(tasks), error=error.message)
             self._disk.request_check()
-            for runner in [self._runners[each] for each in tasks if each not in self._driving]:
+            for runner in [
+                self._runners[task_id] for task_id in tasks if task_id not in self._run_tasks
+            ]:
                 if not is_terminal(runner.status.State):
-                    await runner.abort(f"this node cannot keep the task: {error.message}")
+                    await runner.abort(f"this node cannot store the task: {error.message}")
         else:
-            self._due_tasks.clear()
-            self._due_networks.clear()
+            self._unsaved_tasks.clear()
+            self._unsaved_networks.clear()
 
     async def _settle(self, task: AssignedTask) -> None:
         """Wait, for a limited time, until all nodes know a task's status, and it has drained."""
         if self._env.networks.is_connected:
-            await wait_first(self._reporter.sent(task.ID), self._env.clock.sleep(_TOLD_WITHIN_S))
+            await wait_first(
+                self._reporter.wait_sent(task.ID), self._env.clock.sleep(_REPORT_TIMEOUT_S)
+            )
         # A task may be older than its service's label, and a restarted daemon has no routes yet.
         serves_http = self._env.networks.has_route(task.ServiceID) or bool(http_port(task))
         await self._env.networks.settle(task.ID, serves_http=serves_http)
@@ -188,25 +194,29 @@ class TaskWorker:
                 log.warning("network.not_put", network=network.ID, error=error.message)
 
     async def _restore(self) -> None:
-        kept = await self._env.records.load()
+        stored = await self._env.records.load()
         node_id = self._env.node().node_id
-        tasks = {id_: each.task for id_, each in kept.tasks.items() if each.task.NodeID == node_id}
-        used = {each.NetworkID for task in tasks.values() for each in task.Networks}
-        networks = {id_: each for id_, each in kept.networks.items() if id_ in used}
+        tasks = {
+            id_: record.task
+            for id_, record in stored.tasks.items()
+            if record.task.NodeID == node_id
+        }
+        used = {attachment.NetworkID for task in tasks.values() for attachment in task.Networks}
+        networks = {id_: network for id_, network in stored.networks.items() if id_ in used}
         await self._put_networks([*networks.values()])
         try:
             await self._env.records.remove(
-                [*kept.tasks.keys() - tasks.keys()], [*kept.networks.keys() - used]
+                [*stored.tasks.keys() - tasks.keys()], [*stored.networks.keys() - used]
             )
         except SkepError as error:  # With a full disk, they stay until the next start.
             log.warning("tasks.old_records_kept", error=error.message)
         self._assigned = Assignments(tasks=tasks, networks=networks)
-        live = {task_id for task_id in tasks if not is_terminal(kept.tasks[task_id].status.State)}
+        live = {task_id for task_id in tasks if not is_terminal(stored.tasks[task_id].status.State)}
         for task_id in await self._env.files.tasks() - live:
             await self._env.files.remove(task_id)
         for task_id, task in tasks.items():
-            self._add(task, kept.tasks[task_id].status)
-            self._drive(task_id)
+            self._add(task, stored.tasks[task_id].status)
+            self._start_runner(task_id)
 
     async def _report(
         self, dispatcher: DispatcherClient, session_id: str, is_assigned: asyncio.Event
@@ -218,16 +228,16 @@ class TaskWorker:
         await is_assigned.wait()
         await self._reporter.run(dispatcher, session_id)
 
-    async def _listen(
+    async def _receive_assignments(
         self, dispatcher: DispatcherClient, session_id: str, is_assigned: asyncio.Event
     ) -> None:
         change: list[AssignmentsMessage] = []
         await self._is_restored.wait()
         try:
-            async for piece in dispatcher.assignments(session_id):
-                change.append(piece)
-                if not piece.more_follows:
-                    await self.take_over(change)
+            async for message in dispatcher.assignments(session_id):
+                change.append(message)
+                if not message.more_follows:
+                    await self.apply_assignments(change)
                     is_assigned.set()
                     change = []
         except Unsupported as error:
@@ -235,11 +245,11 @@ class TaskWorker:
             await asyncio.get_running_loop().create_future()
         raise SessionClosed
 
-    def _note(self, task: AssignedTask) -> None:
+    def _add_or_update(self, task: AssignedTask) -> None:
         runner = self._runners.get(task.ID)
         if runner is None:
-            at_least = max(task.Status.State, TaskState.ASSIGNED)
-            runner = self._add(task, replace(task.Status, State=at_least))
+            state = max(task.Status.State, TaskState.ASSIGNED)
+            runner = self._add(task, replace(task.Status, State=state))
         else:
             runner.update(task)
         if runner.status.State > task.Status.State:
@@ -256,26 +266,26 @@ class TaskWorker:
         self._runners[task.ID] = runner
         return runner
 
-    def _drive(self, task_id: str) -> None:
+    def _start_runner(self, task_id: str) -> None:
         assert self._group is not None
         runner = self._runners[task_id]
-        if task_id not in self._driving and not is_terminal(runner.status.State):
-            self._driving[task_id] = self._group.create_task(
-                _supervised(runner), name=f"task:{task_id}"
+        if task_id not in self._run_tasks and not is_terminal(runner.status.State):
+            self._run_tasks[task_id] = self._group.create_task(
+                _run_supervised(runner), name=f"task:{task_id}"
             )
 
-    def _end(self, task_id: str) -> None:
+    def _start_removal(self, task_id: str) -> None:
         assert self._group is not None
         runner = self._runners.pop(task_id)
         self._reporter.forget(task_id)
         self._group.create_task(
-            self._remove(runner, self._driving.pop(task_id, None)), name=f"task.remove:{task_id}"
+            self._remove(runner, self._run_tasks.pop(task_id, None)), name=f"task.remove:{task_id}"
         )
 
-    async def _remove(self, runner: TaskRunner, driving: asyncio.Task[None] | None) -> None:
-        if driving is not None:
-            driving.cancel()
-            await asyncio.wait({driving})
+    async def _remove(self, runner: TaskRunner, run_task: asyncio.Task[None] | None) -> None:
+        if run_task is not None:
+            run_task.cancel()
+            await asyncio.wait({run_task})
         failures = 0
         while True:
             try:
@@ -291,20 +301,22 @@ class TaskWorker:
     async def _observe(self, task: AssignedTask, status: TaskStatus) -> None:
         """Report a task's status, and store it."""
         self._reporter.report(task.ID, status)
-        self._seen.notify()
-        if status.State in _MAYBE_FOR_DISK:
+        self._task_changed.notify()
+        if status.State in _FAILURE_STATES:
             self._disk.request_check()
-        if status.State in _CHEAP:
+        if status.State in _TRANSIENT_STATES:
             return
         try:
-            await self._keep([task.ID])
+            await self._store([task.ID])
         except SkepError as error:
             log.warning("task.not_kept", task_id=task.ID, error=error.message)
 
-    async def _keep(self, task_ids: Sequence[str], networks: Sequence[ClusterNetwork] = ()) -> None:
+    async def _store(
+        self, task_ids: Sequence[str], networks: Sequence[ClusterNetwork] = ()
+    ) -> None:
         records = [
             TaskRecord(replace(runner.task, RegistryAuth=""), runner.status)
-            for runner in (self._runners.get(each) for each in task_ids)
+            for runner in (self._runners.get(task_id) for task_id in task_ids)
             if runner is not None
         ]
         if records or networks:
@@ -323,7 +335,7 @@ class TaskWorker:
         return files_of(task, self._env.node(), assigned.secrets, assigned.configs)
 
 
-async def _supervised(runner: TaskRunner) -> None:
+async def _run_supervised(runner: TaskRunner) -> None:
     """Drive a task; an unexpected error ends this task only."""
     try:
         await runner.run()

@@ -118,8 +118,8 @@ async def test_join_gives_a_certificate_that_outlives_the_daemon(bed: Bed) -> No
     assert ("node1", NodeRole.WORKER) == (again.node_id, again.role)
     assert node.credentials == again.credentials
     assert ("active", bed.authority.token) == (
-        bed.authority.asked[0].availability,
-        bed.authority.asked[0].token,
+        bed.authority.requests[0].availability,
+        bed.authority.requests[0].token,
     )
     told = again.tls_info()
     assert bed.authority.root.certificate == told.TrustRoot
@@ -133,7 +133,7 @@ async def test_manager_that_is_away_is_left_for_the_next(bed: Bed) -> None:
 
     await bed.joined()
 
-    assert "m2:2377" == bed.authority.asked[-1].address
+    assert "m2:2377" == bed.authority.requests[-1].address
 
 
 async def test_join_without_any_manager_is_unavailable(bed: Bed) -> None:
@@ -179,7 +179,7 @@ async def test_join_tried_again_after_a_crash_is_the_same_request(bed: Bed) -> N
 
     await bed.joined()
 
-    assert 1 == len({asked.request for asked in bed.authority.asked})
+    assert 1 == len({requests.request for requests in bed.authority.requests})
 
 
 async def lost_answer(bed: Bed, node: NodeCertificates) -> None:
@@ -225,10 +225,10 @@ async def test_certificate_that_is_due_as_it_comes_is_not_asked_for_in_a_loop(be
     node = await bed.joined()
     async with kept(node):
         bed.clock.advance(51 * DAY_S)
-        await advanced_until(bed, lambda: len(bed.authority.asked) == 2)
+        await advanced_until(bed, lambda: len(bed.authority.requests) == 2)
         await settle()
         before_s = bed.clock.now_ns() / 1e9
-        await advanced_until(bed, lambda: len(bed.authority.asked) == 3)
+        await advanced_until(bed, lambda: len(bed.authority.requests) == 3)
 
     assert bed.clock.now_ns() / 1e9 - before_s >= 25
 
@@ -238,9 +238,9 @@ async def test_failed_renewal_is_tried_again_and_the_old_certificate_stays(bed: 
     first = node.credentials
     bed.authority.dead.update(MANAGERS)
     async with kept(node):
-        bed.authority.came.clear()
+        bed.authority.received.clear()
         bed.clock.advance(60 * DAY_S)
-        await bed.authority.came.wait()
+        await bed.authority.received.wait()
         await settle()
         assert first == node.credentials
 
@@ -276,7 +276,7 @@ async def test_clock_that_jumps_ahead_and_back_does_no_harm(bed: Bed) -> None:
         bed.clock.advance(-3650 * DAY_S)
         assert not node.is_expired
         bed.authority.dead.clear()
-        await advanced_until(bed, lambda: bed.authority.asked != [])
+        await advanced_until(bed, lambda: bed.authority.requests != [])
     assert node.credentials is not None
     assert first is not None
     assert node.node_id == "node1"
@@ -311,7 +311,7 @@ async def test_answer_that_does_not_fit_is_not_taken_over(bed: Bed, what: str) -
         case "root":
             bed.authority.root = bed.authority.issuer.new_root()
         case "key":
-            issue, other = bed.authority.issue, bed.authority.asked[0].request
+            issue, other = bed.authority.issue, bed.authority.requests[0].request
 
             async def swapped(address: str, *arguments: object) -> object:
                 return await issue(address, first, other)  # type: ignore[arg-type]
@@ -319,7 +319,7 @@ async def test_answer_that_does_not_fit_is_not_taken_over(bed: Bed, what: str) -
             bed.authority.issue = swapped  # type: ignore[assignment,method-assign]
     async with kept(node):
         node.request_renewal()
-        await advanced_until(bed, lambda: len(bed.authority.asked) > 2)
+        await advanced_until(bed, lambda: len(bed.authority.requests) > 2)
 
     assert first == node.credentials == (await bed.restarted()).credentials
 
@@ -419,7 +419,7 @@ async def test_locked_key_opens_as_soon_as_the_local_manager_serves(bed: Bed) ->
     bed.authority.role = CertificateRole.MANAGER
     node = await bed.joined()
     keys = bed.manager_keys(bed.unlock_key)
-    CertificateFiles(bed.directory).seal(None, keys.ring.node_key)
+    CertificateFiles(bed.directory).change_passphrase(None, keys.ring.node_key)
     bed.is_serving = False
 
     again = await bed.restarted()
@@ -503,7 +503,7 @@ async def test_removed_node_is_told_by_the_managers(bed: Bed) -> None:
     bed.authority.refusing = {address: Forbidden("node1 was removed") for address in MANAGERS}
     async with kept(node):
         node.request_renewal()
-        await advanced_until(bed, lambda: len(bed.authority.asked) > 1)
+        await advanced_until(bed, lambda: len(bed.authority.requests) > 1)
 
     assert first == node.credentials
 

@@ -1,4 +1,4 @@
-"""A cluster's authority without a cluster: signs at once, for whoever the test lets in."""
+"""A fake CA that signs every request immediately."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HOUR_NS = 3600 * 10**9
 
 
 class FakeCaClient:
-    """Fulfils `Authority`; every address is a manager, unless it is in `dead` or in `refusing`."""
+    """Implements `CaClient`; every address is a manager, unless it is in `dead` or `refusing`."""
 
     def __init__(self, now_ns: int) -> None:
         self.now = datetime.fromtimestamp(now_ns / 1e9, UTC)
@@ -33,14 +33,14 @@ class FakeCaClient:
         self.life_ns = 100 * 24 * HOUR_NS
         self.dead: set[str] = set()
         self.refusing: dict[str, SkepError] = {}
-        self.asked: list[IssueRequest] = []
-        self.came = asyncio.Event()
+        self.requests: list[IssueRequest] = []
+        self.received = asyncio.Event()
 
     async def admit(
         self, address: str, token: JoinToken, request: bytes, availability: str
     ) -> IssuedCertificate:
-        """Check the token as the real one does, and sign."""
-        self._reach(address)
+        """Check the token as the real CA does, and sign."""
+        self._check_reachable(address)
         if token.root_digest != root_digest(to_der(load_certificate(self.roots))):
             raise FingerprintMismatch(token.root_digest.hex())
         if token.text() != self.token:
@@ -53,16 +53,16 @@ class FakeCaClient:
         """Sign for the node and the role that the test set."""
         return self._sign(IssueRequest(address, request))
 
-    def _sign(self, asked: IssueRequest) -> IssuedCertificate:
-        self.asked.append(asked)
-        self.came.set()
-        self._reach(asked.address)
+    def _sign(self, request: IssueRequest) -> IssuedCertificate:
+        self.requests.append(request)
+        self.received.set()
+        self._check_reachable(request.address)
         identity = Identity(self.node_id, self.role, "cluster1")
         signer = Signer(self.root.certificate, self.root.key, self.bridge)
-        chain = self.issuer.issue(signer, asked.request, identity, self.life_ns)
+        chain = self.issuer.issue(signer, request.request, identity, self.life_ns)
         return IssuedCertificate(chain, self.roots)
 
-    def _reach(self, address: str) -> None:
+    def _check_reachable(self, address: str) -> None:
         if address in self.refusing:
             raise self.refusing[address]
         if address in self.dead:

@@ -1,4 +1,4 @@
-"""Certificates that become what a test says."""
+"""Fake node certificates whose role a test controls."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from process.notifier import Notifier
 class FakeCertificates:
     """Fulfils `Certificates`.
 
-    `on_disk` is what `load` finds, `granted` what a join or a renewal gives; an error is raised.
+    `on_disk` is the role that `load` finds. `granted` lists the roles or errors of the next joins
+    and renewals; the last entry repeats.
     """
 
     def __init__(
@@ -28,11 +29,11 @@ class FakeCertificates:
         self.is_expired = False
         self.expiry_s = 0.0
         self.is_locked = False
-        self.asked: list[tuple[tuple[str, ...], str, str]] = []
+        self.requests: list[tuple[tuple[str, ...], str, str]] = []
         self.roots = b""
         self.released = 0
         self._number = 0
-        self._wanted = Notifier()
+        self._renewal_requested = Notifier()
         self._changed = Notifier()
 
     @property
@@ -41,53 +42,53 @@ class FakeCertificates:
         return "" if self.role is None else "self"
 
     def tls_info(self) -> TLSInfo:
-        """Return what a node tells of its roots."""
+        """Return the trusted roots."""
         return TLSInfo(TrustRoot=self.roots.decode())
 
     async def load(self) -> None:
-        """Take over what is on the disk."""
+        """Install the certificate that is on disk, if any."""
         if self.on_disk is not None:
-            self.become(self.on_disk)
+            self.install(self.on_disk)
 
     async def unlock(self, unlock_key: str) -> None:
-        """Open the key."""
+        """Unlock the key; only "right" is accepted."""
         if unlock_key != "right":
             raise InvalidUnlockKey
         self.is_locked = False
         assert self.role is not None
-        self.become(self.role)
+        self.install(self.role)
 
     async def join(self, remotes: Sequence[str], token: str, availability: str) -> None:
-        """Get what is granted."""
-        self.asked.append((tuple(remotes), token, availability))
+        """Record the request, and install the next granted certificate."""
+        self.requests.append((tuple(remotes), token, availability))
         self._grant()
 
     async def run_renewal(self, managers: ManagerAddresses) -> None:
-        """Renew each time it is wanted."""
+        """Renew on every request."""
         while True:
-            await self._wanted.wait()
-            self.asked.append((tuple(managers()), "", ""))
+            await self._renewal_requested.wait()
+            self.requests.append((tuple(managers()), "", ""))
             self._grant()
 
     def request_renewal(self) -> None:
         """Renew now."""
-        self._wanted.notify()
+        self._renewal_requested.notify()
 
     async def update_roots(self, roots: bytes) -> None:
-        """Note the roots."""
+        """Record the roots."""
         self.roots = roots
 
     async def changed(self) -> None:
-        """Return when something has become another."""
+        """Wait for the next certificate."""
         await self._changed.wait()
 
     async def release(self, forget_manager: Callable[[], Awaitable[None]]) -> None:
-        """Count."""
+        """Count the call, and delete the manager's keys."""
         self.released += 1
         await forget_manager()
 
-    def become(self, role: NodeRole) -> None:
-        """Let it be another certificate."""
+    def install(self, role: NodeRole) -> None:
+        """Replace the certificate by one with this role."""
         self._number += 1
         self.role = role
         if not self.is_locked:
@@ -98,4 +99,4 @@ class FakeCertificates:
         granted = self.granted.pop(0) if len(self.granted) > 1 else self.granted[0]
         if isinstance(granted, SkepError):
             raise granted
-        self.become(granted)
+        self.install(granted)

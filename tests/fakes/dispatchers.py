@@ -1,4 +1,4 @@
-"""Managers' dispatchers that do as a test says."""
+"""Fake dispatchers that send the messages a test queues, and record the agent's calls."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ from pki.channels import Credentials
 End = None
 
 
-def news(
+def session_message(
     session_id: str = "s1",
     role: NodeRole = NodeRole.WORKER,
     managers: tuple[tuple[str, str], ...] = (("m1", "10.0.0.1:2377"),),
     *,
     renew: bool = False,
 ) -> SessionMessage:
-    """Return what a manager tells."""
+    """Return a session message with defaults."""
     return SessionMessage(
         session_id=session_id,
         heartbeat_s=5.0,
@@ -54,39 +54,39 @@ def _set_event() -> asyncio.Event:
 
 @dataclass
 class FakeManager:
-    """A manager; what is put into `messages` goes to the session that it has."""
+    """Implements `DispatcherClient`. Its session yields `messages`; None ends the session."""
 
     messages: asyncio.Queue[SessionMessage | LeaderRedirect | SkepError | None] = field(
         default_factory=asyncio.Queue
     )
     registrations: list[Registration] = field(default_factory=list)
-    beats: list[str] = field(default_factory=list)
+    heartbeats: list[str] = field(default_factory=list)
     counts: list[ConnectionCounts | None] = field(default_factory=list)
     counted_services: tuple[str, ...] = ()
     pauses: list[str] = field(default_factory=list)
-    beat_error: SkepError | None = None
-    pieces: asyncio.Queue[AssignmentsMessage] = field(default_factory=asyncio.Queue)
+    heartbeat_error: SkepError | None = None
+    assignment_messages: asyncio.Queue[AssignmentsMessage] = field(default_factory=asyncio.Queue)
     overlay_streams: int = 0
     settled_tasks: list[str] = field(default_factory=list)
-    settled_answers: list[Settled | SkepError] = field(default_factory=list)
+    settle_responses: list[Settled | SkepError] = field(default_factory=list)
     confirmed: list[int] = field(default_factory=list)
     draining: list[set[str]] = field(default_factory=list)
     gateway_reports: list[GatewayReport] = field(default_factory=list)
     report_errors: list[SkepError] = field(default_factory=list)
-    places: list[Place] = field(default_factory=list)
-    kept: list[set[tuple[str, str]]] = field(default_factory=list)
+    attachments: list[Place] = field(default_factory=list)
+    kept_attachments: list[set[tuple[str, str]]] = field(default_factory=list)
     renewals: int = 0
-    overlay_news: asyncio.Queue[OverlayUpdate] = field(default_factory=asyncio.Queue)
+    overlay_updates: asyncio.Queue[OverlayUpdate] = field(default_factory=asyncio.Queue)
     reports: list[dict[str, TaskStatus]] = field(default_factory=list)
     report_error: SkepError | None = None
-    orders: asyncio.Queue[SubscriptionMessage] = field(default_factory=asyncio.Queue)
+    subscriptions: asyncio.Queue[SubscriptionMessage] = field(default_factory=asyncio.Queue)
     published: dict[str, list[PublishLogsMessage | None]] = field(default_factory=dict)
     may_report: asyncio.Event = field(default_factory=_set_event)
 
     async def session(
         self, registration: Registration
     ) -> AsyncIterator[SessionMessage | LeaderRedirect]:
-        """Yield what the test says."""
+        """Yield the queued messages."""
         self.registrations.append(registration)
         while (message := await self.messages.get()) is not End:
             if isinstance(message, SkepError):
@@ -96,54 +96,54 @@ class FakeManager:
     async def heartbeat(
         self, session_id: str, timeout_s: float, connections: ConnectionCounts | None = None
     ) -> HeartbeatReply:
-        """Note the beat."""
+        """Record the heartbeat."""
         del timeout_s
-        if self.beat_error is not None:
-            raise self.beat_error
-        self.beats.append(session_id)
+        if self.heartbeat_error is not None:
+            raise self.heartbeat_error
+        self.heartbeats.append(session_id)
         self.counts.append(connections)
         return HeartbeatReply(5.0, self.counted_services)
 
     async def pause(self, session_id: str, timeout_s: float) -> None:
-        """Note the pause."""
+        """Record the pause."""
         del timeout_s
-        if self.beat_error is not None:
-            raise self.beat_error
+        if self.heartbeat_error is not None:
+            raise self.heartbeat_error
         self.pauses.append(session_id)
 
     async def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
-        """Yield what the test assigns."""
+        """Yield the queued assignments."""
         del session_id
         while True:
-            yield await self.pieces.get()
+            yield await self.assignment_messages.get()
 
     async def overlays(self, session_id: str) -> AsyncIterator[OverlayUpdate]:
-        """Yield what the test tells of networks."""
+        """Yield the queued overlay updates."""
         del session_id
         self.overlay_streams += 1
         while True:
-            yield await self.overlay_news.get()
+            yield await self.overlay_updates.get()
 
     async def confirm_overlays(
         self, session_id: str, sequence: int, draining: Collection[str] = ()
     ) -> None:
-        """Note the confirmation."""
+        """Record the confirmation."""
         del session_id
         self.confirmed.append(sequence)
         self.draining.append(set(draining))
 
     async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
-        """Note the report, or raise the next prepared error."""
+        """Record the report, or raise the next prepared error."""
         del session_id
         if self.report_errors:
             raise self.report_errors.pop(0)
         self.gateway_reports.append(report)
 
     async def settle_overlays(self, session_id: str, limit_s: float, task_id: str = "") -> Settled:
-        """Give the next prepared answer; without one, the task may stop."""
+        """Return the next prepared response; by default, the task may stop."""
         del session_id, limit_s
         self.settled_tasks.append(task_id)
-        answer = self.settled_answers.pop(0) if self.settled_answers else Settled(is_settled=True)
+        answer = self.settle_responses.pop(0) if self.settle_responses else Settled(is_settled=True)
         if isinstance(answer, SkepError):
             raise answer
         return answer
@@ -156,22 +156,24 @@ class FakeManager:
         names: Sequence[str],
         addresses: Sequence[str],
     ) -> Place:
-        """Return the place that the test gives."""
+        """Return a prepared attachment."""
         del session_id, container_id, network, names, addresses
-        return self.places.pop()
+        return self.attachments.pop()
 
-    async def keep_attachments(self, session_id: str, kept: Collection[tuple[str, str]]) -> None:
-        """Note what is kept."""
+    async def keep_attachments(
+        self, session_id: str, attachments: Collection[tuple[str, str]]
+    ) -> None:
+        """Record the attachments to keep."""
         del session_id
-        self.kept.append(set(kept))
+        self.kept_attachments.append(set(attachments))
 
     async def renew_keys(self, session_id: str) -> None:
-        """Count."""
+        """Count the call."""
         del session_id
         self.renewals += 1
 
     async def update_task_status(self, session_id: str, updates: Mapping[str, TaskStatus]) -> None:
-        """Note what was told, when the test lets it."""
+        """Record the statuses once `may_report` is set."""
         del session_id
         await self.may_report.wait()
         if self.report_error is not None:
@@ -179,19 +181,19 @@ class FakeManager:
         self.reports.append(dict(updates))
 
     async def listen_subscriptions(self, session_id: str) -> AsyncIterator[SubscriptionMessage]:
-        """Yield what the test orders."""
+        """Yield the queued subscriptions."""
         del session_id
         while True:
-            yield await self.orders.get()
+            yield await self.subscriptions.get()
 
     async def publish_logs(
-        self, session_id: str, reading_id: str, pieces: AsyncIterator[PublishLogsMessage]
+        self, session_id: str, reading_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
-        """Note what was sent for a reading, and that it was all."""
+        """Record the messages of a subscription, and then None."""
         del session_id
         published = self.published.setdefault(reading_id, [])
-        async for piece in pieces:
-            published.append(piece)
+        async for message in messages:
+            published.append(message)
         published.append(None)
 
     async def close(self) -> None:
@@ -199,21 +201,19 @@ class FakeManager:
 
 
 class FakeDispatchers:
-    """Fulfils `Dispatchers`; nobody is at addresses without a manager."""
+    """Implements `Dispatchers`; addresses without a manager refuse the connection."""
 
     def __init__(self, managers: dict[str, FakeManager]) -> None:
         self.managers = managers
         self.tried: list[str] = []
-        self.shown: list[bytes] = []
 
     def connect(self, address: str, credentials: Credentials) -> DispatcherClient:
-        """Return the manager there."""
+        """Return the manager at this address."""
         self.tried.append(address)
-        self.shown.append(credentials.chain)
-        return self.managers.get(address) or _Nobody()
+        return self.managers.get(address) or _UnreachableManager()
 
 
-class _Nobody(FakeManager):
+class _UnreachableManager(FakeManager):
     async def session(
         self, registration: Registration
     ) -> AsyncIterator[SessionMessage | LeaderRedirect]:

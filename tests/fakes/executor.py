@@ -1,4 +1,4 @@
-"""An engine whose containers do as a test says."""
+"""A fake executor whose containers a test controls."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from api.errors import NoSuchContainer, SkepError
 
 @dataclass
 class FakeContainer:
-    """A container; `end` and `ail` let things happen to it."""
+    """A container; tests change its state by `finish`, `health`, `listens` and `unhealthy`."""
 
     name: str
     files: Sequence[PlacedFile] = ()
@@ -27,20 +27,20 @@ class FakeContainer:
     )
     awaited_ports: tuple[set[int], float] | None = None
     listens: asyncio.Event = field(default_factory=asyncio.Event)
-    ailing: asyncio.Event = field(default_factory=asyncio.Event)
+    unhealthy: asyncio.Event = field(default_factory=asyncio.Event)
     exit: asyncio.Future[ExitStatus] = field(
         default_factory=lambda: asyncio.get_running_loop().create_future()
     )
 
-    def end(self, code: int, error: str = "") -> None:
-        """Let it end."""
+    def finish(self, code: int, error: str = "") -> None:
+        """Make the container exit."""
         if not self.exit.done():
             self.exit.set_result(ExitStatus(code, error))
 
 
 @dataclass
 class FakeExecutor:
-    """Fulfils `Executor`. `pulls` are the images asked for; errors are raised by the call."""
+    """Implements `Executor`. `pulls` records requested images; the `*_error` fields are raised."""
 
     containers: dict[str, FakeContainer] = field(default_factory=dict)
     pulls: list[tuple[str, str]] = field(default_factory=list)
@@ -52,7 +52,7 @@ class FakeExecutor:
     removed: list[str] = field(default_factory=list)
 
     async def ensure_image(self, reference: str, auth: str) -> None:
-        """Note it; wait where the test wants that."""
+        """Record the pull, and block on `pulling` if it is set."""
         self.pulls.append((reference, auth))
         if self.pulling is not None:
             await self.pulling.wait()
@@ -64,26 +64,26 @@ class FakeExecutor:
         return name if name in self.containers else None
 
     async def create(self, container: TaskContainer, files: Sequence[PlacedFile]) -> str:
-        """Make one."""
+        """Create a fake container."""
         self.containers[container.name] = FakeContainer(
             container.name, files, is_probed=self.probed
         )
         return container.name
 
     async def start(self, container_id: str) -> None:
-        """Count."""
+        """Count the start."""
         if self.start_error is not None:
             raise self.start_error
-        self._of(container_id).started += 1
+        self._get(container_id).started += 1
 
     def inspect(self, container_id: str) -> RunningContainer:
-        """Return a process."""
-        container = self._of(container_id)
+        """Return a fixed pid while the container runs."""
+        container = self._get(container_id)
         return RunningContainer(4711 if container.started and not container.exit.done() else 0)
 
     async def wait_healthy(self, container_id: str) -> bool:
-        """Return what the test says of a container that is probed, unless it ends before."""
-        container = self._of(container_id)
+        """Wait for the test's health result; True without a health check, or after an exit."""
+        container = self._get(container_id)
         if not container.is_probed:
             return True
         await asyncio.wait({container.health, container.exit}, return_when=asyncio.FIRST_COMPLETED)
@@ -92,45 +92,45 @@ class FakeExecutor:
     async def wait_listening(
         self, container_id: str, ports: Collection[int], timeout_s: float
     ) -> None:
-        """Record the request, and return when the test says so."""
-        container = self._of(container_id)
+        """Record the request, and wait until the test sets `listens`."""
+        container = self._get(container_id)
         container.awaited_ports = (set(ports), timeout_s)
         await container.listens.wait()
 
     async def wait_unhealthy(self, container_id: str) -> None:
-        """Return when the test says so."""
-        await self._of(container_id).ailing.wait()
+        """Wait until the test sets `unhealthy`."""
+        await self._get(container_id).unhealthy.wait()
 
     async def wait_exit(self, container_id: str) -> ExitStatus:
-        """Return when the test, or a stop, ended it."""
-        return await asyncio.shield(self._of(container_id).exit)
+        """Wait until the test, or a stop, makes the container exit."""
+        return await asyncio.shield(self._get(container_id).exit)
 
     async def wait_drained(self, container_id: str) -> None:
-        """Note that it was asked."""
-        container = self._of(container_id)
+        """Record whether the drain came before the stop."""
+        container = self._get(container_id)
         container.drained_before_stop = container.stops == 0
 
     async def stop(self, container_id: str) -> None:
-        """End it by a signal, unless it has ended."""
-        container = self._of(container_id)
+        """Make the container exit as by SIGTERM."""
+        container = self._get(container_id)
         container.stops += 1
-        container.end(143)
+        container.finish(143)
 
     async def remove(self, container_id: str) -> None:
-        """Remove it."""
+        """Remove the container, or raise the next prepared error."""
         if self.remove_errors:
             raise self.remove_errors.pop(0)
         self.removed.append(container_id)
-        self.vanish(container_id)
+        self.remove_externally(container_id)
 
-    def vanish(self, container_id: str) -> None:
-        """Let it be removed behind everybody's back."""
+    def remove_externally(self, container_id: str) -> None:
+        """Remove the container as `docker rm` would."""
         container = self.containers.pop(container_id, None)
         if container is not None and not container.exit.done():
             container.exit.set_exception(NoSuchContainer(container_id))
             container.exit.exception()
 
-    def _of(self, container_id: str) -> FakeContainer:
+    def _get(self, container_id: str) -> FakeContainer:
         if container_id not in self.containers:
             raise NoSuchContainer(container_id)
         return self.containers[container_id]

@@ -1,4 +1,4 @@
-"""The local manager's HTTP, with answers that a test gives."""
+"""A fake HTTP client of the local manager, with prepared responses."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from agent.ports.manager_api import Header, ManagerRequest, ResponseStream
 
 
 @dataclass
-class FakeAnswer:
+class FakeManagerResponse:
     """Fulfils `ResponseStream`."""
 
     status: int = 200
@@ -27,14 +27,14 @@ class FakeAnswer:
 
 
 @dataclass
-class FakeManagerApi:
-    """Fulfils `ManagerApi`; answers are by method and target."""
+class FakeManagerClient:
+    """Implements `ManagerClient`; `responses` are keyed by method and target."""
 
-    answers: dict[tuple[bytes, bytes], FakeAnswer] = field(default_factory=dict)
-    asked: list[ManagerRequest] = field(default_factory=list)
+    responses: dict[tuple[bytes, bytes], FakeManagerResponse] = field(default_factory=dict)
+    requests: list[ManagerRequest] = field(default_factory=list)
 
     @asynccontextmanager
     async def send(self, request: ManagerRequest) -> AsyncIterator[ResponseStream]:
-        """Note the request, and answer."""
-        self.asked.append(request)
-        yield self.answers.get((request.method, request.target), FakeAnswer())
+        """Record the request, and yield its response."""
+        self.requests.append(request)
+        yield self.responses.get((request.method, request.target), FakeManagerResponse())

@@ -1,4 +1,4 @@
-"""Managers that do as a test says."""
+"""Fake manager processes that a test controls."""
 
 from __future__ import annotations
 
@@ -14,41 +14,41 @@ from agent.ports.manager_process import (
 )
 
 
-class FakeChild:
-    """Fulfils `ManagerProcess`: serves at once, or fails at once, and ends when told.
+class FakeManagerProcess:
+    """Implements `ManagerProcess`: it becomes ready or fails, and exits on request.
 
-    It ends at once, unless a test clears `may_end`.
+    `stop` returns immediately, unless a test clears `may_exit`.
     """
 
-    def __init__(self, word: ManagerReady | ManagerFailed, may_speak: asyncio.Event) -> None:
-        self._may_speak = may_speak
-        self.may_end = asyncio.Event()
-        self.may_end.set()
-        self._word = word
-        self._code: asyncio.Future[ManagerExit] = asyncio.get_running_loop().create_future()
+    def __init__(self, outcome: ManagerReady | ManagerFailed, may_report: asyncio.Event) -> None:
+        self._may_report = may_report
+        self.may_exit = asyncio.Event()
+        self.may_exit.set()
+        self._outcome = outcome
+        self._exit: asyncio.Future[ManagerExit] = asyncio.get_running_loop().create_future()
         self.stops = 0
 
     async def wait_ready(self) -> ManagerReady:
-        """Return or raise what the test said."""
-        await self._may_speak.wait()
-        if isinstance(self._word, ManagerFailed):
-            raise self._word
-        return self._word
+        """Return or raise the prepared outcome."""
+        await self._may_report.wait()
+        if isinstance(self._outcome, ManagerFailed):
+            raise self._outcome
+        return self._outcome
 
     async def wait_exit(self) -> ManagerExit:
-        """Return when `end` or `stop` was called."""
-        return await asyncio.shield(self._code)
+        """Wait until `exit` or `stop` is called."""
+        return await asyncio.shield(self._exit)
 
     async def stop(self) -> None:
-        """End it."""
+        """Count the call, and exit."""
         self.stops += 1
-        await self.may_end.wait()
-        self.end(0)
+        await self.may_exit.wait()
+        self.exit(0)
 
-    def end(self, code: int, reason: str = "") -> None:
-        """Let it end by itself."""
-        if not self._code.done():
-            self._code.set_result(ManagerExit(code, reason))
+    def exit(self, code: int, reason: str = "") -> None:
+        """Make the process exit by itself."""
+        if not self._exit.done():
+            self._exit.set_result(ManagerExit(code, reason))
 
 
 def _set_event() -> asyncio.Event:
@@ -59,18 +59,18 @@ def _set_event() -> asyncio.Event:
 
 @dataclass
 class FakeLauncher:
-    """Fulfils `Launcher`; `words` are those of the managers to come, the last one repeated.
+    """Implements `ManagerLauncher`; `outcomes` are for the next managers, and the last repeats.
 
-    They say them at once, unless a test clears `may_speak`.
+    Each manager reports its outcome immediately, unless a test clears `may_report`.
     """
 
-    words: list[ManagerReady | ManagerFailed]
-    launched: list[tuple[ManagerArguments, FakeChild]] = field(default_factory=list)
-    may_speak: asyncio.Event = field(default_factory=_set_event)
+    outcomes: list[ManagerReady | ManagerFailed]
+    launched: list[tuple[ManagerArguments, FakeManagerProcess]] = field(default_factory=list)
+    may_report: asyncio.Event = field(default_factory=_set_event)
 
     async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
-        """Start one."""
-        word = self.words.pop(0) if len(self.words) > 1 else self.words[0]
-        child = FakeChild(word, self.may_speak)
+        """Start a fake manager."""
+        outcome = self.outcomes.pop(0) if len(self.outcomes) > 1 else self.outcomes[0]
+        child = FakeManagerProcess(outcome, self.may_report)
         self.launched.append((arguments, child))
         return child

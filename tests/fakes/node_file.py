@@ -1,4 +1,4 @@
-"""A node's file in memory."""
+"""A fake node.json, in memory."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from agent.core.node_state import SavedNodeState
 
 
 class FakeNodeFile:
-    """Fulfils `NodeFile`; `history` tells what was done to it."""
+    """Implements `NodeFile`; `history` records the writes."""
 
     def __init__(self, state: SavedNodeState | None = None, *, has_log: bool = False) -> None:
         self.directory = Path("/swarm")
@@ -17,29 +17,29 @@ class FakeNodeFile:
         self.history: list[str] = []
 
     async def load(self) -> SavedNodeState | None:
-        """Return what is kept."""
+        """Return the stored state."""
         return self.state
 
     async def save(self, state: SavedNodeState) -> None:
-        """Replace what is kept."""
+        """Replace the stored state."""
         self.history.append("save")
         self.state = state
 
     async def claim(self) -> None:
-        """Forget all."""
+        """Delete leftover state."""
         await self.clear()
 
     async def clear(self) -> None:
-        """Forget all."""
+        """Delete all state."""
         self.history.append("clear")
         self.state = None
         self.has_log = False
 
     async def clear_manager(self) -> None:
-        """Forget what a manager kept."""
+        """Delete the manager's log."""
         self.history.append("clear manager")
         self.has_log = False
 
     async def has_manager(self) -> bool:
-        """Tell whether a manager's log is there."""
+        """Return whether a manager's log exists."""
         return self.has_log

@@ -15,9 +15,9 @@ from process.clock import Clock
 
 
 class FakeOverlayPlane:
-    """Fulfils `OverlayPlane`; networks in `used` are not dropped, news wait until it `is_free`.
+    """Implements `OverlayPlane`.
 
-    Those in `failing` cannot be had.
+    Networks in `used` are not dropped. Updates wait for `may_apply`, and fail for `failing` ones.
     """
 
     def __init__(self) -> None:
@@ -25,9 +25,9 @@ class FakeOverlayPlane:
         self.applied: list[NetworkUpdate] = []
         self.used: set[str] = set()
         self.failing: set[str] = set()
-        self.is_free = asyncio.Event()
-        self.is_free.set()
-        self.is_worn = False
+        self.may_apply = asyncio.Event()
+        self.may_apply.set()
+        self.needs_rekeying = False
         self.keys: list[tuple[OverlayKey, ...]] = []
         self.counted: list[tuple[str, ...]] = []
         self.connections: ConnectionCounts | None = {}
@@ -37,20 +37,20 @@ class FakeOverlayPlane:
         self.repairs = 0
 
     def network_ids(self) -> set[str]:
-        """Return what was put."""
+        """Return the ids of the stored networks."""
         return set(self.networks)
 
     def attachments(self) -> set[tuple[str, str]]:
-        """Return nothing."""
+        """Return no attachments."""
         return set()
 
     async def put(self, network: ClusterNetwork, node_address: str) -> None:
-        """Note a network."""
+        """Store the network."""
         del node_address
         self.networks[network.ID] = network
 
     async def drop(self, network_id: str) -> bool:
-        """Forget it, unless it is used."""
+        """Remove the network, unless it is in use."""
         if network_id in self.used:
             return False
         self.networks.pop(network_id, None)
@@ -63,31 +63,31 @@ class FakeOverlayPlane:
         """Do nothing."""
 
     async def is_rekeying_due(self) -> bool:
-        """Tell what a test says."""
-        return self.is_worn
+        """Return `needs_rekeying`."""
+        return self.needs_rekeying
 
     async def set_keys(self, keys: Sequence[OverlayKey]) -> None:
-        """Note the keys."""
+        """Record the keys."""
         self.keys.append(tuple(keys))
 
     async def count_connections(self, services: Collection[str]) -> ConnectionCounts | None:
-        """Note the services; return what a test says."""
+        """Record the services, and return the prepared counts."""
         self.counted.append(tuple(services))
         return self.connections
 
-    async def apply(self, news: NetworkUpdate, node_id: str) -> None:
-        """Note what is new."""
+    async def apply(self, update: NetworkUpdate, node_id: str) -> None:
+        """Record the update."""
         del node_id
-        await self.is_free.wait()
-        if news.network_id in self.failing:
+        await self.may_apply.wait()
+        if update.network_id in self.failing:
             raise Internal("no room in the kernel")
-        self.applied.append(news)
+        self.applied.append(update)
 
     async def prepare_routes(self, update: OverlayUpdate, node_id: str) -> None:
         """Do nothing."""
 
     async def apply_routes(self, update: OverlayUpdate) -> None:
-        """Note the update."""
+        """Record the update."""
         self.routed.append(update)
 
     def has_route(self, service_id: str) -> bool:
@@ -96,11 +96,11 @@ class FakeOverlayPlane:
         return any(service.id == service_id and service.http is not None for service in services)
 
     async def draining(self) -> frozenset[str]:
-        """Return what a test says."""
+        """Return the prepared draining tasks."""
         return self.draining_tasks
 
     async def gateway_report(self) -> GatewayReport | None:
-        """Return what a test says."""
+        """Return the prepared report."""
         return self.report
 
     async def repair_gateway(self) -> None:

@@ -1,4 +1,4 @@
-"""Files of tasks, in memory indeed."""
+"""Fake task files, without a tmpfs."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ class FakeTaskFiles:
         self.placed: dict[str, list[TaskFile]] = {}
 
     async def place(self, task_id: str, files: Sequence[TaskFile]) -> list[PlacedFile]:
-        """Lay them down."""
+        """Record the files."""
         if files:
             self.placed[task_id] = [*files]
-        return [PlacedFile(f"/tasks/{task_id}/{n}", each.target) for n, each in enumerate(files)]
+        return [PlacedFile(f"/tasks/{task_id}/{n}", file.target) for n, file in enumerate(files)]
 
     async def remove(self, task_id: str) -> None:
-        """Take them away."""
+        """Delete the task's files."""
         self.placed.pop(task_id, None)
 
     async def tasks(self) -> set[str]:
-        """Return who has files."""
+        """Return the tasks that have files."""
         return set(self.placed)

@@ -1,4 +1,4 @@
-"""Logs of containers as a test writes them."""
+"""Fake container logs."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from api.types.logs import LogOptions
 
 @dataclass
 class FakeTaskLogs:
-    """Fulfils `TaskLogs`: `chunks` by container id; a log that is followed goes on for ever."""
+    """Implements `TaskLogReader`: `chunks` by container id; a followed log never ends."""
 
     chunks: dict[str, list[bytes]] = field(default_factory=dict)
-    asked: list[tuple[str, LogOptions, str]] = field(default_factory=list)
+    reads: list[tuple[str, LogOptions, str]] = field(default_factory=list)
 
     async def read(
         self, container_id: str, options: LogOptions, context: str
     ) -> AsyncIterator[LogChunk]:
-        """Yield what the test wrote."""
-        self.asked.append((container_id, options, context))
+        """Yield the container's chunks."""
+        self.reads.append((container_id, options, context))
         if container_id not in self.chunks:
             raise NoSuchContainer(container_id)
         for chunk in self.chunks[container_id]:

@@ -1,4 +1,4 @@
-"""Records of tasks in memory."""
+"""A fake task store, in memory."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from api.types.cluster_networks import ClusterNetwork
 
 
 class FakeTaskRecords:
-    """Fulfils `TaskRecords`; `error` is raised by what writes, which waits for `may_write`."""
+    """Implements `TaskRecords`; writes wait for `may_write`, and raise `error` if it is set."""
 
     def __init__(self) -> None:
         self.tasks: dict[str, TaskRecord] = {}
@@ -21,25 +21,25 @@ class FakeTaskRecords:
         self.may_write.set()
 
     async def load(self) -> StoredRecords:
-        """Return all."""
+        """Return all records."""
         return StoredRecords(dict(self.tasks), dict(self.networks))
 
     async def put(
         self, tasks: Sequence[TaskRecord], networks: Sequence[ClusterNetwork] = ()
     ) -> None:
-        """Keep these."""
+        """Store these records."""
         await self.may_write.wait()
         if self.error is not None:
             raise self.error
-        self.tasks.update({each.task.ID: each for each in tasks})
-        self.networks.update({each.ID: each for each in networks})
+        self.tasks.update({record.task.ID: record for record in tasks})
+        self.networks.update({network.ID: network for network in networks})
 
     async def remove(self, task_ids: Sequence[str], network_ids: Sequence[str] = ()) -> None:
-        """Forget these."""
-        for each in task_ids:
-            self.tasks.pop(each, None)
-        for each in network_ids:
-            self.networks.pop(each, None)
+        """Delete these records."""
+        for task_id in task_ids:
+            self.tasks.pop(task_id, None)
+        for network_id in network_ids:
+            self.networks.pop(network_id, None)
 
     async def probe_disk(self) -> None:
         """Fail as a write would."""

@@ -1,4 +1,4 @@
-"""A worker that has nothing to do."""
+"""A worker without tasks, for tests of a swarm node."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.fakes.task_records import FakeTaskRecords
 
 
 def idle_worker(clock: Clock) -> TaskWorker:
-    """Return a worker among fakes."""
+    """Return a worker whose dependencies are fakes."""
     return TaskWorker(
         WorkerEnv(
             executor=FakeExecutor(),
@@ -30,6 +30,6 @@ def idle_worker(clock: Clock) -> TaskWorker:
     )
 
 
-async def silence() -> None:
-    """Follow events that never come."""
+async def follow_no_events() -> None:
+    """Block like an event stream without events."""
     await asyncio.get_running_loop().create_future()

@@ -142,7 +142,7 @@ async def test_session_of_another_node_opens_nothing(bed: Bed) -> None:
         thief.heartbeat(session, 5),
         _first(thief.assignments(session)),
         _first(thief.overlays(session)),
-        _first(thief.log_orders(session)),
+        _first(thief.listen_subscriptions(session)),
         thief.update_task_status(session, {bed.task.id: TaskStatus(State=TaskState.FAILED)}),
         thief.confirm_overlays(session, 1 << 40),
         thief.settle_overlays(session, 1.0),

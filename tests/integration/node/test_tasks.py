@@ -76,7 +76,7 @@ class Bed:
     def assign(self, spec: ContainerSpec, **fields: object) -> None:
         """Assign the one task."""
         task = replace(TASK, Spec=TaskSpec(ContainerSpec=spec), **fields)
-        self.manager.pieces.put_nowait(AssignmentsMessage(items=(task,)))
+        self.manager.assignment_messages.put_nowait(AssignmentsMessage(items=(task,)))
 
     async def told(self, state: TaskState) -> TaskStatus:
         """Return the task's status once the manager has heard that it is in this state."""
@@ -107,7 +107,7 @@ async def bed() -> AsyncIterator[Bed]:
         parts = [made.worker.run(), *made.worker.session_loops(made.manager, "s")]
         running = [asyncio.ensure_future(each) for each in parts]
         yield made
-        made.manager.pieces.put_nowait(AssignmentsMessage(is_complete=True))
+        made.manager.assignment_messages.put_nowait(AssignmentsMessage(is_complete=True))
         await until(lambda: not made.engine.store.all())
         for part in running:
             part.cancel()
@@ -177,7 +177,7 @@ async def test_a_secret_is_read_in_the_task_and_shown_nowhere(bed: Bed) -> None:
         "stat -c %u:%g:%a /run/secrets/pw | grep -x 33:34:440"
     )
     secret = AssignedSecret(ID="s", Name="pw", Data=b"hunter2")
-    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(secret,)))
+    bed.manager.assignment_messages.put_nowait(AssignmentsMessage(items=(secret,)))
 
     bed.assign(replace(SPEC, Command=["sh", "-c", script], Secrets=[reference]))
 
@@ -191,7 +191,7 @@ async def test_completed_task_loses_its_secrets_but_its_files_can_be_copied(
     bed: Bed,
 ) -> None:
     reference = SecretReference(File=FileTarget(Name="pw", Mode=0), SecretID="s", SecretName="pw")
-    bed.manager.pieces.put_nowait(
+    bed.manager.assignment_messages.put_nowait(
         AssignmentsMessage(items=(AssignedSecret(ID="s", Name="pw", Data=b"x"),))
     )
     script = "stat -c mode=%a. /run/secrets/pw > /result"

@@ -1,4 +1,4 @@
-"""Wait for what other tasks do, without time."""
+"""Wait for other asyncio tasks without sleeping."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from collections.abc import Callable
 import pytest
 
 
-async def until(condition: Callable[[], bool], what: str = "it") -> None:
-    """Return when the condition holds; fail when it does not after many turns of the loop."""
+async def until(condition: Callable[[], bool], description: str = "the condition") -> None:
+    """Yield to the event loop until the condition holds; fail after 500 iterations."""
     for _ in range(500):
         if condition():
             return
         await asyncio.sleep(0)
-    pytest.fail(f"{what} does not come")
+    pytest.fail(f"gave up waiting for {description}")

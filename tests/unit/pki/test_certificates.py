@@ -1,4 +1,4 @@
-"""Who a certificate names, and what a signing request may say: its key, nothing else."""
+"""Identities in certificates, signing requests, and private keys."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_two_roles_in_one_subject_are_refused() -> None:
         identity_of(Authority().issue_to(doubled).certificate)
 
 
-def test_issuer_of_the_same_name_but_another_key_did_not_issue() -> None:
+def test_issuer_with_same_name_but_other_key_does_not_match() -> None:
     mine, other = Authority("root"), Authority("root")
 
     certificate = mine.issue(WORKER).certificate
@@ -71,21 +71,21 @@ def test_issuer_of_the_same_name_but_another_key_did_not_issue() -> None:
 @pytest.mark.parametrize(
     "pem", [b"", b"garbage", b"-----BEGIN CERTIFICATE-----\nAA==\n", b"A" * 300_000]
 )
-def test_what_is_no_certificate_is_refused(pem: bytes) -> None:
+def test_malformed_certificate_is_refused(pem: bytes) -> None:
     with pytest.raises(BadCertificate):
         load_chain(pem)
 
 
-def test_request_gives_its_key() -> None:
+def test_csr_yields_its_public_key() -> None:
     key = new_key()
 
-    asked = public_key_of_csr(new_csr(key))
+    requested = public_key_of_csr(new_csr(key))
 
-    assert public_bytes(key.public_key()) == public_bytes(asked)
+    assert public_bytes(key.public_key()) == public_bytes(requested)
 
 
 def test_request_signed_by_another_key_is_refused() -> None:
-    """Whoever copies a node's public key cannot have it certified in a name of his own."""
+    """A copy of a node's public key cannot be certified under another name."""
     mine, other = new_csr(new_key()), new_csr(new_key())
     forged = x509.load_pem_x509_csr(mine).public_bytes(serialization.Encoding.DER)
     signature = x509.load_pem_x509_csr(mine).signature
@@ -114,25 +114,25 @@ def test_request_for_another_kind_of_key_is_refused(
 @pytest.mark.parametrize(
     "pem", [b"", b"garbage", b"-----BEGIN CERTIFICATE REQUEST-----", b"A" * 20_000]
 )
-def test_what_is_no_request_is_refused(pem: bytes) -> None:
+def test_malformed_csr_is_refused(pem: bytes) -> None:
     with pytest.raises(BadSigningRequest):
         public_key_of_csr(pem)
 
 
-def test_key_is_read_back_with_its_passphrase_alone() -> None:
+def test_encrypted_key_needs_its_passphrase() -> None:
     key = new_key()
-    sealed = key_to_pem(key, b"k" * 32)
+    encrypted = key_to_pem(key, b"k" * 32)
 
-    read = key_from_pem(sealed, b"k" * 32)
+    read = key_from_pem(encrypted, b"k" * 32)
 
-    assert is_encrypted(sealed)
+    assert is_encrypted(encrypted)
     assert key.private_numbers() == read.private_numbers()
     for passphrase in (None, b"wrong"):
         with pytest.raises(UnusableKey):
-            key_from_pem(sealed, passphrase)
+            key_from_pem(encrypted, passphrase)
 
 
-def test_certificates_are_written_one_after_another() -> None:
+def test_pem_chain_round_trip() -> None:
     first, second = Authority("a").certificate, Authority("b").certificate
 
     assert [first, second] == load_chain(to_pem(first, second))

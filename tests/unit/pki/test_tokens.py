@@ -1,4 +1,4 @@
-"""Join tokens and unlock keys: Docker's forms, and nothing else."""
+"""Join tokens and unlock keys have Docker's formats."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_no_two_tokens_share_a_secret() -> None:
 
 
 @given(st.binary(max_size=64))
-def test_token_survives_being_copied(root: bytes) -> None:
+def test_token_round_trip_ignores_whitespace(root: bytes) -> None:
     token = new_join_token(root)
 
     assert token == parse_join_token(f"  {token.text()}\n")
@@ -58,12 +58,12 @@ def test_token_survives_being_copied(root: bytes) -> None:
         "٣" * 90,
     ],
 )
-def test_what_is_no_token_is_refused(text: str) -> None:
+def test_malformed_token_is_refused(text: str) -> None:
     with pytest.raises(MalformedJoinToken):
         parse_join_token(text)
 
 
-def test_repr_tells_no_secret() -> None:
+def test_repr_hides_secret() -> None:
     token = new_join_token(b"root")
 
     assert token.secret not in repr(token)
@@ -76,11 +76,11 @@ def test_unlock_key_has_dockers_form() -> None:
 
 
 @given(st.binary(min_size=32, max_size=32))
-def test_unlock_key_survives_being_copied(key: bytes) -> None:
+def test_unlock_key_round_trip_ignores_whitespace(key: bytes) -> None:
     assert key == parse_unlock_key(f" {unlock_key_text(key)}\n")
 
 
 @pytest.mark.parametrize("text", ["", "SWMKEY-1-", "SWMKEY-1-%%%", "AAAA", "SWMKEY-1-" + "A" * 44])
-def test_what_is_no_unlock_key_is_refused(text: str) -> None:
+def test_malformed_unlock_key_is_refused(text: str) -> None:
     with pytest.raises(InvalidUnlockKey):
         parse_unlock_key(text)

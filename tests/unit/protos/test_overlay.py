@@ -101,35 +101,35 @@ MESSAGE = wire.OverlayMessage(
 )
 
 
-def test_an_update_is_the_message_that_other_releases_know() -> None:
+def test_update_wire_format_is_stable() -> None:
     assert MESSAGE == to_wire(UPDATE)
     assert UPDATE == from_wire(MESSAGE)
 
 
-def test_keys_that_stay_are_told_apart_from_no_keys() -> None:
-    """A node that gave up its encrypted networks forgets its keys."""
+def test_unchanged_keys_differ_from_empty_keys() -> None:
+    """A node that has left its encrypted networks forgets its keys."""
     for keys in (None, ()):
         assert keys == from_wire(to_wire(OverlayUpdate(keys=keys))).keys
 
 
-def test_a_port_without_a_protocol_is_one_of_tcp() -> None:
-    """As services may be stored."""
+def test_port_protocol_defaults_to_tcp() -> None:
+    """A stored service may have ports without a protocol."""
     service = OverlayService(id="s", names=("web",), ports=(PortConfig(PublishedPort=80),))
     update = OverlayUpdate(networks=(NetworkUpdate(network_id="net", services=(service,)),))
 
-    (told,) = from_wire(to_wire(update)).networks[0].services
+    (decoded,) = from_wire(to_wire(update)).networks[0].services
 
-    assert ["tcp"] == [each.Protocol for each in told.ports]
+    assert ["tcp"] == [port.Protocol for port in decoded.ports]
 
 
-def test_a_place_comes_back_as_it_was_sent() -> None:
+def test_attachment_round_trip() -> None:
     place = Place(NETWORK, ("10.0.7.2/24",))
 
     assert place == place_from_wire(place_to_wire(place))
 
 
 def test_a_network_of_a_newer_version_is_refused() -> None:
-    """Half of what it says would be lost."""
+    """Its newer fields would be lost."""
     newer = place_to_wire(Place(NETWORK, ()))
     newer.network.version = VERSION + 1
 

@@ -8,7 +8,7 @@ from tests.fakes.node import Daemon, Machine
 from tests.fakes.overlay import overlay_network
 
 
-async def test_only_its_own_network_takes_the_ingress_sandbox_away():
+async def test_ingress_sandbox_is_removed_only_with_its_own_network():
     daemon = Daemon(Machine())
     await daemon.boot()
     env, plane = daemon.overlay, EngineOverlay(daemon.overlay)

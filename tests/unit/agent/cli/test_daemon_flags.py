@@ -1,4 +1,4 @@
-"""Flags stand for keys of daemon.json."""
+"""The daemon's flags map to keys of daemon.json."""
 
 from __future__ import annotations
 
@@ -7,22 +7,22 @@ from typing import Any
 
 import pytest
 
-from agent.cli.daemon_flags import FILE_ALONE, add_flags, flags_as_keys
+from agent.cli.daemon_flags import FILE_ONLY_KEYS, add_flags, flags_as_keys
 from agent.startup.options import KEYS
 
 
-def _parse(*words: str) -> dict[str, Any]:
+def _parse(*argv: str) -> dict[str, Any]:
     parser = argparse.ArgumentParser()
     add_flags(parser)
-    return flags_as_keys(parser.parse_args(words))
+    return flags_as_keys(parser.parse_args(argv))
 
 
-def test_no_flag_says_nothing() -> None:
+def test_no_flags_set_no_keys() -> None:
     assert {} == _parse()
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("argv", "expected"),
     [
         (["-H", "unix:///a", "--host", "unix:///b"], {"hosts": ["unix:///a", "unix:///b"]}),
         (["-D"], {"debug": True}),
@@ -46,27 +46,27 @@ def test_no_flag_says_nothing() -> None:
         (["--default-shm-size", "64M"], {"default-shm-size": "64M"}),
     ],
 )
-def test_flags_have_the_shapes_of_the_file(words: list[str], expected: dict[str, Any]) -> None:
-    assert expected == _parse(*words)
+def test_flags_convert_to_daemon_json_values(argv: list[str], expected: dict[str, Any]) -> None:
+    assert expected == _parse(*argv)
 
 
 @pytest.mark.parametrize(
-    "words",
+    "argv",
     [
         ["--log-opt", "x"],
         ["--default-ulimit", "nofile=x"],
         ["--default-address-pool", "base=10.0.0.0/8"],
     ],
 )
-def test_misshapen_flag_is_refused_by_name(words: list[str]) -> None:
-    with pytest.raises(ValueError, match=f"^{words[0]}: "):
-        _parse(*words)
+def test_malformed_flag_error_names_flag(argv: list[str]) -> None:
+    with pytest.raises(ValueError, match=f"^{argv[0]}: "):
+        _parse(*argv)
 
 
 def test_every_key_has_a_flag() -> None:
     parser = argparse.ArgumentParser()
     add_flags(parser)
 
-    assert set(KEYS) - FILE_ALONE <= set(vars(parser)["_option_string_actions"]) | {
+    assert set(KEYS) - FILE_ONLY_KEYS <= set(vars(parser)["_option_string_actions"]) | {
         action.dest for action in vars(parser)["_actions"]
     }

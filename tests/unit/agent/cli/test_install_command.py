@@ -1,4 +1,4 @@
-"""Commands around an installation, on a system below a directory of the test's own."""
+"""`skep install` and `skep check`, on a fake system root in a temporary directory."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.check_command import foreign_modules, former_distribution
-from agent.cli.completion_command import script
+from agent.cli.check_command import find_former_distribution, find_shadowed_packages
+from agent.cli.completion_command import render_script
 from agent.cli.main import COMMANDS, main
 from agent.core.requirements import PROGRAMS
 from engine.adapters.runtime.container_files import INIT_PROGRAMS
@@ -18,11 +18,11 @@ REPOSITORY = Path(__file__).parents[4]
 
 @pytest.fixture
 def system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Return a system with systemd, whose systemctl only writes down what it was asked."""
+    """Return a system root with systemd, whose systemctl only logs its arguments."""
     (tmp_path / "run/systemd/system").mkdir(parents=True)
     control = tmp_path / "bin/systemctl"
     control.parent.mkdir()
-    control.write_text(f'#!/bin/sh\necho "$@" >> {tmp_path}/asked\n')
+    control.write_text(f'#!/bin/sh\necho "$@" >> {tmp_path}/systemctl.log\n')
     control.chmod(0o755)
     monkeypatch.setenv("PATH", f"{control.parent}:/usr/bin:/bin")
     return tmp_path
@@ -45,13 +45,13 @@ def test_docker_is_replaced_and_restored(system: Path) -> None:
         "daemon-reload",
         "enable --now skep.service",
         "enable --now docker.service",
-    ] == (system / "asked").read_text().splitlines()
+    ] == (system / "systemctl.log").read_text().splitlines()
 
 
 def test_package_installs_without_another_unit(
     system: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The Debian package has the unit in systemd's directory alone."""
+    """The Debian package has the unit only in systemd's directory."""
     monkeypatch.setattr("agent.cli.install_command._UNIT", system / "none")
     unit = system / "lib/systemd/system/skep.service"
     unit.parent.mkdir(parents=True)
@@ -63,13 +63,13 @@ def test_package_installs_without_another_unit(
 def test_nothing_is_done_without_a_yes(system: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert 1 == main(["install", "--root", str(system)])
 
-    assert not (system / "asked").exists()
+    assert not (system / "systemctl.log").exists()
     assert "write /etc/systemd/system/skep.service" in capsys.readouterr().out
 
 
-def test_foreign_module_is_found(tmp_path: Path) -> None:
-    assert [] == foreign_modules(REPOSITORY)
-    assert any("module agent is" in line for line in foreign_modules(tmp_path))
+def test_shadowed_package_is_found(tmp_path: Path) -> None:
+    assert [] == find_shadowed_packages(REPOSITORY)
+    assert any("module agent is" in line for line in find_shadowed_packages(tmp_path))
 
 
 def test_manual_and_completion_know_every_command() -> None:
@@ -77,7 +77,7 @@ def test_manual_and_completion_know_every_command() -> None:
     described = set(re.findall(r"^\.B ([a-z, ]+)$", manual, re.MULTILINE))
 
     assert {*COMMANDS, "manager"} <= {name for line in described for name in line.split(", ")}
-    assert all(f"{name}) words=" in script() for name in COMMANDS)
+    assert all(f"{name}) words=" in render_script() for name in COMMANDS)
 
 
 def test_check_looks_for_the_init_programs_that_the_engine_uses() -> None:
@@ -93,6 +93,6 @@ def test_wheel_of_the_former_distribution_is_found(
     (about / "RECORD").write_text("agent/daemon.py,,\n")
     monkeypatch.syspath_prepend(tmp_path)
 
-    (line,) = former_distribution()
+    (line,) = find_former_distribution()
 
     assert "uninstall both" in line

@@ -9,13 +9,13 @@ import pytest
 from agent.cli.main import main
 
 
-@pytest.mark.parametrize("words", [["--version"], ["-v"], ["daemon", "--version"]])
-def test_version_and_build_are_told_as_docker_does(
-    words: list[str], capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize("argv", [["--version"], ["-v"], ["daemon", "--version"]])
+def test_version_flag_has_dockers_format(
+    argv: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Scripts cut the number out of `dockerd --version`."""
     with pytest.raises(SystemExit) as end:
-        main(words)
+        main(argv)
 
     assert not end.value.code
     assert re.fullmatch(r"Skep version [0-9.]+, build \w+\n", capsys.readouterr().out)

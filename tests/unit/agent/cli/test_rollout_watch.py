@@ -1,4 +1,4 @@
-"""`skep rollout status --watch` ends with the result, against a daemon that answers by a script."""
+"""The exit code and output of `skep rollout status --watch`, against a scripted daemon."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ import pytest
 from agent.cli import rollout_watch
 from agent.cli.main import main
 
-Answer = tuple[int, object] | None
+ScriptedResponse = tuple[int, object] | None
 """A status and a body; None closes the connection, as a daemon does that stops."""
 NO_ROLLOUT = (404, {"message": "service web has no rollout"})
 
 
-def rollout(state: str, **fields: object) -> Answer:
+def rollout(state: str, **fields: object) -> ScriptedResponse:
     return 200, {
         "Service": "web", "Strategy": "canary", "State": state, "Message": state, "Step": 1,
         "Steps": [], "Share": 0, "StableRevision": 1, "NewRevision": 2, "Since": "",
@@ -27,7 +27,7 @@ def rollout(state: str, **fields: object) -> Answer:
     }  # fmt: skip
 
 
-def service(update_state: str, task_state: str) -> list[Answer]:
+def service(update_state: str, task_state: str) -> list[ScriptedResponse]:
     spec = {"Name": "web", "Mode": {"Replicated": {"Replicas": 1}}}
     return [
         (200, {"ID": "s", "Spec": spec, "UpdateStatus": {"State": update_state}}),
@@ -35,13 +35,13 @@ def service(update_state: str, task_state: str) -> list[Answer]:
     ]
 
 
-def watch(answers: Sequence[Answer], *flags: str) -> int:
+def watch(responses: Sequence[ScriptedResponse], *flags: str) -> int:
     """Run the command against these answers, of which it must use all; the last one repeats."""
-    remaining = list(answers)
+    remaining = list(responses)
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            answer = remaining.pop(0) if remaining else answers[-1]
+            answer = remaining.pop(0) if remaining else responses[-1]
             if answer is not None:
                 self.send_response_only(answer[0])
                 self.end_headers()
@@ -88,13 +88,13 @@ CASES = {
 }
 
 
-@pytest.mark.parametrize(("answers", "exit_code"), CASES.values(), ids=CASES)
-def test_exit_code_is_the_result(answers: list[Answer], exit_code: int) -> None:
-    assert watch(answers) == exit_code
+@pytest.mark.parametrize(("responses", "exit_code"), CASES.values(), ids=CASES)
+def test_exit_code_is_the_result(responses: list[ScriptedResponse], exit_code: int) -> None:
+    assert watch(responses) == exit_code
 
 
 @pytest.mark.parametrize(("answer", "exit_code"), [(rollout("paused"), 4), (None, 5)])
-def test_timeout_ends_the_watch(answer: Answer, exit_code: int) -> None:
+def test_timeout_ends_the_watch(answer: ScriptedResponse, exit_code: int) -> None:
     assert watch([answer], "--timeout", "1ms") == exit_code
 
 
@@ -107,14 +107,14 @@ def test_watch_without_timeout_gives_up_on_a_daemon_that_stays_away(
 
 
 def test_json_has_a_line_for_each_state(capsys: pytest.CaptureFixture[str]) -> None:
-    answers = [rollout("holding"), rollout("holding"), rollout("paused")]
+    responses = [rollout("holding"), rollout("holding"), rollout("paused")]
 
-    assert watch(answers, "--json", "--until-paused") == 0
+    assert watch(responses, "--json", "--until-paused") == 0
     lines = capsys.readouterr().out.splitlines()
     assert [json.loads(line)["State"] for line in lines] == ["holding", "paused"]
 
 
-def test_a_state_from_a_manager_without_a_leader_is_no_result() -> None:
+def test_stale_status_does_not_end_watch() -> None:
     assert watch([rollout("completed", IsStale=True), rollout("aborted")]) == 1
 
 
@@ -122,10 +122,10 @@ def test_a_state_from_a_manager_without_a_leader_is_no_result() -> None:
 def test_changing_numbers_are_printed_only_with_a_change_of_state(
     flags: tuple[str, ...], lines: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    answers = [
+    responses = [
         rollout(state, Sides=[{"Side": "canary", "WantedShare": 5, "Requests": requests}])
         for requests, state in enumerate(["holding", "holding", "holding", "completed"])
     ]
 
-    assert watch(answers, *flags) == 0
+    assert watch(responses, *flags) == 0
     assert len(capsys.readouterr().out.splitlines()) == lines

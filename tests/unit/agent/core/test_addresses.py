@@ -1,6 +1,6 @@
-"""What addresses are chosen for what users say, or do not say.
+"""The choice of listen, advertise and data path addresses.
 
-The messages are matched on by the docker CLI and by people's scripts.
+The docker CLI and users' scripts match the error messages.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from agent.core.addresses import (
 
 def machine(*interfaces: str, default: str = "") -> HostNetwork:
     """Return a machine of interfaces written as `name address address`."""
-    made = []
+    parsed = []
     for text in interfaces:
         name, *addresses = text.split()
-        made.append(Interface(name, tuple(map(ip_address, addresses))))
-    return HostNetwork(made, ("172.17.0.0/16", "fd00:1::/64"), default)
+        parsed.append(Interface(name, tuple(map(ip_address, addresses))))
+    return HostNetwork(parsed, ("172.17.0.0/16", "fd00:1::/64"), default)
 
 
 LOOPBACK = Interface("lo", (ip_address("127.0.0.1"), ip_address("::1")), is_loopback=True)
@@ -60,13 +60,13 @@ def test_addresses_and_names_of_interfaces(
 ) -> None:
     host = machine("eth0 192.0.2.10", "eth1 198.51.100.1", "eth2 2001:db8::1")
 
-    found = choose_addresses(host, listen, advertise, "")
+    chosen = choose_addresses(host, listen, advertise, "")
 
-    assert expected == (found.listen, found.advertise, found.local)
+    assert expected == (chosen.listen, chosen.advertise, chosen.local)
 
 
-def test_loopback_is_meant_only_where_it_is_named() -> None:
-    """A swarm for trying things out is nobody else's business."""
+def test_loopback_is_chosen_only_explicitly() -> None:
+    """A swarm on loopback is private to the machine, which suits experiments."""
     host = HostNetwork([LOOPBACK, *ONE.interfaces], ONE.container_subnets)
 
     assert "127.0.0.1:2377" == choose_addresses(host, "", "lo", "").advertise
@@ -138,7 +138,7 @@ def test_the_configured_default_is_advertised() -> None:
         (ONE, "", "eth0:99999", "", "invalid port in address eth0:99999: 99999"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_used_is_refused_in_the_words_of_the_reference(
+def test_unusable_address_is_refused_with_dockers_message(
     host: HostNetwork, listen: str, advertise: str, data_path: str, message: str
 ) -> None:
     with pytest.raises(BadAddress) as caught:
@@ -163,12 +163,12 @@ def test_ipv4_is_preferred_on_an_interface_with_both() -> None:
         ("[2001:db8::1]", "[2001:db8::1]:2377"),
     ],
 )
-def test_a_remote_address_has_a_port_in_the_end(text: str, expected: str) -> None:
+def test_remote_address_gets_default_port(text: str, expected: str) -> None:
     assert expected == parse_remote(text)
 
 
 @pytest.mark.parametrize("text", ["", "http://x", "a b", ":2377", "x:0"])
-def test_a_remote_address_that_is_none_is_refused(text: str) -> None:
+def test_invalid_remote_address_is_refused(text: str) -> None:
     with pytest.raises(BadAddress):
         parse_remote(text)
 

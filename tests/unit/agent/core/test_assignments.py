@@ -1,4 +1,4 @@
-"""Changes folded into what is assigned."""
+"""Complete and incremental changes of a node's assignments."""
 
 from __future__ import annotations
 
@@ -13,32 +13,32 @@ def test_changes_add_replace_and_remove() -> None:
     changed = AssignedTask(ID="1", Slot=5)
     start = Assignments().apply([AssignmentsMessage(items=(ONE, SECRET), is_complete=True)])
 
-    found = start.apply(
+    result = start.apply(
         [AssignmentsMessage(items=(changed, TWO), removed=((AssignedSecret, "1"),))]
     )
 
-    assert {"1": changed, "2": TWO} == found.tasks
-    assert {} == found.secrets
+    assert {"1": changed, "2": TWO} == result.tasks
+    assert {} == result.secrets
 
 
 def test_kinds_do_not_mix() -> None:
     """Ids are unique within a kind."""
     start = Assignments().apply([AssignmentsMessage(items=(ONE, SECRET, AssignedConfig(ID="1")))])
 
-    found = start.apply([AssignmentsMessage(removed=((AssignedTask, "1"),))])
+    result = start.apply([AssignmentsMessage(removed=((AssignedTask, "1"),))])
 
-    assert ({}, {"1": SECRET}, {"1"}) == (found.tasks, found.secrets, set(found.configs))
+    assert ({}, {"1": SECRET}, {"1"}) == (result.tasks, result.secrets, set(result.configs))
 
 
-def test_a_complete_change_in_pieces_replaces_everything() -> None:
-    """After a session was lost nobody knows what was missed."""
+def test_complete_change_in_several_messages_replaces_everything() -> None:
+    """After a lost session, the node cannot know which changes it missed."""
     start = Assignments().apply([AssignmentsMessage(items=(ONE,))])
 
-    found = start.apply(
+    result = start.apply(
         [
             AssignmentsMessage(items=(SECRET,), is_complete=True, more_follows=True),
             AssignmentsMessage(items=(TWO,), is_complete=True),
         ]
     )
 
-    assert ({"2": TWO}, {"1": SECRET}) == (found.tasks, found.secrets)
+    assert ({"2": TWO}, {"1": SECRET}) == (result.tasks, result.secrets)

@@ -1,4 +1,4 @@
-"""Who is still to be heard before a container is asked to end."""
+"""Counting the inbound connections that a container should finish before it stops."""
 
 from __future__ import annotations
 
@@ -8,33 +8,32 @@ HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrn
 
 
 def table(*rows: tuple[str, str, str]) -> str:
-    """Return a list of connections: local port, state and the owner's number."""
+    """Return a list of connections: local port, state and inode."""
     lines = [
         f"   {number}: 0200000A:{port} 0300000A:C001 {state} 00000000:00000000 00:00000000 "
-        f"00000000     0        0 {owner} 1 00000000a7fc9b48 100 0 0 10 0"
-        for number, (port, state, owner) in enumerate(rows)
+        f"00000000     0        0 {inode} 1 00000000a7fc9b48 100 0 0 10 0"
+        for number, (port, state, inode) in enumerate(rows)
     ]
     return "\n".join([HEAD, *lines]) + "\n"
 
 
-def test_connections_that_wait_to_be_accepted_are_told_from_open_ones() -> None:
-    """Those are reset when the listener closes, these are the program's own affair."""
-    found = count_inbound(
+def test_unaccepted_and_accepted_connections_are_counted_apart() -> None:
+    """Unaccepted connections are reset when the listener closes; accepted ones are not."""
+    counts = count_inbound(
         table(("0050", "0A", "77"), ("0050", "03", "0"), ("0050", "01", "0"), ("0050", "01", "78"))
     )
 
-    assert found == InboundConnections(waiting=2, accepted=1)
+    assert counts == InboundConnections(waiting=2, accepted=1)
 
 
-def test_what_the_container_began_itself_does_not_count() -> None:
-    """Nor what is over."""
-    found = count_inbound(table(("0050", "0A", "77"), ("C350", "01", "79"), ("0050", "06", "0")))
+def test_outbound_and_closed_connections_do_not_count() -> None:
+    counts = count_inbound(table(("0050", "0A", "77"), ("C350", "01", "79"), ("0050", "06", "0")))
 
-    assert found == InboundConnections()
+    assert counts == InboundConnections()
 
 
-def test_a_listener_for_both_families_is_in_the_other_table() -> None:
-    """Linux lists IPv4 connections to it with IPv6."""
-    found = count_inbound(table(("0050", "01", "0")), table(("0050", "0A", "77")))
+def test_dual_stack_listener_counts_ipv4_connections() -> None:
+    """Linux lists a dual-stack listener only in the IPv6 table."""
+    counts = count_inbound(table(("0050", "01", "0")), table(("0050", "0A", "77")))
 
-    assert found == InboundConnections(waiting=1)
+    assert counts == InboundConnections(waiting=1)

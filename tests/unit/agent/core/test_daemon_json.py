@@ -11,24 +11,24 @@ MARK = "\ufeff"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
-def test_a_byte_order_mark_is_passed_over(encoding: str) -> None:
+def test_byte_order_mark_is_ignored(encoding: str) -> None:
     """Notepad and PowerShell write one."""
     assert {"debug": True} == decode(f'{MARK}{{"debug": true}}\r\n'.encode(encoding))
 
 
 @pytest.mark.parametrize("content", [b"", b" \n", MARK.encode()])
-def test_an_empty_file_says_nothing(content: bytes) -> None:
+def test_empty_file_has_no_keys(content: bytes) -> None:
     assert {} == decode(content)
 
 
-def test_null_is_a_key_left_out() -> None:
+def test_null_omits_key() -> None:
     assert {"runtimes": {"x": {"path": "/x"}}} == decode(
         b'{"registry-mirrors": null, "runtimes": {"x": {"path": "/x", "runtimeArgs": null}}}'
     )
 
 
 @pytest.mark.parametrize(
-    ("content", "words"),
+    ("content", "message"),
     [
         (b'{"a": 1,\n "b": 2,\n}', "line 3, column 1: trailing comma in object"),
         (b'{\n  // why\n  "a": 1}', "line 2, column 3: JSON has no comments"),
@@ -37,8 +37,8 @@ def test_null_is_a_key_left_out() -> None:
         (b"[]", "Expected `object`, got `array`"),
     ],
 )
-def test_what_is_wrong_is_shown_by_its_place(content: bytes, words: str) -> None:
+def test_syntax_error_shows_line_and_column(content: bytes, message: str) -> None:
     with pytest.raises(InvalidArgument) as refused:
         decode(content)
 
-    assert words == refused.value.message
+    assert message == refused.value.message

@@ -1,4 +1,4 @@
-"""One command tells an operator what is wrong with a node."""
+"""The checks of `skep doctor`."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from agent.core.diagnosis import (
     diagnose_node,
 )
 
-MADE = datetime(2026, 1, 1, tzinfo=UTC)
-ENDS = MADE + timedelta(days=90)
+ISSUED = datetime(2026, 1, 1, tzinfo=UTC)
+EXPIRES = ISSUED + timedelta(days=90)
 
 
-def test_a_node_that_is_well_has_no_troubles() -> None:
+def test_healthy_node_has_no_problems() -> None:
     managers = ReportedCluster(HasQuorum=True, Members=[ReportedManager("a", IsReachable=True)])
 
     assert [] == diagnose_disk("/data", 1 << 30)
     assert [] == diagnose_node(ReportedSwarm("active")) == diagnose_node(ReportedSwarm("inactive"))
     assert [] == diagnose_managers(managers)
-    assert [] == diagnose_certificate(MADE, ENDS, MADE + timedelta(days=80))
+    assert [] == diagnose_certificate(ISSUED, EXPIRES, ISSUED + timedelta(days=80))
 
 
 def test_a_disk_that_is_nearly_full_is_named() -> None:
@@ -34,37 +34,39 @@ def test_a_disk_that_is_nearly_full_is_named() -> None:
 
 
 @pytest.mark.parametrize(
-    ("swarm", "words"),
+    ("swarm", "message"),
     [
         (ReportedSwarm("locked"), "docker swarm unlock"),
         (ReportedSwarm("active", Error="the manager ended: disk is full"), "disk is full"),
         (ReportedSwarm("pending"), "no manager has accepted"),
     ],
 )
-def test_a_node_says_what_keeps_it_from_its_swarm(swarm: ReportedSwarm, words: str) -> None:
-    assert words in diagnose_node(swarm)[0]
+def test_swarm_state_problems_are_reported(swarm: ReportedSwarm, message: str) -> None:
+    assert message in diagnose_node(swarm)[0]
 
 
-def test_managers_that_do_not_answer_are_named() -> None:
+def test_unreachable_managers_are_reported() -> None:
     members = [ReportedManager("a", IsReachable=True), ReportedManager("b", IsReachable=False)]
 
-    found = diagnose_managers(ReportedCluster(HasQuorum=False, Members=members))
+    problems = diagnose_managers(ReportedCluster(HasQuorum=False, Members=members))
 
-    assert "no quorum" in found[0]
-    assert "manager b: it does not answer" == found[1]
+    assert "no quorum" in problems[0]
+    assert "manager b: it does not answer" == problems[1]
 
 
 @pytest.mark.parametrize(
-    ("now", "words"),
+    ("now", "message"),
     [
-        (MADE - timedelta(days=1), "clock"),
-        (ENDS + timedelta(days=1), "it expired"),
-        (ENDS - timedelta(days=1), "not renewed in time"),
+        (ISSUED - timedelta(days=1), "clock"),
+        (EXPIRES + timedelta(days=1), "it expired"),
+        (EXPIRES - timedelta(days=1), "not renewed in time"),
     ],
 )
-def test_a_certificate_outside_its_days_is_told(now: datetime, words: str) -> None:
-    assert words in diagnose_certificate(MADE, ENDS, now)[0]
+def test_invalid_or_expiring_certificate_is_reported(now: datetime, message: str) -> None:
+    assert message in diagnose_certificate(ISSUED, EXPIRES, now)[0]
 
 
-def test_an_hours_certificate_is_not_old_from_the_start() -> None:
-    assert [] == diagnose_certificate(MADE, MADE + timedelta(hours=1), MADE + timedelta(minutes=30))
+def test_short_lived_certificate_is_not_reported_as_expiring() -> None:
+    assert [] == diagnose_certificate(
+        ISSUED, ISSUED + timedelta(hours=1), ISSUED + timedelta(minutes=30)
+    )

@@ -1,4 +1,4 @@
-"""Files that people bring from dockerd start Skep, or are refused with the reason."""
+"""A daemon.json from dockerd starts Skep, or is refused with the reason."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.daemon_flags import FILE_ALONE, add_flags, flags_as_keys
+from agent.cli.daemon_flags import FILE_ONLY_KEYS, add_flags, flags_as_keys
 from agent.cli.daemon_help import HELP
 from agent.core.docker_keys import (
     SELINUX,
@@ -17,14 +17,15 @@ from agent.core.docker_keys import (
     filter_unsupported,
     format_value,
 )
-from agent.startup.config import InvalidConfiguration, make_config, read_config
+from agent.startup.config import make_config, read_config
+from agent.startup.engine_settings import InvalidConfiguration
 from agent.startup.options import KEYS
 from api.errors import InvalidArgument
 
 DOCS = Path(__file__).parents[4] / "docs"
 
-# Written anew after what provisioning scripts, hardening guides and bug reports publish.
-STARTS = {
+# Modelled on the files in provisioning scripts, hardening guides and bug reports.
+ACCEPTED = {
     "kubernetes": {
         "exec-opts": ["native.cgroupdriver=systemd"],
         "log-driver": "json-file",
@@ -99,26 +100,26 @@ REFUSED = {
 }
 
 
-@pytest.mark.parametrize("name", STARTS)
+@pytest.mark.parametrize("name", ACCEPTED)
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_file_of_dockerd_starts_the_daemon(name: str, encoding: str, tmp_path: Path) -> None:
     file = tmp_path / "daemon.json"
-    file.write_text(json.dumps(STARTS[name], indent=2), encoding, newline="\r\n")
+    file.write_text(json.dumps(ACCEPTED[name], indent=2), encoding, newline="\r\n")
 
-    assert make_config(STARTS[name], file) == read_config(file, {})
+    assert make_config(ACCEPTED[name], file) == read_config(file, {})
 
 
 @pytest.mark.parametrize("name", REFUSED)
-def test_what_would_be_unsafe_or_missing_is_refused_with_the_reason(name: str) -> None:
-    given, reason = REFUSED[name]
+def test_unsupported_value_is_refused_with_reason(name: str) -> None:
+    options, reason = REFUSED[name]
 
     with pytest.raises(InvalidConfiguration) as caught:
-        make_config(given)
+        make_config(options)
 
     assert reason in caught.value.message
 
 
-def test_a_key_that_changes_nothing_is_a_line_in_the_log() -> None:
+def test_ignored_key_produces_warning() -> None:
     config = make_config({"userland-proxy-path": "/bin/x", "storage-driver": "overlay2"})
 
     assert [
@@ -129,17 +130,17 @@ def test_a_key_that_changes_nothing_is_a_line_in_the_log() -> None:
 
 def test_selinux_matters_where_the_kernel_has_it() -> None:
     """Elsewhere dockerd only warns."""
-    given = {"selinux-enabled": True}
+    options = {"selinux-enabled": True}
 
     with pytest.raises(InvalidArgument, match="containers get no SELinux labels"):
-        filter_unsupported(given, KEYS)
+        filter_unsupported(options, KEYS)
 
     lines = ("selinux-enabled changes nothing: the kernel has no SELinux",)
-    assert ({}, lines) == filter_unsupported(given, KEYS, {SELINUX})
+    assert ({}, lines) == filter_unsupported(options, KEYS, {SELINUX})
 
 
 def test_proxies_become_variables_and_are_not_logged() -> None:
-    config = make_config(STARTS["proxy"])
+    config = make_config(ACCEPTED["proxy"])
 
     assert {"HTTP_PROXY": "http://ann:pw@proxy.lan:3128", "NO_PROXY": ".lan"} == config.proxies
     assert () == config.warnings
@@ -149,23 +150,23 @@ def test_devices_by_cdi_can_be_switched_off() -> None:
     assert () == make_config({"features": {"cdi": False}}).settings.cdi_spec_dirs
 
 
-def test_no_key_is_both_ours_and_foreign() -> None:
+def test_no_key_is_both_supported_and_unsupported() -> None:
     assert set() == KEYS & UNSUPPORTED_KEYS.keys()
     assert ({"debug": True}, ()) == filter_unsupported({"debug": True}, KEYS)
 
 
 def test_every_flag_has_a_line_of_help() -> None:
-    missing = KEYS - HELP.keys() - FILE_ALONE
+    missing = KEYS - HELP.keys() - FILE_ONLY_KEYS
 
     assert set() == missing
 
 
-def test_dockerds_flags_are_taken() -> None:
+def test_dockerd_flags_are_accepted() -> None:
     parser = argparse.ArgumentParser()
     add_flags(parser)
     line = "--storage-opt overlay2.override_kernel_check=1 -s overlay2 --userland-proxy=false"
 
-    given = flags_as_keys(
+    options = flags_as_keys(
         parser.parse_args(
             [*line.split(), "--https-proxy", "http://p", "--feature", "cdi=false", "-r"]
         )
@@ -178,7 +179,7 @@ def test_dockerds_flags_are_taken() -> None:
         "proxies": {"https-proxy": "http://p"},
         "features": {"cdi": False},
         "restart": True,
-    } == given
+    } == options
 
 
 def describe(key: UnsupportedKey) -> str:
@@ -195,8 +196,8 @@ def describe(key: UnsupportedKey) -> str:
     return f"{accepted}; else refused: {key.refusal}"
 
 
-def test_the_guide_has_the_table_of_the_code() -> None:
-    shown = (DOCS / "configuration.md").read_text().partition("## Docker's other keys")[2]
+def test_manual_table_matches_unsupported_keys() -> None:
+    section = (DOCS / "configuration.md").read_text().partition("## Docker's other keys")[2]
 
     rows = [f"| `{name}` | {describe(key)} |" for name, key in sorted(UNSUPPORTED_KEYS.items())]
-    assert rows == [line for line in shown.splitlines() if line.startswith("| `")]
+    assert rows == [line for line in section.splitlines() if line.startswith("| `")]

@@ -1,4 +1,4 @@
-"""Resources that an operator makes up, as daemon.json has them."""
+"""Parsing `node-generic-resources` of daemon.json."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from api.errors import InvalidArgument
 from api.types.resources import DiscreteGenericResource, GenericResource, NamedGenericResource
 
 
-def test_counted_and_named_resources_are_told_apart() -> None:
+def test_discrete_and_named_resources_are_parsed() -> None:
     expected = (
         GenericResource(DiscreteResourceSpec=DiscreteGenericResource(Kind="ssd", Value=3)),
         GenericResource(NamedResourceSpec=NamedGenericResource(Kind="gpu", Value="UUID1")),
@@ -23,6 +23,6 @@ def test_counted_and_named_resources_are_told_apart() -> None:
     "texts",
     [["gpu"], ["gpu="], ["=1"], ["gpu=1", "gpu=2"], ["gpu=1", "gpu=a"], ["gpu=a,gpu=a"], ["g=-1"]],
 )
-def test_nonsense_is_refused(texts: list[str]) -> None:
+def test_invalid_resources_are_refused(texts: list[str]) -> None:
     with pytest.raises(InvalidArgument, match="could not parse GenericResource"):
         parse_generic_resources(texts)

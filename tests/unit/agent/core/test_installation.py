@@ -1,4 +1,4 @@
-"""`skep install`: what it changes, and in which order."""
+"""The steps of `skep install`, and their order."""
 
 from __future__ import annotations
 
@@ -28,57 +28,57 @@ def test_service_is_written_and_started() -> None:
         "write /etc/systemd/system/skep.service",
         "systemctl daemon-reload",
         "systemctl enable --now skep.service",
-    ] == [describe(each) for each in plan_install(InstallState(), "[Unit]", replace_docker=False)]
+    ] == [describe(item) for item in plan_install(InstallState(), "[Unit]", replace_docker=False)]
 
 
-def test_packaged_unit_stays_the_one() -> None:
+def test_packaged_unit_is_not_overwritten() -> None:
     steps = plan_install(InstallState(has_packaged_unit=True), "[Unit]", replace_docker=False)
 
-    assert not any(isinstance(each, WriteFile) for each in steps)
+    assert not any(isinstance(item, WriteFile) for item in steps)
 
 
-def test_docker_ends_before_its_socket_is_taken() -> None:
+def test_docker_is_disabled_before_its_socket_is_replaced() -> None:
     steps = plan_install(DOCKER, "[Unit]", replace_docker=True)
 
-    kinds = [describe(each) for each in steps]
-    assert kinds.index("systemctl disable --now docker.socket docker.service") < kinds.index(
+    lines = [describe(item) for item in steps]
+    assert lines.index("systemctl disable --now docker.socket docker.service") < lines.index(
         "link /run/docker.sock to /run/skep.sock"
     )
 
 
-def test_dockers_configuration_comes_without_its_directories() -> None:
+def test_docker_configuration_is_copied_without_directories() -> None:
     steps = plan_install(DOCKER, "[Unit]", replace_docker=True)
 
     written = next(
-        each for each in steps if isinstance(each, WriteFile) and "daemon.json" in each.path
+        item for item in steps if isinstance(item, WriteFile) and "daemon.json" in item.path
     )
     assert {"icc": False} == json.loads(written.content)
 
 
-def test_docker_gets_its_place_back() -> None:
+def test_restore_enables_docker_again() -> None:
     steps = plan_restore(DOCKER)
 
-    assert not any(isinstance(each, CreateSymlink) for each in steps)
+    assert not any(isinstance(item, CreateSymlink) for item in steps)
     assert Systemctl(("enable", "--now", "docker.socket", "docker.service")) == steps[-1]
 
 
 def test_dockers_own_socket_is_left_alone() -> None:
     removed = [
-        [describe(each) for each in plan_restore(replace(DOCKER, has_taken_socket=taken))]
+        [describe(item) for item in plan_restore(replace(DOCKER, has_taken_socket=taken))]
         for taken in (False, True)
     ]
 
-    assert [False, True] == ["remove /run/docker.sock" in each for each in removed]
+    assert [False, True] == ["remove /run/docker.sock" in item for item in removed]
 
 
 def test_settings_that_stay_with_docker_are_named() -> None:
-    found = replace(DOCKER, docker_configuration={"bip": "10.9.0.1/24", "icc": False})
+    state = replace(DOCKER, docker_configuration={"bip": "10.9.0.1/24", "icc": False})
 
-    (note,) = configuration_notes(found)
-    (whole,) = configuration_notes(replace(found, configuration={"debug": True}))
+    (note,) = configuration_notes(state)
+    (file_note,) = configuration_notes(replace(state, configuration={"debug": True}))
 
     assert note.startswith('"bip": "10.9.0.1/24" is not taken over')
-    assert whole.startswith("/etc/docker/daemon.json is not taken over")
+    assert file_note.startswith("/etc/docker/daemon.json is not taken over")
 
 
 def test_program_with_a_blank_or_percent_sign_is_quoted_in_the_unit() -> None:

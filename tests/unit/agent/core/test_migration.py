@@ -1,4 +1,4 @@
-"""What comes over from another daemon, and in which form."""
+"""The plan of a migration, and the requests that recreate the old daemon's objects."""
 
 from __future__ import annotations
 
@@ -44,38 +44,38 @@ OLD = Inventory(
 )
 
 
-def test_plan_names_what_comes_and_what_changes() -> None:
-    found = plan(OLD, Inventory())
+def test_plan_lists_transfers_and_remarks() -> None:
+    result = plan(OLD, Inventory())
 
-    assert ["sha256:1"] == [each.image_id for each in found.images]
-    assert ["app"] == [each["Name"] for each in found.networks]
-    assert ["f" * 64] == [each["Name"] for each in found.volumes]
+    assert ["sha256:1"] == [item.image_id for item in result.images]
+    assert ["app"] == [item["Name"] for item in result.networks]
+    assert ["f" * 64] == [item["Name"] for item in result.volumes]
     assert [
         "container db: logs go to json-file, splunk is not there",
         "container db: its disk has no quota any more",
         "container db: its fixed address on app is not kept",
         "volume nfs: the driver convoy is not available",
-    ] == list(found.remarks)
+    ] == list(result.remarks)
 
 
-def test_what_is_there_is_not_moved_again() -> None:
-    there = Inventory(
+def test_existing_objects_are_not_transferred_again() -> None:
+    existing = Inventory(
         images=[{"Id": "sha256:1", "RepoTags": ["db:1"]}],
         networks=[{"Name": "app"}],
         volumes=[{"Name": "f" * 64}],
         containers=[{"Name": "/db", "Mounts": [{"Name": "f" * 64}]}],
     )
 
-    assert plan(OLD, there).is_empty
+    assert plan(OLD, existing).is_empty
 
 
-def test_some_kinds_alone_are_moved() -> None:
-    found = plan(OLD, Inventory(), {"images"})
+def test_only_selected_kinds_are_transferred() -> None:
+    result = plan(OLD, Inventory(), {"images"})
 
-    assert (1, 0, 0) == (len(found.images), len(found.volumes), len(found.containers))
+    assert (1, 0, 0) == (len(result.images), len(result.volumes), len(result.containers))
 
 
-def test_container_is_asked_for_as_it_was() -> None:
+def test_container_request_reproduces_settings() -> None:
     request = container_request(DATABASE, OLD)
 
     host = request["HostConfig"]
@@ -86,7 +86,7 @@ def test_container_is_asked_for_as_it_was() -> None:
     assert {"app": {"Aliases": ["db"]}} == request["NetworkingConfig"]["EndpointsConfig"]
 
 
-def test_files_of_a_container_are_named_by_their_highest_new_path() -> None:
+def test_changed_paths_are_topmost_new_paths() -> None:
     changes = [
         {"Path": "/etc", "Kind": 0},
         {"Path": "/etc/motd", "Kind": 0},
@@ -99,12 +99,12 @@ def test_files_of_a_container_are_named_by_their_highest_new_path() -> None:
     assert ["/etc/motd", "/srv/new"] == changed_paths(changes)
 
 
-def test_mounts_are_no_files_of_the_container() -> None:
+def test_mount_points_are_not_changed_paths() -> None:
     added = ["/app", "/app/data", "/app/data/hidden", "/app/data.log", "/app/own", "/app/own/a"]
 
-    found = changed_paths([{"Path": path, "Kind": 1} for path in added], ["/app/data"])
+    result = changed_paths([{"Path": path, "Kind": 1} for path in added], ["/app/data"])
 
-    assert ["/app/data.log", "/app/own"] == found
+    assert ["/app/data.log", "/app/own"] == result
 
 
 def container(name, *, volume="", network="bridge", started="1", running=True, **host):
@@ -120,16 +120,16 @@ def container(name, *, volume="", network="bridge", started="1", running=True, *
     }
 
 
-def side(*containers):
+def inventory(*containers):
     return Inventory(containers=containers, networks=OLD.networks, volumes=[{"Name": "v"}])
 
 
-def names(found):
-    return sorted("".join(each["Name"][1:] for each in group) for group in found.groups)
+def names(result):
+    return sorted("".join(item["Name"][1:] for item in group) for group in result.groups)
 
 
 def test_containers_that_work_together_move_together_and_in_order() -> None:
-    old = side(
+    old = inventory(
         container("a", volume="v", started="3"),
         container("b", network="app", started="2"),
         container("c", volume="v", network="app", started="4"),
@@ -142,12 +142,12 @@ def test_containers_that_work_together_move_together_and_in_order() -> None:
 
 
 def test_container_that_a_stop_would_delete_stays_with_its_group_and_volume() -> None:
-    old = side(container("a", volume="v", AutoRemove=True), container("b", volume="v"))
+    old = inventory(container("a", volume="v", AutoRemove=True), container("b", volume="v"))
 
-    found = plan(old, Inventory())
+    result = plan(old, Inventory())
 
-    assert ((), ()) == (found.groups, found.volumes)
-    assert "container b stays: it works together with a" in found.remarks
+    assert ((), ()) == (result.groups, result.volumes)
+    assert "container b stays: it works together with a" in result.remarks
 
 
 @pytest.mark.parametrize(
@@ -156,14 +156,14 @@ def test_container_that_a_stop_would_delete_stays_with_its_group_and_volume() ->
     ids=["foreign", "outdated", "current", "unfinished"],
 )
 def test_only_an_unfinished_copy_of_a_volume_is_replaced(copies, groups, volumes) -> None:
-    old = side(container("a", volume="v", started="2"))
+    old = inventory(container("a", volume="v", started="2"))
 
-    found = plan(old, side(), journal=MigrationJournal(volumes=copies))
+    result = plan(old, inventory(), journal=MigrationJournal(volumes=copies))
 
-    assert (groups, volumes) == (names(found), len(found.volumes))
+    assert (groups, volumes) == (names(result), len(result.volumes))
 
 
-def test_repeated_run_leaves_a_name_with_the_image_that_was_built_since() -> None:
+def test_repeated_run_keeps_tag_that_was_rebuilt_since() -> None:
     new = Inventory(images=[{"Id": "sha256:7"}, {"Id": "sha256:8", "RepoTags": ["db:1"]}])
 
     assert plan(OLD, new, {"images"}, MigrationJournal(images={"sha256:1": "sha256:7"})).is_empty

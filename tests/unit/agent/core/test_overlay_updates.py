@@ -1,4 +1,4 @@
-"""News that come faster than they can be taken over."""
+"""Merging overlay updates that arrive faster than they can be applied."""
 
 from __future__ import annotations
 
@@ -26,67 +26,65 @@ def service(*targets: str) -> OverlayService:
     return OverlayService(id="s", names=("s",), targets=dict.fromkeys(targets, 1))
 
 
-def test_the_later_word_counts() -> None:
-    """Of each member and each service."""
+def test_later_update_wins_for_each_member_and_service() -> None:
     first = NetworkUpdate(
         network_id="a",
         members=(member("x"), member("y")),
         removed_members=("z",),
         services=(service("x"),),
     )
-    then = NetworkUpdate(
+    second = NetworkUpdate(
         network_id="a",
         members=(member("z"), member("y", "10.0.1.3")),
         removed_members=("x",),
         services=(service("y"),),
     )
 
-    told = merge_updates(
-        OverlayUpdate(networks=(first,), sequence=1), OverlayUpdate(networks=(then,), sequence=2)
+    merged = merge_updates(
+        OverlayUpdate(networks=(first,), sequence=1), OverlayUpdate(networks=(second,), sequence=2)
     )
 
-    (news,) = told.networks
-    assert {each.id: each.addresses[0] for each in news.members} == {
+    (update,) = merged.networks
+    assert {item.id: item.addresses[0] for item in update.members} == {
         "y": "10.0.1.3",
         "z": "10.0.1.2",
     }
-    assert news.removed_members == ("x",)
-    assert news.services == (service("y"),)
-    assert told.sequence == 2
+    assert update.removed_members == ("x",)
+    assert update.services == (service("y"),)
+    assert merged.sequence == 2
 
 
-def test_what_follows_the_whole_of_a_network_belongs_to_it() -> None:
-    """A whole one may come in pieces."""
-    whole = NetworkUpdate(network_id="a", network=ClusterNetwork(ID="a"), members=(member("x"),))
-    first = OverlayUpdate(is_complete=True, networks=(whole,), sequence=1)
+def test_changes_are_merged_into_complete_network() -> None:
+    """A complete network may arrive in several messages."""
+    full = NetworkUpdate(network_id="a", network=ClusterNetwork(ID="a"), members=(member("x"),))
+    first = OverlayUpdate(is_complete=True, networks=(full,), sequence=1)
     more = NetworkUpdate(network_id="a", members=(member("y"),), removed_services=("s",))
 
-    told = merge_updates(first, OverlayUpdate(networks=(more,), sequence=2))
+    merged = merge_updates(first, OverlayUpdate(networks=(more,), sequence=2))
 
-    (news,) = told.networks
-    assert told.is_complete
-    assert news.network is not None
-    assert [each.id for each in news.members] == ["x", "y"]
+    (update,) = merged.networks
+    assert merged.is_complete
+    assert update.network is not None
+    assert [item.id for item in update.members] == ["x", "y"]
 
 
-def test_a_network_that_is_gone_is_told_anew_when_it_is_back() -> None:
-    """Nothing of before counts then."""
+def test_removed_or_recreated_network_discards_earlier_changes() -> None:
     first = OverlayUpdate(networks=(NetworkUpdate(network_id="a", members=(member("x"),)),))
-    gone = OverlayUpdate(networks=(NetworkUpdate(network_id="a", is_gone=True),))
+    removed = OverlayUpdate(networks=(NetworkUpdate(network_id="a", is_gone=True),))
     back = NetworkUpdate(network_id="a", network=ClusterNetwork(ID="a"), members=(member("y"),))
 
-    assert merge_updates(first, gone).networks == gone.networks
-    assert merge_updates(merge_updates(first, gone), OverlayUpdate(networks=(back,))).networks == (
-        back,
-    )
+    assert merge_updates(first, removed).networks == removed.networks
+    assert merge_updates(
+        merge_updates(first, removed), OverlayUpdate(networks=(back,))
+    ).networks == (back,)
 
 
-def test_everything_anew_replaces_all() -> None:
+def test_complete_update_replaces_everything() -> None:
     """Networks that it does not name are gone."""
     first = OverlayUpdate(networks=(NetworkUpdate(network_id="a", members=(member("x"),)),))
-    anew = OverlayUpdate(is_complete=True, sequence=9)
+    complete = OverlayUpdate(is_complete=True, sequence=9)
 
-    assert merge_updates(first, anew) == anew
+    assert merge_updates(first, complete) == complete
 
 
 NAMES = st.sets(st.sampled_from("abcd"), max_size=3)
@@ -94,13 +92,13 @@ STEPS = st.lists(
     st.one_of(
         NAMES.map(lambda names: NetworkUpdate(network_id="a", services=(service(*sorted(names)),))),
         st.builds(
-            lambda fresh, gone: NetworkUpdate(
+            lambda added, removed: NetworkUpdate(
                 network_id="a",
                 targets=(
                     TargetsChange(
                         service_id="s",
-                        targets=dict.fromkeys(sorted(fresh), 1),
-                        removed=tuple(sorted(gone - fresh)),
+                        targets=dict.fromkeys(sorted(added), 1),
+                        removed=tuple(sorted(removed - added)),
                     ),
                 ),
             ),
@@ -114,7 +112,7 @@ STEPS = st.lists(
 
 
 @given(STEPS)
-def test_targets_are_the_same_whether_news_come_one_by_one_or_together(
+def test_merged_updates_give_same_targets_as_sequential_ones(
     steps: list[NetworkUpdate],
 ) -> None:
     """Whole services and changes of targets, in any order."""
@@ -123,17 +121,17 @@ def test_targets_are_the_same_whether_news_come_one_by_one_or_together(
     for step in steps:
         one_by_one = after(one_by_one, step)
 
-    told = OverlayUpdate(networks=(steps[0],))
+    merged = OverlayUpdate(networks=(steps[0],))
     for step in steps[1:]:
-        told = merge_updates(told, OverlayUpdate(networks=(step,)))
+        merged = merge_updates(merged, OverlayUpdate(networks=(step,)))
 
-    assert one_by_one == after(before, told.networks[0])
+    assert one_by_one == after(before, merged.networks[0])
 
 
-def after(targets: set[str], news: NetworkUpdate) -> set[str]:
-    """Return the targets that a service has after news."""
-    for whole in news.services:
-        targets = set(whole.targets)
-    for change in news.targets:
+def after(targets: set[str], update: NetworkUpdate) -> set[str]:
+    """Return the targets that a service has after an update."""
+    for full in update.services:
+        targets = set(full.targets)
+    for change in update.targets:
         targets = (targets | change.targets.keys()) - set(change.removed)
     return targets

@@ -1,4 +1,4 @@
-"""Which manager a node asks next."""
+"""The weighted choice of the next manager to contact."""
 
 from __future__ import annotations
 
@@ -7,26 +7,26 @@ from agent.core.peers import WeightedPeers
 TWO = WeightedPeers().with_managers([("a", "10.0.0.1:1"), ("b", "10.0.0.2:1")])
 
 
-def test_nobody_is_chosen_of_nobody() -> None:
+def test_no_peers_gives_no_address() -> None:
     assert WeightedPeers().choose(0.5) is None
 
 
-def test_one_that_failed_is_chosen_seldom_and_one_that_answered_often() -> None:
+def test_failed_peer_is_chosen_rarely() -> None:
     peers = TWO.observe("10.0.0.1:1", succeeded=False).observe("10.0.0.2:1", succeeded=True)
 
-    chosen = [peers.choose(each / 100) for each in range(100)]
+    chosen = [peers.choose(step / 100) for step in range(100)]
 
     assert chosen.count("10.0.0.2:1") > 80
     assert "10.0.0.1:1" in chosen, "it may be back, so it is tried now and then"
 
 
-def test_those_that_were_tried_are_left_out_while_others_are_there() -> None:
-    assert {"10.0.0.2:1"} == {TWO.choose(each / 10, ["10.0.0.1:1"]) for each in range(10)}
+def test_tried_peers_are_skipped_while_others_remain() -> None:
+    assert {"10.0.0.2:1"} == {TWO.choose(step / 10, ["10.0.0.1:1"]) for step in range(10)}
     assert TWO.choose(0.1, ["10.0.0.1:1", "10.0.0.2:1"]) is not None
 
 
-def test_news_keep_standings_and_silence_is_no_news() -> None:
-    """A node that forgot all managers could never find back."""
+def test_update_keeps_weights_and_empty_update_is_ignored() -> None:
+    """A node that forgot all managers could never reconnect."""
     peers = TWO.observe("10.0.0.1:1", succeeded=True)
 
     assert peers == peers.with_managers([])

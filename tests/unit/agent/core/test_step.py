@@ -1,4 +1,4 @@
-"""What is done next with a task: the whole table."""
+"""The task state machine."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from agent.core.step import ControllerCall, Intent, failure_state, intent_of, is_terminal, next_step
 from api.types.tasks import TaskState
 
-GOOD_WAY = [
+HAPPY_PATH = [
     (TaskState.ASSIGNED, ControllerCall.TRANSITION),
     (TaskState.ACCEPTED, ControllerCall.TRANSITION),
     (TaskState.PREPARING, ControllerCall.PREPARE),
@@ -19,54 +19,52 @@ GOOD_WAY = [
 ]
 
 
-def test_a_task_that_is_wanted_goes_all_the_way() -> None:
-    state, way = TaskState.ASSIGNED, []
-    while (todo := next_step(state, TaskState.RUNNING)) is not None:
-        way.append((state, todo.call))
-        state = todo.state
+def test_desired_running_leads_to_complete() -> None:
+    state, path = TaskState.ASSIGNED, []
+    while (step := next_step(state, TaskState.RUNNING)) is not None:
+        path.append((state, step.call))
+        state = step.state
 
-    assert GOOD_WAY == way
+    assert HAPPY_PATH == path
     assert TaskState.COMPLETE is state
 
 
-def test_a_task_that_is_held_stops_when_it_is_ready() -> None:
-    """A restart delay passes while its successor is ready to start."""
+def test_desired_ready_stops_at_ready() -> None:
+    """A replacement task waits in READY during the restart delay."""
     state = TaskState.ASSIGNED
-    while (todo := next_step(state, TaskState.READY)) is not None:
-        state = todo.state
+    while (step := next_step(state, TaskState.READY)) is not None:
+        state = step.state
 
     assert TaskState.READY is state
 
 
-@pytest.mark.parametrize("state", [each for each in TaskState if each < TaskState.COMPLETE])
+@pytest.mark.parametrize("state", [state for state in TaskState if state < TaskState.COMPLETE])
 @pytest.mark.parametrize("desired", [TaskState.SHUTDOWN, TaskState.REMOVE])
-def test_a_task_that_is_not_wanted_is_shut_down_wherever_it_is(
-    state: TaskState, desired: TaskState
-) -> None:
-    todo = next_step(state, desired)
+def test_desired_shutdown_applies_in_every_live_state(state: TaskState, desired: TaskState) -> None:
+    step = next_step(state, desired)
 
-    assert todo is not None
-    assert (ControllerCall.SHUT_DOWN, TaskState.SHUTDOWN) == (todo.call, todo.state)
+    assert step is not None
+    assert (ControllerCall.SHUT_DOWN, TaskState.SHUTDOWN) == (step.call, step.state)
 
 
-@pytest.mark.parametrize("state", [each for each in TaskState if each >= TaskState.COMPLETE])
+@pytest.mark.parametrize("state", [state for state in TaskState if state >= TaskState.COMPLETE])
 @pytest.mark.parametrize("desired", list(TaskState))
-def test_what_is_over_stays_over(state: TaskState, desired: TaskState) -> None:
+def test_terminal_states_have_no_step(state: TaskState, desired: TaskState) -> None:
     assert next_step(state, desired) is None
     assert is_terminal(state)
 
 
 @pytest.mark.parametrize(("state", "desired"), list(product(TaskState, TaskState)))
 def test_every_step_goes_forward(state: TaskState, desired: TaskState) -> None:
-    """Managers refuse what falls back."""
-    todo = next_step(state, desired)
+    """Managers refuse a state that moves backwards."""
+    step = next_step(state, desired)
 
-    assert todo is None or todo.state > state
+    assert step is None or step.state > state
     assert failure_state(state) > state or is_terminal(state)
 
 
-def test_a_failure_is_a_rejection_before_the_start() -> None:
-    """`docker service ps` tells so whether it is the task or the program that is wrong."""
+def test_failure_before_start_is_rejection() -> None:
+    """`docker service ps` thus shows whether the spec or the process is at fault."""
     assert TaskState.REJECTED is failure_state(TaskState.PREPARING)
     assert TaskState.FAILED is failure_state(TaskState.STARTING)
     assert TaskState.FAILED is failure_state(TaskState.RUNNING)

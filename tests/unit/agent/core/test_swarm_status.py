@@ -1,4 +1,4 @@
-"""A node's place in the words of the API."""
+"""A node's swarm status, as the API shows it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MANAGER = SwarmStatus(
 
 
 @pytest.mark.parametrize(
-    ("standing", "state", "control", "header"),
+    ("status", "state", "control", "header"),
     [
         (SwarmStatus(), "inactive", False, "inactive"),
         (SwarmStatus(in_swarm=True), "pending", False, "pending"),
@@ -31,9 +31,9 @@ MANAGER = SwarmStatus(
     ],
 )
 def test_state_control_and_header(
-    standing: SwarmStatus, state: str, control: bool, header: str
+    status: SwarmStatus, state: str, control: bool, header: str
 ) -> None:
-    """What `docker info` and the CLI's ping read."""
-    assert state == local_state(standing)
-    assert control is has_control(standing)
-    assert header == ping_header(standing)
+    """`docker info` and the CLI's ping read these values."""
+    assert state == local_state(status)
+    assert control is has_control(status)
+    assert header == ping_header(status)

@@ -25,44 +25,44 @@ def task(
     configs: tuple[ConfigReference, ...] = (),
     env: tuple[str, ...] = (),
 ) -> AssignedTask:
-    """Return a task with these."""
+    """Return a task with these secrets, configs and variables."""
     spec = ContainerSpec(Secrets=[*secrets], Configs=[*configs], Env=[*env])
     return replace(TASK, Spec=TaskSpec(ContainerSpec=spec))
 
 
 def secret(name: str = "password", **target: str | int) -> SecretReference:
     """Return a reference to the secret."""
-    file = FileTarget(Name=name, **target)  # type: ignore[arg-type] # a test's own words
+    file = FileTarget(Name=name, **target)  # type: ignore[arg-type] # the tests pass valid fields
     return SecretReference(File=file, SecretID="s", SecretName="password")
 
 
-def test_a_secret_is_under_run_secrets_or_where_its_target_says() -> None:
-    found = files_of(task((secret(), secret("/etc/pw"))), NODE, SECRETS, {})
+def test_secret_path_is_in_run_secrets_unless_absolute() -> None:
+    files = files_of(task((secret(), secret("/etc/pw"))), NODE, SECRETS, {})
 
-    assert ["/run/secrets/password", "/etc/pw"] == [each.target for each in found]
+    assert ["/run/secrets/password", "/etc/pw"] == [file.target for file in files]
 
 
 def test_owner_and_mode_are_those_of_the_reference() -> None:
-    found = files_of(task((secret(UID="33", GID="34", Mode=0o440),)), NODE, SECRETS, {})
+    files = files_of(task((secret(UID="33", GID="34", Mode=0o440),)), NODE, SECRETS, {})
 
-    assert [TaskFile("/run/secrets/password", 33, 34, 0o440, b"hunter2")] == found
+    assert [TaskFile("/run/secrets/password", 33, 34, 0o440, b"hunter2")] == files
 
 
 def test_a_config_is_under_the_root() -> None:
     reference = ConfigReference(File=FileTarget(Name="conf"), ConfigID="c", ConfigName="conf")
 
     assert ["/conf"] == [
-        each.target for each in files_of(task(configs=(reference,)), NODE, {}, CONFIGS)
+        file.target for file in files_of(task(configs=(reference,)), NODE, {}, CONFIGS)
     ]
 
 
-def test_a_config_of_the_runtime_is_no_file() -> None:
+def test_runtime_config_creates_no_file() -> None:
     reference = ConfigReference(Runtime=RuntimeTarget(), ConfigID="c", ConfigName="conf")
 
     assert [] == files_of(task(configs=(reference,)), NODE, {}, CONFIGS)
 
 
-def test_what_did_not_come_is_named() -> None:
+def test_missing_secret_is_named() -> None:
     with pytest.raises(MissingDependency, match="secret password not found"):
         files_of(task((secret(),)), NODE, {}, {})
 
@@ -72,17 +72,17 @@ def test_an_owner_must_be_a_number() -> None:
         files_of(task((secret(UID="www"),)), NODE, SECRETS, {})
 
 
-def test_templates_know_the_task_its_secrets_and_its_environment() -> None:
+def test_templates_can_use_task_secrets_and_environment() -> None:
     text = b'{{.Service.Name}}:{{secret "password"}}:{{env "A"}}:{{env "B"}}'
     configs = {"c": AssignedConfig(ID="c", Name="x", Data=text, Templating=Driver("golang"))}
     reference = ConfigReference(File=FileTarget(Name="x"), ConfigID="c", ConfigName="x")
 
-    found = files_of(task((secret(),), (reference,), ("A=1",)), NODE, SECRETS, configs)
+    files = files_of(task((secret(),), (reference,), ("A=1",)), NODE, SECRETS, configs)
 
-    assert b"web:hunter2:1:" == found[1].content
+    assert b"web:hunter2:1:" == files[1].content
 
 
-def test_templates_of_what_is_not_there_are_refused() -> None:
+def test_template_with_unknown_secret_is_refused() -> None:
     configs = {
         "c": AssignedConfig(
             ID="c", Name="x", Data=b'{{secret "other"}}', Templating=Driver("golang")
@@ -94,7 +94,7 @@ def test_templates_of_what_is_not_there_are_refused() -> None:
         files_of(task(configs=(reference,)), NODE, {}, configs)
 
 
-def test_secrets_are_shown_nowhere() -> None:
+def test_repr_hides_secret_data() -> None:
     """A log line or a traceback shows reprs."""
     (file,) = files_of(task((secret(),)), NODE, SECRETS, {})
 

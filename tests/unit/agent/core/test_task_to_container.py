@@ -1,4 +1,4 @@
-"""The container that a task comes to."""
+"""Converting a task to the request that creates its container."""
 
 from __future__ import annotations
 
@@ -47,18 +47,18 @@ TASK = AssignedTask(
 )
 
 
-def of(task: AssignedTask = TASK, **spec: Any) -> ContainerCreateRequest:
+def request_of(task: AssignedTask = TASK, **spec: Any) -> ContainerCreateRequest:
     """Return the request for a task whose container spec has these fields."""
     container = ContainerSpec(**{"Image": "nginx", **spec})
     changed = replace(task, Spec=replace(task.Spec, ContainerSpec=container))
     return container_of(changed, NODE, {}).request
 
 
-def host(task: AssignedTask = TASK, **spec: Any) -> HostConfig:
-    """Return the host's part of it."""
-    found = of(task, **spec).HostConfig
-    assert found is not None
-    return found
+def host_config_of(task: AssignedTask = TASK, **spec: Any) -> HostConfig:
+    """Return the `HostConfig` of that request."""
+    result = request_of(task, **spec).HostConfig
+    assert result is not None
+    return result
 
 
 def with_resources(**resources: Any) -> AssignedTask:
@@ -67,12 +67,12 @@ def with_resources(**resources: Any) -> AssignedTask:
 
 
 def test_names_are_service_slot_and_id() -> None:
-    """Scripts take them apart."""
+    """Scripts parse these names."""
     assert "web.3.t1" == task_name(TASK)
     assert "web.n1.t1" == task_name(replace(TASK, Slot=0)), "a global service's slot is the node"
 
 
-def test_labels_are_the_specs_and_the_references_own() -> None:
+def test_labels_combine_spec_and_swarm_labels() -> None:
     expected = {
         "app": "web",
         "com.docker.swarm.task": "",
@@ -83,24 +83,26 @@ def test_labels_are_the_specs_and_the_references_own() -> None:
         "com.docker.swarm.service.name": "web",
     }
 
-    assert expected == of(Labels={"app": "web", "com.docker.swarm.task.id": "forged"}).Labels
+    assert (
+        expected == request_of(Labels={"app": "web", "com.docker.swarm.task.id": "forged"}).Labels
+    )
 
 
 def test_command_and_arguments() -> None:
-    """A command takes the place of the entrypoint, arguments alone leave it."""
-    command = of(Command=["sh", "-c"], Args=["true"])
+    """A command replaces the entrypoint; arguments alone keep it."""
+    command = request_of(Command=["sh", "-c"], Args=["true"])
     assert (["sh", "-c"], ["true"]) == (command.Entrypoint, command.Cmd)
 
-    arguments = of(Args=["true"])
+    arguments = request_of(Args=["true"])
     assert (None, ["true"]) == (arguments.Entrypoint, arguments.Cmd)
 
-    nothing = of()
+    nothing = request_of()
     assert (None, None) == (nothing.Entrypoint, nothing.Cmd)
 
 
-def test_plain_fields_go_where_the_engine_has_them() -> None:
+def test_spec_fields_map_to_container_config() -> None:
     probe = HealthConfig(Test=["CMD", "true"])
-    found = of(
+    result = request_of(
         Dir="/srv",
         User="1:2",
         TTY=True,
@@ -111,20 +113,24 @@ def test_plain_fields_go_where_the_engine_has_them() -> None:
     )
 
     assert ("/srv", "1:2", True, True, "SIGINT", 2, probe) == (
-        found.WorkingDir,
-        found.User,
-        found.Tty,
-        found.OpenStdin,
-        found.StopSignal,
-        found.StopTimeout,
-        found.Healthcheck,
+        result.WorkingDir,
+        result.User,
+        result.Tty,
+        result.OpenStdin,
+        result.StopSignal,
+        result.StopTimeout,
+        result.Healthcheck,
     )
-    assert (UNSET, None, UNSET) == (of().StopSignal, of().StopTimeout, of().Healthcheck)
+    assert (UNSET, None, UNSET) == (
+        request_of().StopSignal,
+        request_of().StopTimeout,
+        request_of().Healthcheck,
+    )
 
 
-def test_host_fields_go_where_the_engine_has_them() -> None:
+def test_spec_fields_map_to_host_config() -> None:
     mount = Mount(Type="tmpfs", Target="/tmp")
-    found = host(
+    result = host_config_of(
         Groups=["audio"],
         ReadOnly=True,
         Init=True,
@@ -154,26 +160,26 @@ def test_host_fields_go_where_the_engine_has_them() -> None:
             DnsOptions=["ndots:2"],
             ExtraHosts=["db:10.0.0.1"],
         )
-        == found
+        == result
     )
 
 
 def test_placeholders_are_filled_in() -> None:
-    found = of(
+    result = request_of(
         Hostname="{{.Service.Name}}-{{.Task.Slot}}",
         Env=["NODE={{.Node.Hostname}}", 'TIER={{index .Service.Labels "tier"}}'],
         Mounts=[Mount(Type="volume", Source="data-{{.Task.Slot}}", Target="/data")],
     )
 
-    assert ("web-3", ["NODE=host0", "TIER=front"]) == (found.Hostname, found.Env)
-    assert found.HostConfig is not None
-    assert found.HostConfig.Mounts
-    assert "data-3" == found.HostConfig.Mounts[0].Source
+    assert ("web-3", ["NODE=host0", "TIER=front"]) == (result.Hostname, result.Env)
+    assert result.HostConfig is not None
+    assert result.HostConfig.Mounts
+    assert "data-3" == result.HostConfig.Mounts[0].Source
 
 
-def test_placeholders_that_make_no_sense_are_refused() -> None:
+def test_unknown_placeholder_is_refused() -> None:
     with pytest.raises(TemplateError):
-        of(Hostname="{{.Nonsense}}")
+        request_of(Hostname="{{.Nonsense}}")
 
 
 def test_limits_and_reservations() -> None:
@@ -184,45 +190,45 @@ def test_limits_and_reservations() -> None:
         MemorySwappiness=5,
     )
 
-    found = host(task)
+    result = host_config_of(task)
 
     assert (500_000_000, 100 << 20, 10, 0, 110 << 20, 5) == (
-        found.NanoCpus,
-        found.Memory,
-        found.PidsLimit,
-        found.MemoryReservation,
-        found.MemorySwap,
-        found.MemorySwappiness,
+        result.NanoCpus,
+        result.Memory,
+        result.PidsLimit,
+        result.MemoryReservation,
+        result.MemorySwap,
+        result.MemorySwappiness,
     )
 
 
-def test_swap_needs_a_limit_of_memory() -> None:
+def test_swap_needs_memory_limit() -> None:
     with pytest.raises(InvalidArgument, match="needs a memory limit"):
-        host(with_resources(SwapBytes=1))
-    assert -1 == host(with_resources(SwapBytes=-1)).MemorySwap
+        host_config_of(with_resources(SwapBytes=1))
+    assert -1 == host_config_of(with_resources(SwapBytes=-1)).MemorySwap
 
 
-def test_generic_resources_are_told_by_the_environment() -> None:
+def test_generic_resources_become_environment_variables() -> None:
     named = [
-        GenericResource(NamedResourceSpec=NamedGenericResource(Kind="gpu", Value=each))
-        for each in ("a", "b")
+        GenericResource(NamedResourceSpec=NamedGenericResource(Kind="gpu", Value=name))
+        for name in ("a", "b")
     ]
     counted = GenericResource(DiscreteResourceSpec=DiscreteGenericResource(Kind="ssd", Value=2))
 
-    found = of(replace(TASK, GenericResources=[*named, counted]), Env=["A=1"])
+    result = request_of(replace(TASK, GenericResources=[*named, counted]), Env=["A=1"])
 
-    assert ["A=1", "DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=2"] == found.Env
+    assert ["A=1", "DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=2"] == result.Env
 
 
 def test_target_port_is_published_on_each_of_its_host_ports() -> None:
     ports = [PortConfig(TargetPort=80, PublishedPort=n, PublishMode="host") for n in (8080, 8081)]
 
-    bindings = host(replace(TASK, Ports=ports)).PortBindings
+    bindings = host_config_of(replace(TASK, Ports=ports)).PortBindings
 
     assert bindings == {"80/tcp": [PortBinding(HostPort="8080"), PortBinding(HostPort="8081")]}
 
 
-def test_only_ports_of_the_host_are_published_by_the_container() -> None:
+def test_only_host_mode_ports_are_published() -> None:
     task = replace(
         TASK,
         Ports=[
@@ -232,16 +238,19 @@ def test_only_ports_of_the_host_are_published_by_the_container() -> None:
         ],
     )
 
-    assert {"80/tcp": [PortBinding(HostPort="8080")], "53/udp": [PortBinding(HostPort="")]} == host(
-        task
-    ).PortBindings
-    assert {"80/tcp": {}, "53/udp": {}} == of(task).ExposedPorts
+    assert {
+        "80/tcp": [PortBinding(HostPort="8080")],
+        "53/udp": [PortBinding(HostPort="")],
+    } == host_config_of(task).PortBindings
+    assert {"80/tcp": {}, "53/udp": {}} == request_of(task).ExposedPorts
 
 
 def test_the_log_driver_is_the_tasks() -> None:
-    found = host(replace(TASK, LogDriver=Driver("json-file", {"max-size": "1m"}))).LogConfig
+    result = host_config_of(
+        replace(TASK, LogDriver=Driver("json-file", {"max-size": "1m"}))
+    ).LogConfig
 
-    assert ("json-file", {"max-size": "1m"}) == (found.Type, found.Config)
+    assert ("json-file", {"max-size": "1m"}) == (result.Type, result.Config)
 
 
 @pytest.mark.parametrize(
@@ -262,25 +271,25 @@ def test_the_log_driver_is_the_tasks() -> None:
 def test_privileges_are_security_options(
     privileges: Privileges, expected: list[str] | None
 ) -> None:
-    assert expected == host(Privileges=privileges).SecurityOpt
+    assert expected == host_config_of(Privileges=privileges).SecurityOpt
 
 
-def test_what_this_node_cannot_run_is_refused_in_plain_words() -> None:
+def test_unsupported_features_are_refused() -> None:
     with pytest.raises(Unsupported, match="Windows"):
-        of(Privileges=Privileges(CredentialSpec=CredentialSpec(File="x")))
+        request_of(Privileges=Privileges(CredentialSpec=CredentialSpec(File="x")))
     with pytest.raises(Unsupported, match='runtime "plugin"'):
         container_of(replace(TASK, Spec=TaskSpec(Runtime="plugin")), NODE, {})
     with pytest.raises(Unsupported, match="volumes"):
-        of(Mounts=[Mount(Type="cluster", Source="v", Target="/v")])
+        request_of(Mounts=[Mount(Type="cluster", Source="v", Target="/v")])
 
 
-def test_without_one_of_its_networks_a_task_is_on_no_other() -> None:
+def test_missing_network_is_refused() -> None:
     """The network was removed while the task was on its way."""
     with pytest.raises(NoSuchNetwork, match="network gone not found"):
         container_of(replace(TASK, Networks=[AssignedNetwork(NetworkID="gone")]), NODE, {})
 
 
-def test_networks_of_the_node_are_a_mode_and_networks_of_the_cluster_are_endpoints() -> None:
+def test_predefined_network_sets_mode_and_overlays_become_endpoints() -> None:
     networks = {
         "h": ClusterNetwork(
             ID="h", Spec=NetworkSpec(Name="host", Labels={"com.docker.swarm.predefined": "true"})

@@ -1,10 +1,10 @@
-"""Connections are counted for the services that managers name, and told with heartbeats."""
+"""Connections are counted for the services that managers name, and sent with heartbeats."""
 
 from __future__ import annotations
 
 import asyncio
 
-from agent.overlay.connections import CountedConnections
+from agent.overlay.connections import ConnectionCounter
 from api.types.connections import ConnectionCount
 from tests.fakes.clock import FakeClock
 from tests.fakes.dispatchers import FakeManager
@@ -14,7 +14,7 @@ from tests.unit.agent.waiting import until
 
 async def test_connections_are_counted_for_the_services_that_heartbeats_name() -> None:
     plane, clock, manager = FakeOverlayPlane(), FakeClock(), FakeManager()
-    connections = CountedConnections(plane, clock)
+    connections = ConnectionCounter(plane, clock)
     counts = {("t1", 80): ConnectionCount(5, 1)}
     counting = asyncio.ensure_future(connections.count())
     await until(lambda: plane.counted == [()])

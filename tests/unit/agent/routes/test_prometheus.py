@@ -14,8 +14,8 @@ from agent.routes.prometheus import NodeCollector
 COUNTS = SimpleNamespace(running=3, paused=2, stopped=1)
 
 
-def scrape(data_root: Path, certificate_end_s: float) -> list[tuple]:
-    text = NodeCollector(data_root, COUNTS, certificate_end_s).render().decode()
+def scrape(data_root: Path, certificate_expiry_s: float) -> list[tuple]:
+    text = NodeCollector(data_root, COUNTS, certificate_expiry_s).render().decode()
     return [
         (family.type, sample.name, sample.labels, sample.value)
         for family in text_string_to_metric_families(text)

@@ -1,4 +1,4 @@
-"""The key `builder` of daemon.json, in Docker's words."""
+"""The key `builder` of daemon.json."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from agent.startup.config import InvalidConfiguration, make_config
+from agent.startup.config import make_config
+from agent.startup.engine_settings import InvalidConfiguration
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.executor.cgroup_limits import CgroupLimits
 from engine.settings import BuilderSettings
@@ -16,19 +17,19 @@ GB = 1 << 30
 
 
 def settings(**builder: Any) -> BuilderSettings:
-    """Return what the engine is told."""
+    """Return the builder's settings for these options."""
     return make_config({"builder": builder}).settings.builder
 
 
-def test_nothing_said_leaves_the_rule_to_the_disk() -> None:
+def test_defaults_have_no_explicit_gc_rule() -> None:
     assert BuilderSettings() == make_config({}).settings.builder == settings(gc={"enabled": True})
 
 
-def test_cleaning_may_be_off() -> None:
+def test_gc_can_be_disabled() -> None:
     assert () == settings(gc={"enabled": False}).rules
 
 
-def test_sizes_make_one_rule() -> None:
+def test_default_sizes_become_one_rule() -> None:
     gc = {"defaultKeepStorage": "20GB", "defaultMinFreeSpace": "5gb"}
 
     assert (PruneRule(reserved_bytes=20 * GB, min_free_bytes=5 * GB),) == settings(gc=gc).rules
@@ -38,7 +39,7 @@ def test_sizes_make_one_rule() -> None:
     "filters",
     [["unused-for=48h", "type=regular"], {"unused-for": {"48h": True}, "type": ["regular"]}],
 )
-def test_a_policy_has_a_rule_for_each_part(filters: Any) -> None:
+def test_each_policy_entry_becomes_rule(filters: Any) -> None:
     policy = [{"keepStorage": "1GB", "filter": filters}, {"maxUsedSpace": "2GB", "all": True}]
 
     assert (
@@ -47,28 +48,28 @@ def test_a_policy_has_a_rule_for_each_part(filters: Any) -> None:
     ) == settings(gc={"policy": policy}).rules
 
 
-def test_rights_and_the_limit_in_time_are_the_operators() -> None:
-    found = settings(
+def test_entitlements_and_step_timeout_are_read() -> None:
+    result = settings(
         entitlements={"network-host": False, "security-insecure": True},
         **{"step-timeout": "1h30m"},
     )
 
     assert (False, True, 5400) == (
-        found.allows_host_network, found.allows_insecure, found.step_timeout_s,
+        result.allows_host_network, result.allows_insecure, result.step_timeout_s,
     )  # fmt: skip
 
 
-def test_a_whole_build_has_limits_of_its_own() -> None:
-    found = settings(
+def test_build_limits_are_read() -> None:
+    result = settings(
         **{"build-timeout": "2h", "build-memory": "8GB", "build-cpus": 1.5, "build-pids": 900}
     )
 
     limits = CgroupLimits(memory_bytes=8 * GB, cpus=1.5, pids=900)
-    assert BuilderSettings(build_timeout_s=7200, build_limits=limits) == found
+    assert BuilderSettings(build_timeout_s=7200, build_limits=limits) == result
 
 
 @pytest.mark.parametrize(
-    ("wrong", "words"),
+    ("invalid", "message"),
     [
         ({"gc": {"defaultKeepStorage": "much"}}, "invalid size: 'much'"),
         ({"step-memory": "512"}, "at least 6MB"),
@@ -81,6 +82,6 @@ def test_a_whole_build_has_limits_of_its_own() -> None:
         ({"gc": {"enable": True}}, "enable"),
     ],
 )
-def test_what_is_wrong_is_named(wrong: dict[str, Any], words: str) -> None:
-    with pytest.raises(InvalidConfiguration, match=words):
-        settings(**wrong)
+def test_invalid_value_is_named(invalid: dict[str, Any], message: str) -> None:
+    with pytest.raises(InvalidConfiguration, match=message):
+        settings(**invalid)

@@ -1,4 +1,4 @@
-"""daemon.json and flags: what is taken, what is refused and in which words."""
+"""Reading and validating daemon.json and flags."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from agent.cli.main import main
-from agent.startup.config import InvalidConfiguration, make_config, read_config, reloaded
+from agent.startup.config import apply_reload, make_config, read_config
+from agent.startup.engine_settings import InvalidConfiguration
 from api.http.listeners import TcpAddress, UnixAddress
 from engine.settings import AddressPool, RuntimeBinary, Settings
 
@@ -20,7 +21,7 @@ def _file(directory: Path, content: Any) -> Path:
     return file
 
 
-def test_nothing_said_gives_the_defaults(tmp_path: Path) -> None:
+def test_empty_file_gives_defaults(tmp_path: Path) -> None:
     config = read_config(_file(tmp_path, ""), {})
 
     assert Settings() == config.settings
@@ -42,14 +43,14 @@ def test_keys_of_the_swarm_are_understood() -> None:
 
     assert "eth1" == config.default_advertise
     assert ["gpu", "ssd"] == [
-        (each.NamedResourceSpec or each.DiscreteResourceSpec).Kind  # type: ignore[union-attr] # one is set
-        for each in config.settings.generic_resources
+        (resource.NamedResourceSpec or resource.DiscreteResourceSpec).Kind  # type: ignore[union-attr] # one is set
+        for resource in config.settings.generic_resources
     ]
     with pytest.raises(InvalidConfiguration, match="could not parse GenericResource"):
         make_config({"node-generic-resources": ["gpu"]})
 
 
-def test_measurements_are_served_where_an_address_says_so() -> None:
+def test_metrics_addr_needs_address_and_port() -> None:
     assert make_config({}).metrics_address is None
     assert TcpAddress("", 9323) == make_config({"metrics-addr": ":9323"}).metrics_address
     for wrong in ("127.0.0.1", "127.0.0.1:x", "127.0.0.1:99999"):
@@ -105,7 +106,7 @@ def test_unknown_keys_are_all_named(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "part"),
+    ("keys", "part"),
     [
         ({"mtu": "big"}, "mtu: expected `int`, got `str`"),
         ({"mtu": 10}, "mtu"),
@@ -135,21 +136,21 @@ def test_unknown_keys_are_all_named(tmp_path: Path) -> None:
         ({"log-opts": {"max-size": "big"}}, "log-driver, log-opts: .*invalid size: 'big'"),
     ],
 )
-def test_wrong_value_is_refused_naming_the_key(given: dict[str, Any], part: str) -> None:
+def test_wrong_value_is_refused_naming_the_key(keys: dict[str, Any], part: str) -> None:
     with pytest.raises(InvalidConfiguration, match=part):
-        make_config(given)
+        make_config(keys)
 
 
 @pytest.mark.parametrize("content", ["{", "[]", '"x"', "{} {}", "[" * 100_000])
-def test_file_that_is_no_object_is_refused_by_name(tmp_path: Path, content: str) -> None:
+def test_file_without_json_object_is_refused(tmp_path: Path, content: str) -> None:
     with pytest.raises(InvalidConfiguration, match=r"daemon\.json"):
         read_config(_file(tmp_path, content), {})
 
 
-def test_reload_takes_over_only_what_may_change() -> None:
-    fresh = make_config({"debug": True, "mtu": 1400, "labels": ["a=b"]}).settings
+def test_reload_changes_only_reloadable_settings() -> None:
+    new = make_config({"debug": True, "mtu": 1400, "labels": ["a=b"]}).settings
 
-    after = reloaded(Settings(), fresh)
+    after = apply_reload(Settings(), new)
 
     assert (True, 1500, ("a=b",)) == (after.debug, after.mtu, after.labels)
 
@@ -163,7 +164,7 @@ def test_validate_says_ok(tmp_path: Path, capsys: pytest.CaptureFixture[str]) ->
     assert "configuration OK\n" == capsys.readouterr().out
 
 
-def test_validate_warns_of_what_is_odd(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_validate_prints_warnings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = _file(tmp_path, {"insecure-registries": ["http://r.lan"]})
 
     code = main(["daemon", "--config-file", str(file), "--validate"])
@@ -173,7 +174,7 @@ def test_validate_warns_of_what_is_odd(tmp_path: Path, capsys: pytest.CaptureFix
     assert written.err.startswith("warning: insecure-registries: 'http://r.lan' should not")
 
 
-def test_validate_names_what_is_wrong(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_validate_prints_error(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = _file(tmp_path, {"colour": 1})
 
     code = main(["daemon", "--config-file", str(file), "--validate"])
@@ -194,10 +195,10 @@ def test_validate_names_what_is_wrong(tmp_path: Path, capsys: pytest.CaptureFixt
         ({"tlsverify": False}, False),
     ],
 )
-def test_only_an_explicit_no_lets_strangers_in(
+def test_clients_are_verified_unless_tlsverify_is_false(
     options: dict[str, bool], verifies: bool | None, tmp_path: Path
 ) -> None:
-    """And that no is none to TLS itself, on loopback neither."""
+    """`"tlsverify": false` still enables TLS, even on loopback."""
     tls = make_config({**options, "tlscert": str(_file(tmp_path, {}))}).access.tls
 
     assert verifies == (None if tls is None else tls.verify)
@@ -213,10 +214,10 @@ def test_named_file_that_is_missing_warns_at_the_start_and_fails_a_reload(tmp_pa
 
 def test_empty_values_are_defaults() -> None:
     """Docker's sample of all keys has them."""
-    given = {"data-root": "", "hosts": [], "mtu": 0, "log-level": "", "default-address-pools": []}
+    keys = {"data-root": "", "hosts": [], "mtu": 0, "log-level": "", "default-address-pools": []}
 
-    assert make_config({}) == make_config(given)
+    assert make_config({}) == make_config(keys)
 
 
-def test_one_label_may_be_said_twice() -> None:
+def test_label_may_be_repeated() -> None:
     assert ("a=b", "a=b") == make_config({"labels": ["a=b", "a=b"]}).settings.labels

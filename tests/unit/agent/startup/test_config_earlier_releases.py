@@ -33,7 +33,7 @@ def _without_default_certificates(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.fixture
-def tls_alone(certificates: Path) -> dict[str, Any]:
+def tls_without_ca(certificates: Path) -> dict[str, Any]:
     return {
         "hosts": ["tcp://127.0.0.1:2376"],
         "tls": True,
@@ -42,14 +42,14 @@ def tls_alone(certificates: Path) -> dict[str, Any]:
     }
 
 
-def _start(folder: Path, keys: dict[str, Any], release: str = "new") -> DaemonConfig:
+def _start(directory: Path, keys: dict[str, Any], release: str = "new") -> DaemonConfig:
     """Read and check a configuration, and leave the data root as a started daemon does."""
-    root = folder / "data"
+    root = directory / "data"
     root.mkdir(exist_ok=True)
     for name in TRACES[release]:
         (root / name).touch()
-    (folder / "daemon.json").write_text(json.dumps({**keys, "data-root": str(root)}))
-    config = read_config(folder / "daemon.json", {})
+    (directory / "daemon.json").write_text(json.dumps({**keys, "data-root": str(root)}))
+    config = read_config(directory / "daemon.json", {})
     check_access(config.addresses, config.access)
     write_origin(root, config.origin)
     for name in TRACES["0.2.0"]:
@@ -73,28 +73,28 @@ def _needs_certificate(config: DaemonConfig) -> bool:
         ({"hosts": ["tcp://127.0.0.1:2375"], "tlsverify": False}, "so TCP has no TLS"),
     ],
 )
-def test_unwise_value_of_the_first_release_starts_with_a_warning(tmp_path, keys, warning):
-    (found,) = _start(tmp_path, keys, "0.1.0").warnings
+def test_value_accepted_by_first_release_starts_with_warning(tmp_path, keys, warning):
+    (actual,) = _start(tmp_path, keys, "0.1.0").warnings
 
-    assert warning in found
+    assert warning in actual
 
 
 @pytest.mark.parametrize(
     ("release", "is_closed"), [("0.1.0", False), ("0.2.0", True), ("new", True)]
 )
-def test_tls_without_an_authority_is_open_only_where_it_was(
-    tmp_path, tls_alone, release, is_closed
+def test_tls_without_ca_is_open_only_after_first_release(
+    tmp_path, tls_without_ca, release, is_closed
 ):
-    starts = [_start(tmp_path, tls_alone, release), _start(tmp_path, tls_alone)]
+    starts = [_start(tmp_path, tls_without_ca, release), _start(tmp_path, tls_without_ca)]
 
     assert [_needs_certificate(config) for config in starts] == [is_closed] * 2
     assert '"tlsverify": false' in starts[1].warnings[0]
 
 
-def test_lost_authority_does_not_open_the_port_again(tmp_path, tls_alone, certificates):
-    _start(tmp_path, tls_alone, "0.1.0")
-    verified = _start(tmp_path, {**tls_alone, "tlscacert": str(certificates / "ca.pem")})
-    lost = _start(tmp_path, tls_alone)
+def test_lost_ca_file_does_not_open_port_again(tmp_path, tls_without_ca, certificates):
+    _start(tmp_path, tls_without_ca, "0.1.0")
+    verified = _start(tmp_path, {**tls_without_ca, "tlscacert": str(certificates / "ca.pem")})
+    lost = _start(tmp_path, tls_without_ca)
 
     assert (_needs_certificate(verified), verified.warnings) == (True, ())
     assert _needs_certificate(lost)
@@ -114,7 +114,7 @@ async def test_insecure_registry_without_a_port_keeps_its_meaning(tmp_path, rele
 
     for config in starts:
         endpoints = await RegistryHosts(LiveSettings(config.settings), lookup).of("10.0.0.5:5000")
-        assert ("http://10.0.0.5:5000" in [each.url for each in endpoints]) == is_any_port
+        assert ("http://10.0.0.5:5000" in [endpoint.url for endpoint in endpoints]) == is_any_port
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,14 @@ from pathlib import Path
 import pytest
 
 from agent.core.claim import ForeignDirectory
-from agent.startup.ownership import DataRoot, Inner, InUse, NoPidFile, PidFile, Unreachable
+from agent.startup.ownership import (
+    DataRoot,
+    DataRootInaccessible,
+    DataRootInUse,
+    NotAPidFile,
+    PidFile,
+    RemappedRoot,
+)
 
 
 def test_second_daemon_is_refused_naming_holder_and_root(tmp_path: Path) -> None:
@@ -17,7 +24,9 @@ def test_second_daemon_is_refused_naming_holder_and_root(tmp_path: Path) -> None
 
     with (
         DataRoot(data_root, tmp_path / "exec"),
-        pytest.raises(InUse, match=rf"process {os.getpid()}\) uses the data root {data_root}"),
+        pytest.raises(
+            DataRootInUse, match=rf"process {os.getpid()}\) uses the data root {data_root}"
+        ),
     ):
         DataRoot(data_root, tmp_path / "exec2").__enter__()
 
@@ -28,7 +37,7 @@ def test_data_root_is_free_again_after_its_daemon(tmp_path: Path) -> None:
             pass
 
 
-def test_strangers_cannot_walk_the_data_root(tmp_path: Path) -> None:
+def test_other_users_cannot_traverse_data_root(tmp_path: Path) -> None:
     """Set-uid programs in layers must stay out of reach (CVE-2021-41091)."""
     with DataRoot(tmp_path / "data", tmp_path / "exec"):
         mode = (tmp_path / "data").stat().st_mode
@@ -58,35 +67,35 @@ def test_a_file_that_names_no_process_is_not_overwritten(tmp_path: Path) -> None
     path = tmp_path / "notes"
     path.write_text("milk, eggs")
 
-    with pytest.raises(NoPidFile, match="it is not overwritten"):
+    with pytest.raises(NotAPidFile, match="it is not overwritten"):
         PidFile(path).__enter__()
 
     assert "milk, eggs" == path.read_text()
 
 
 def test_another_data_root_is_refused_while_containers_run(tmp_path: Path) -> None:
-    """Its daemon would take the running containers for leftovers, and end them."""
+    """Its daemon would take the running containers for leftovers, and stop them."""
     exec_root = tmp_path / "exec"
     with DataRoot(tmp_path / "data", exec_root):
         (exec_root / "containers" / "abc").mkdir(parents=True)
 
-    with pytest.raises(InUse, match="start the daemon as before"):
+    with pytest.raises(DataRootInUse, match="start the daemon as before"):
         DataRoot(tmp_path / "other", exec_root).__enter__()
     with DataRoot(tmp_path / "data", exec_root):
         pass
 
 
-def test_remapped_root_must_be_able_to_walk_to_its_data(tmp_path: Path) -> None:
+def test_remapped_root_user_must_be_able_to_traverse_parents(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
-    inner = Inner(tmp_path / "data" / "7.7", 4_000_007, os.getegid())
+    remapped = RemappedRoot(tmp_path / "data" / "7.7", 4_000_007, os.getegid())
 
-    with pytest.raises(Unreachable, match=r"allowing 'o\+x' permissions"):
-        DataRoot(tmp_path / "data", tmp_path / "exec", inner).__enter__()
+    with pytest.raises(DataRootInaccessible, match=r"allowing 'o\+x' permissions"):
+        DataRoot(tmp_path / "data", tmp_path / "exec", remapped).__enter__()
 
 
 @pytest.mark.parametrize("name", ["data", "exec"])
-def test_a_directory_of_somebody_else_is_refused_and_not_touched(tmp_path: Path, name: str) -> None:
-    """Another engine's data root has folders of our names: a start would delete what they hold."""
+def test_foreign_directory_is_refused_and_untouched(tmp_path: Path, name: str) -> None:
+    """Another engine's data root has the same subdirectories, which a start would clear."""
     foreign = tmp_path / name
     (foreign / "containers" / "abc").mkdir(parents=True)
     (foreign / "swarm").mkdir()
@@ -95,13 +104,13 @@ def test_a_directory_of_somebody_else_is_refused_and_not_touched(tmp_path: Path,
     with pytest.raises(ForeignDirectory, match=rf"{name}-root: {foreign} .* containers, swarm\."):
         DataRoot(tmp_path / "data", tmp_path / "exec").__enter__()
 
-    assert ["containers", "swarm"] == sorted(each.name for each in foreign.iterdir())
+    assert ["containers", "swarm"] == sorted(path.name for path in foreign.iterdir())
     assert 0o755 == foreign.stat().st_mode & 0o777
-    assert [name] == [each.name for each in tmp_path.iterdir()]
+    assert [name] == [path.name for path in tmp_path.iterdir()]
 
 
 def test_data_root_of_the_first_release_opens(tmp_path: Path) -> None:
-    """It has no mark but the records."""
+    """Its only mark is engine.db."""
     for name in ("engine.db", "containers/abc/hosts", "swarm/node.json", "notes.txt"):
         path = tmp_path / "data" / name
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -120,21 +129,21 @@ def test_remapped_data_root_of_the_first_release_opens_with_and_without_remappin
     for path in (data_root / "daemon.lock", part / "engine.db"):
         path.touch()
 
-    for inner in (Inner(part, os.geteuid(), os.getegid()), None):
-        with DataRoot(data_root, tmp_path / "exec", inner):
+    for remapped in (RemappedRoot(part, os.geteuid(), os.getegid()), None):
+        with DataRoot(data_root, tmp_path / "exec", remapped):
             pass
 
 
-def test_a_remapped_part_of_somebody_else_is_refused(tmp_path: Path) -> None:
+def test_foreign_remapped_root_is_refused(tmp_path: Path) -> None:
     (tmp_path / "data" / "7.7" / "containers").mkdir(parents=True)
-    inner = Inner(tmp_path / "data" / "7.7", os.geteuid(), os.getegid())
+    remapped = RemappedRoot(tmp_path / "data" / "7.7", os.geteuid(), os.getegid())
 
     with pytest.raises(ForeignDirectory, match=r"it holds 7\.7\."):
-        DataRoot(tmp_path / "data", tmp_path / "exec", inner).__enter__()
+        DataRoot(tmp_path / "data", tmp_path / "exec", remapped).__enter__()
 
 
-def test_fresh_file_system_and_waiting_socket_make_no_directory_foreign(tmp_path: Path) -> None:
-    """Systemd makes its sockets before the daemon comes; a new disk has a folder for the lost."""
+def test_lost_and_found_and_sockets_are_not_foreign(tmp_path: Path) -> None:
+    """Systemd creates its sockets before the daemon starts; a new file system has lost+found."""
     (tmp_path / "data" / "lost+found").mkdir(parents=True)
     (tmp_path / "exec").mkdir()
 

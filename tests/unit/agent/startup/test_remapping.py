@@ -1,4 +1,4 @@
-"""Files of subordinate ids."""
+"""Parsing /etc/subuid and /etc/subgid."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ def test_a_users_ranges_are_found_by_name_in_their_order() -> None:
     assert [(100_000, 65_536), (300_000, 5)] == parse_subordinate_ids(TEXT, "ann", 1000)
 
 
-def test_lines_with_the_number_go_before_those_with_the_name() -> None:
+def test_lines_with_uid_take_precedence_over_name() -> None:
     assert [(400_000, 10)] == parse_subordinate_ids(TEXT, "bob", 1007)
 
 
-def test_nobody_else_gets_ids() -> None:
+def test_other_user_has_no_ranges() -> None:
     assert [] == parse_subordinate_ids(TEXT, "an", 0)
 
 
 @pytest.mark.parametrize("line", ["ann:1", "ann:x:1", "ann:1:0", "ann:4294967290:10", "a:-1:5"])
-def test_a_line_that_makes_no_sense_is_named(line: str) -> None:
+def test_invalid_line_is_named(line: str) -> None:
     with pytest.raises(ValueError, match=line):
         parse_subordinate_ids(line, "ann", 1000)
 
 
-def test_a_free_range_lies_behind_all_others() -> None:
+def test_free_range_follows_all_others() -> None:
     assert 400_010 == find_free_range(TEXT)
     assert 100_000 == find_free_range("")

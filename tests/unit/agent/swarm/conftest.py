@@ -1,4 +1,4 @@
-"""A node among fakes, which leaves its swarm after each test."""
+"""The fixture for tests of the swarm operations."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.unit.agent.swarm.harness import Bed
+from tests.unit.agent.swarm.harness import SwarmHarness
 
 
 @pytest.fixture
-async def bed() -> AsyncIterator[Bed]:
-    """Lend a machine in no swarm."""
-    made = Bed()
-    yield made
-    if made.membership.node is not None:
-        await made.membership.node.stop()
+async def harness() -> AsyncIterator[SwarmHarness]:
+    """Yield a machine that is in no swarm, and stop its node afterwards."""
+    harness = SwarmHarness()
+    yield harness
+    if harness.membership.node is not None:
+        await harness.membership.node.stop()

@@ -1,4 +1,4 @@
-"""The verbs of a node in a swarm, among fakes."""
+"""A harness for the swarm operations."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from api.types.nodes import NodeDescription, NodeRole
 from api.types.swarm import SwarmJoinRequest
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.clock import FakeClock
-from tests.fakes.dispatchers import FakeDispatchers, FakeManager, news
-from tests.fakes.manager_api import FakeManagerApi
+from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
+from tests.fakes.manager_api import FakeManagerClient
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
-from tests.fakes.workers import idle_worker, silence
+from tests.fakes.workers import follow_no_events, idle_worker
 
 SELF = "10.0.0.9:2377"
 LOCAL = "127.0.0.1:2377"
@@ -28,15 +28,15 @@ REMOTE = "10.0.0.1:2377"
 JOIN = SwarmJoinRequest(RemoteAddrs=["10.0.0.1"], JoinToken="SWMTKN")
 
 
-class Bed:
-    """The verbs among fakes; the leader takes every session."""
+class SwarmHarness:
+    """A `SwarmEnv` of fakes; the leader accepts every session."""
 
     def __init__(self) -> None:
         self.membership = SwarmMembership()
         self.file = FakeNodeFile()
         self.certificates = FakeCertificates(on_disk=NodeRole.MANAGER)
         self.launcher = FakeLauncher([ManagerReady("self", locked=False)])
-        self.manager = FakeManagerApi()
+        self.manager = FakeManagerClient()
         self.leader = FakeManager()
         self.interfaces = [Interface("eth0", (ip_address("10.0.0.9"),))]
         self.source = ""
@@ -46,7 +46,7 @@ class Bed:
             file=self.file,
             manager=self.manager,
             clock=FakeClock(),
-            machine=self._machine,
+            host_network=self._machine,
             source_towards=self._source_towards,
             describe=self._describe,
             new_node=self._new_node,
@@ -67,11 +67,13 @@ class Bed:
         self.removed.append(node_id)
 
     async def _new_node(self, state: SavedNodeState) -> SwarmNode:
-        self.leader.messages.put_nowait(news(role=self.certificates.on_disk or NodeRole.WORKER))
+        self.leader.messages.put_nowait(
+            session_message(role=self.certificates.on_disk or NodeRole.WORKER)
+        )
         return await self.new_node_without_session(state)
 
     async def new_node_without_session(self, state: SavedNodeState) -> SwarmNode:
-        """Return a node whose session no manager takes yet."""
+        """Return a node whose session no manager has accepted yet."""
         return SwarmNode(
             NodeEnv(
                 file=self.file,
@@ -81,7 +83,7 @@ class Bed:
                 clock=FakeClock(),
                 random=lambda: 0.0,
                 describe=self._describe,
-                follow_events=silence,
+                follow_events=follow_no_events,
                 worker=idle_worker(FakeClock()),
                 overlays=idle_overlays(FakeClock()),
             ),
@@ -89,7 +91,7 @@ class Bed:
         )
 
     def joining_as(self, granted: NodeRole) -> None:
-        """Let a join give this role."""
+        """Make the next join grant this role."""
         self.certificates.on_disk = None
         self.certificates.granted = [granted]
 

@@ -1,4 +1,4 @@
-"""Events of the cluster reach those who watch the daemon's."""
+"""The cluster's events are republished as the daemon's."""
 
 from __future__ import annotations
 
@@ -9,34 +9,34 @@ import pytest
 
 from agent.swarm.events import follow_events
 from api.errors import Internal
-from tests.fakes.manager_api import FakeAnswer, FakeManagerApi
+from tests.fakes.manager_api import FakeManagerClient, FakeManagerResponse
 
 TARGET = (b"GET", b"/cluster/events")
 
 
-class Pieces(FakeAnswer):
-    """An answer in pieces that cut lines in two."""
+class ChunkedResponse(FakeManagerResponse):
+    """A response whose chunks split its lines."""
 
     async def iter_chunks(self) -> AsyncIterator[bytes]:
         for start in range(0, len(self.content), 7):
             yield self.content[start : start + 7]
 
 
-async def test_lines_are_published_however_they_are_cut() -> None:
+async def test_events_are_published_across_chunk_boundaries() -> None:
     line = b'{"Type":"node","Action":"update","ID":"%d","Attributes":{"name":"a"}}\n'
-    manager = FakeManagerApi({TARGET: Pieces(200, b"\n" + line % 1 + line % 2)})
-    heard: list[Any] = []
+    manager = FakeManagerClient({TARGET: ChunkedResponse(200, b"\n" + line % 1 + line % 2)})
+    events: list[Any] = []
 
     def publish(kind: str, action: str, actor: str, attributes: Mapping[str, str]) -> None:
-        heard.append((kind, action, actor, attributes))
+        events.append((kind, action, actor, attributes))
 
     await follow_events(manager, publish)
 
-    assert [("node", "update", str(each), {"name": "a"}) for each in (1, 2)] == heard
+    assert [("node", "update", str(number), {"name": "a"}) for number in (1, 2)] == events
 
 
-async def test_a_refusal_is_an_error() -> None:
-    manager = FakeManagerApi({TARGET: FakeAnswer(503)})
+async def test_error_status_raises() -> None:
+    manager = FakeManagerClient({TARGET: FakeManagerResponse(503)})
 
     with pytest.raises(Internal):
         await follow_events(manager, lambda *_: None)

@@ -1,4 +1,4 @@
-"""Make a swarm: whole, or as if it had not been asked for."""
+"""`docker swarm init` either succeeds or leaves no state behind."""
 
 from __future__ import annotations
 
@@ -13,79 +13,85 @@ from agent.ports.manager_process import ManagerFailed, ManagerReady
 from agent.swarm.init import InitTimedOut, init
 from api.swarm_errors import AlreadyInSwarm
 from api.types.swarm import SwarmInitRequest
-from tests.unit.agent.swarm.harness import Bed
+from tests.unit.agent.swarm.harness import SwarmHarness
 
 
-async def test_init_makes_a_manager_and_answers_its_id(bed: Bed) -> None:
-    assert "self" == await init(bed.env, SwarmInitRequest(AutoLockManagers=True))
+async def test_init_starts_manager_and_returns_node_id(harness: SwarmHarness) -> None:
+    assert "self" == await init(harness.env, SwarmInitRequest(AutoLockManagers=True))
 
-    assert ManagerPhase.SERVING is bed.status.manager
-    orders = msgspec.json.decode(bed.launcher.launched[0][0].init)
-    assert True is orders["Request"]["AutoLockManagers"]
-    assert "here" == orders["Description"]["Hostname"]
+    assert ManagerPhase.SERVING is harness.status.manager
+    init_input = msgspec.json.decode(harness.launcher.launched[0][0].init)
+    assert True is init_input["Request"]["AutoLockManagers"]
+    assert "here" == init_input["Description"]["Hostname"]
 
 
-async def test_a_second_init_is_refused(bed: Bed) -> None:
-    await init(bed.env, SwarmInitRequest())
+async def test_a_second_init_is_refused(harness: SwarmHarness) -> None:
+    await init(harness.env, SwarmInitRequest())
 
     with pytest.raises(AlreadyInSwarm):
-        await init(bed.env, SwarmInitRequest())
+        await init(harness.env, SwarmInitRequest())
 
 
-async def test_an_init_without_an_address_starts_nothing(bed: Bed) -> None:
-    bed.interfaces.clear()
+async def test_init_without_address_starts_nothing(harness: SwarmHarness) -> None:
+    harness.interfaces.clear()
 
     with pytest.raises(NoSystemAddress):
-        await init(bed.env, SwarmInitRequest())
+        await init(harness.env, SwarmInitRequest())
 
-    assert SwarmStatus() == bed.status
-    assert not bed.launcher.launched
+    assert SwarmStatus() == harness.status
+    assert not harness.launcher.launched
 
 
-async def test_an_init_that_the_manager_refuses_leaves_nothing(bed: Bed) -> None:
-    bed.launcher.words = [ManagerFailed("invalid spec", 400)]
+async def test_init_refused_by_manager_leaves_no_state(harness: SwarmHarness) -> None:
+    harness.launcher.outcomes = [ManagerFailed("invalid spec", 400)]
 
     with pytest.raises(ManagerFailed, match="invalid spec"):
-        await init(bed.env, SwarmInitRequest())
+        await init(harness.env, SwarmInitRequest())
 
-    assert SwarmStatus() == bed.status
-    assert "clear" == bed.file.history[-1]
-
-
-async def test_a_forced_init_takes_the_old_state_over(bed: Bed) -> None:
-    await init(bed.env, SwarmInitRequest())
-
-    await init(bed.env, SwarmInitRequest(ForceNewCluster=True))
-
-    assert [False, True] == [each.force_new_cluster for each, _ in bed.launcher.launched]
-    assert 1 == bed.file.history.count("clear"), "the state of before is what it is about"
+    assert SwarmStatus() == harness.status
+    assert "clear" == harness.file.history[-1]
 
 
-async def test_a_forced_init_that_fails_leaves_the_manager_as_it_was(bed: Bed) -> None:
-    await init(bed.env, SwarmInitRequest())
-    bed.file.has_log = True
-    bed.launcher.words = [ManagerFailed("damaged"), ManagerReady("self", locked=False)]
+async def test_force_new_cluster_keeps_old_state(harness: SwarmHarness) -> None:
+    await init(harness.env, SwarmInitRequest())
+
+    await init(harness.env, SwarmInitRequest(ForceNewCluster=True))
+
+    assert [False, True] == [
+        arguments.force_new_cluster for arguments, _ in harness.launcher.launched
+    ]
+    assert 1 == harness.file.history.count("clear"), "the old state must survive"
+
+
+async def test_failed_force_new_cluster_resumes_old_manager(harness: SwarmHarness) -> None:
+    await init(harness.env, SwarmInitRequest())
+    harness.file.has_log = True
+    harness.launcher.outcomes = [ManagerFailed("damaged"), ManagerReady("self", locked=False)]
 
     with pytest.raises(ManagerFailed, match="damaged"):
-        await init(bed.env, SwarmInitRequest(ForceNewCluster=True))
+        await init(harness.env, SwarmInitRequest(ForceNewCluster=True))
 
-    assert bed.membership.node is not None
-    await bed.membership.node.wait_ready()
-    assert not bed.launcher.launched[-1][0].force_new_cluster
+    assert harness.membership.node is not None
+    await harness.membership.node.wait_ready()
+    assert not harness.launcher.launched[-1][0].force_new_cluster
 
 
 @pytest.mark.parametrize("advertise", ["198.51.100.7", "10.0.0.9:3377"])
-async def test_init_does_not_dial_the_advertised_address(bed: Bed, advertise: str) -> None:
-    await init(bed.env, SwarmInitRequest(AdvertiseAddr=advertise))
+async def test_init_does_not_dial_the_advertised_address(
+    harness: SwarmHarness, advertise: str
+) -> None:
+    await init(harness.env, SwarmInitRequest(AdvertiseAddr=advertise))
 
-    assert bed.leader.registrations[0].manager_address.startswith(advertise)
+    assert harness.leader.registrations[0].manager_address.startswith(advertise)
 
 
-async def test_init_without_session_ends_with_reason_and_leaves_nothing(bed: Bed) -> None:
-    env = replace(bed.env, new_node=bed.new_node_without_session, manager_timeout_s=0.05)
+async def test_init_without_session_ends_with_reason_and_leaves_nothing(
+    harness: SwarmHarness,
+) -> None:
+    env = replace(harness.env, new_node=harness.new_node_without_session, manager_timeout_s=0.05)
 
     with pytest.raises(InitTimedOut, match=r"not ready after 0.05 s \(\w"):
         await init(env, SwarmInitRequest())
 
-    assert bed.status == SwarmStatus()
-    assert not bed.membership.lock.locked()
+    assert harness.status == SwarmStatus()
+    assert not harness.membership.lock.locked()

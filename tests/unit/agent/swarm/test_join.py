@@ -1,4 +1,4 @@
-"""Join a swarm: whole, or as if it had not been asked for."""
+"""`docker swarm join` either succeeds or leaves no state behind."""
 
 from __future__ import annotations
 
@@ -14,61 +14,63 @@ from api.errors import InvalidArgument
 from api.swarm_errors import InvalidJoinToken, JoinTimedOut
 from api.types.nodes import NodeRole
 from api.types.swarm import SwarmJoinRequest
-from tests.fakes.dispatchers import news
-from tests.unit.agent.swarm.harness import JOIN, SELF, Bed
+from tests.fakes.dispatchers import session_message
+from tests.unit.agent.swarm.harness import JOIN, SELF, SwarmHarness
 
 
 @pytest.mark.parametrize("role", [NodeRole.WORKER, NodeRole.MANAGER])
-async def test_join_returns_when_the_node_is_what_the_token_makes_it(
-    bed: Bed, role: NodeRole
+async def test_join_returns_once_node_has_role_of_token(
+    harness: SwarmHarness, role: NodeRole
 ) -> None:
-    """The CLI asks `docker info` next, and says as what the node joined."""
-    bed.joining_as(role)
+    """The CLI calls `docker info` next, to print the role with which the node joined."""
+    harness.joining_as(role)
 
-    await join(bed.env, JOIN)
+    await join(harness.env, JOIN)
 
-    assert role is bed.status.role
-    assert (role is NodeRole.MANAGER) is (bed.status.manager is ManagerPhase.SERVING)
-
-
-async def test_a_join_advertises_the_address_that_reaches_the_managers(bed: Bed) -> None:
-    """`docker swarm join` as `init` prints it works on a machine with several addresses."""
-    bed.interfaces.append(Interface("eth1", (ip_address("192.0.2.9"),)))
-    bed.source = "10.0.0.9"
-    bed.joining_as(NodeRole.WORKER)
-
-    await join(bed.env, JOIN)
-
-    assert bed.file.state is not None
-    assert SELF == bed.file.state.advertise
+    assert role is harness.status.role
+    assert (role is NodeRole.MANAGER) is (harness.status.manager is ManagerPhase.SERVING)
 
 
-async def test_a_refused_join_leaves_nothing(bed: Bed) -> None:
-    bed.joining_as(NodeRole.WORKER)
-    bed.certificates.granted = [InvalidJoinToken()]
+async def test_a_join_advertises_the_address_that_reaches_the_managers(
+    harness: SwarmHarness,
+) -> None:
+    """The join command that `init` prints must work on a machine with several addresses."""
+    harness.interfaces.append(Interface("eth1", (ip_address("192.0.2.9"),)))
+    harness.source = "10.0.0.9"
+    harness.joining_as(NodeRole.WORKER)
+
+    await join(harness.env, JOIN)
+
+    assert harness.file.state is not None
+    assert SELF == harness.file.state.advertise
+
+
+async def test_refused_join_leaves_no_state(harness: SwarmHarness) -> None:
+    harness.joining_as(NodeRole.WORKER)
+    harness.certificates.granted = [InvalidJoinToken()]
 
     with pytest.raises(InvalidJoinToken):
-        await join(bed.env, JOIN)
+        await join(harness.env, JOIN)
 
-    assert SwarmStatus() == bed.status
-    assert bed.file.state is None
+    assert SwarmStatus() == harness.status
+    assert harness.file.state is None
 
 
-async def test_a_join_that_takes_long_goes_on_without_its_client(bed: Bed) -> None:
-    bed.joining_as(NodeRole.WORKER)
-    env = replace(bed.env, join_timeout_s=0.01, new_node=bed.new_node_without_session)
+async def test_timed_out_join_continues_in_background(harness: SwarmHarness) -> None:
+    harness.joining_as(NodeRole.WORKER)
+    env = replace(harness.env, join_timeout_s=0.01, new_node=harness.new_node_without_session)
 
     with pytest.raises(JoinTimedOut):
         await join(env, JOIN)
 
-    assert (True, False) == (bed.status.in_swarm, bed.status.has_session)
-    bed.leader.messages.put_nowait(news())
-    assert bed.membership.node is not None
-    await bed.membership.node.wait_ready()
+    assert (True, False) == (harness.status.in_swarm, harness.status.has_session)
+    harness.leader.messages.put_nowait(session_message())
+    assert harness.membership.node is not None
+    await harness.membership.node.wait_ready()
 
 
 @pytest.mark.parametrize(
-    ("request_", "words"),
+    ("request_", "message"),
     [
         (SwarmJoinRequest(), "at least 1 RemoteAddr is required to join"),
         (
@@ -78,10 +80,10 @@ async def test_a_join_that_takes_long_goes_on_without_its_client(bed: Bed) -> No
         (SwarmJoinRequest(RemoteAddrs=["10.0.0.1:x"]), "invalid port"),
     ],
 )
-async def test_a_senseless_join_starts_nothing(
-    bed: Bed, request_: SwarmJoinRequest, words: str
+async def test_invalid_join_request_starts_nothing(
+    harness: SwarmHarness, request_: SwarmJoinRequest, message: str
 ) -> None:
-    with pytest.raises(InvalidArgument, match=words):
-        await join(bed.env, request_)
+    with pytest.raises(InvalidArgument, match=message):
+        await join(harness.env, request_)
 
-    assert [] == bed.file.history
+    assert [] == harness.file.history

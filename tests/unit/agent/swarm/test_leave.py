@@ -7,50 +7,50 @@ import pytest
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.swarm.init import init
 from agent.swarm.join import join
-from agent.swarm.leave import Refused, leave
+from agent.swarm.leave import ManagerErrorResponse, leave
 from api.swarm_errors import CutOffManagerLeaves, NotInSwarm
 from api.types.nodes import NodeRole
 from api.types.swarm import SwarmInitRequest
-from tests.fakes.manager_api import FakeAnswer
-from tests.unit.agent.swarm.harness import JOIN, Bed
+from tests.fakes.manager_api import FakeManagerResponse
+from tests.unit.agent.swarm.harness import JOIN, SwarmHarness
 
 LEAVE = (b"POST", b"/swarm/leave?force=0")
 
 
-async def test_leaving_needs_a_swarm(bed: Bed) -> None:
+async def test_leave_outside_swarm_is_refused(harness: SwarmHarness) -> None:
     with pytest.raises(NotInSwarm):
-        await leave(bed.env, force=True)
+        await leave(harness.env, force=True)
 
 
-async def test_a_worker_leaves_and_nothing_stays(bed: Bed) -> None:
-    bed.joining_as(NodeRole.WORKER)
-    await join(bed.env, JOIN)
+async def test_worker_leave_removes_state_and_tasks(harness: SwarmHarness) -> None:
+    harness.joining_as(NodeRole.WORKER)
+    await join(harness.env, JOIN)
 
-    await leave(bed.env, force=False)
+    await leave(harness.env, force=False)
 
-    assert SwarmStatus() == bed.status
-    assert bed.file.state is None
-    assert ["self"] == bed.removed
+    assert SwarmStatus() == harness.status
+    assert harness.file.state is None
+    assert ["self"] == harness.removed
 
 
-async def test_a_manager_leaves_by_force_only_and_says_what_would_be_lost(bed: Bed) -> None:
-    await init(bed.env, SwarmInitRequest())
-    bed.manager.answers[LEAVE] = FakeAnswer(503, b'{"message":"the last one"}')
+async def test_last_manager_needs_force_to_leave(harness: SwarmHarness) -> None:
+    await init(harness.env, SwarmInitRequest())
+    harness.manager.responses[LEAVE] = FakeManagerResponse(503, b'{"message":"the last one"}')
 
-    with pytest.raises(Refused, match="the last one") as caught:
-        await leave(bed.env, force=False)
+    with pytest.raises(ManagerErrorResponse, match="the last one") as caught:
+        await leave(harness.env, force=False)
     assert 503 == caught.value.http
-    assert ManagerPhase.SERVING is bed.status.manager
+    assert ManagerPhase.SERVING is harness.status.manager
 
-    await leave(bed.env, force=True)
-    assert SwarmStatus() == bed.status
+    await leave(harness.env, force=True)
+    assert SwarmStatus() == harness.status
 
 
-async def test_a_manager_that_does_not_serve_leaves_by_force_only(bed: Bed) -> None:
-    await init(bed.env, SwarmInitRequest())
-    bed.launcher.launched[0][1].end(1)
-    assert bed.membership.node is not None
-    await bed.membership.node.changed(lambda status: status.manager is ManagerPhase.STARTING)
+async def test_unavailable_manager_needs_force_to_leave(harness: SwarmHarness) -> None:
+    await init(harness.env, SwarmInitRequest())
+    harness.launcher.launched[0][1].exit(1)
+    assert harness.membership.node is not None
+    await harness.membership.node.wait_until(lambda status: status.manager is ManagerPhase.STARTING)
 
     with pytest.raises(CutOffManagerLeaves):
-        await leave(bed.env, force=False)
+        await leave(harness.env, force=False)

@@ -1,4 +1,4 @@
-"""All that a node does in a swarm follows its certificate."""
+"""A swarm node's manager and session follow the role in its certificate."""
 
 from __future__ import annotations
 
@@ -12,40 +12,40 @@ from agent.core.addresses import NodeAddresses
 from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
 from agent.core.swarm_status import ManagerPhase, has_control, local_state
 from agent.ports.manager_process import ManagerFailed, ManagerReady
-from agent.swarm.bootstrap import Beginning, Create, Join, Resume
+from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
 from agent.swarm.node import NodeEnv, SwarmNode
 from api.errors import NotFound, Unavailable
 from api.swarm_errors import InvalidJoinToken
 from api.types.nodes import NodeDescription, NodeRole
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.clock import FakeClock
-from tests.fakes.dispatchers import FakeDispatchers, FakeManager, news
+from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
 from tests.fakes.overlay_plane import idle_overlays
-from tests.fakes.workers import idle_worker, silence
+from tests.fakes.workers import follow_no_events, idle_worker
 from tests.unit.agent.waiting import until
 
 ADDRESSES = NodeAddresses("0.0.0.0:2377", "10.0.0.9:2377", "", "10.0.0.9")
 REMOTE = "10.0.0.1:2377"
-FOUNDED = initial_state(ADDRESSES)
+INITIALIZED = initial_state(ADDRESSES)
 JOINING = initial_state(ADDRESSES, PendingJoin(remotes=(REMOTE,), token="SWMTKN", availability=""))
 MEMBER = initial_state(ADDRESSES, PendingJoin(remotes=(REMOTE,), token="", availability=""))
 MANAGER, WORKER = NodeRole.MANAGER, NodeRole.WORKER
 
 
-class Bed:
-    """A node among fakes."""
+class NodeHarness:
+    """A swarm node whose dependencies are fakes."""
 
     def __init__(
         self,
         state: SavedNodeState,
         certificates: FakeCertificates,
-        *words: ManagerReady | ManagerFailed,
+        *outcomes: ManagerReady | ManagerFailed,
     ) -> None:
         self.certificates = certificates
         self.file = FakeNodeFile()
-        self.launcher = FakeLauncher([*words] or [ManagerReady("self", locked=False)])
+        self.launcher = FakeLauncher([*outcomes] or [ManagerReady("self", locked=False)])
         self.leader = FakeManager()
         self.clock = FakeClock()
         self.node = SwarmNode(
@@ -57,7 +57,7 @@ class Bed:
                 clock=self.clock,
                 random=lambda: 0.0,
                 describe=self._describe,
-                follow_events=silence,
+                follow_events=follow_no_events,
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),
             ),
@@ -68,8 +68,8 @@ class Bed:
         return NodeDescription(Hostname="here")
 
     @asynccontextmanager
-    async def running(self, beginning: Beginning) -> AsyncIterator[SwarmNode]:
-        self.node.start(beginning)
+    async def running(self, mode: StartMode) -> AsyncIterator[SwarmNode]:
+        self.node.start(mode)
         try:
             yield self.node
         finally:
@@ -80,239 +80,243 @@ class Bed:
 
 
 async def test_a_worker_joins_and_forgets_the_token() -> None:
-    """A token that stays on a worker's disk lets thieves of the disk join."""
-    bed = Bed(JOINING, FakeCertificates(granted=WORKER))
-    bed.leader.messages.put_nowait(news())
+    """A token left on a worker's disk would let anyone with the disk join."""
+    harness = NodeHarness(JOINING, FakeCertificates(granted=WORKER))
+    harness.leader.messages.put_nowait(session_message())
 
-    async with bed.running(Join()) as node:
+    async with harness.running(JoinSwarm()) as node:
         await node.wait_ready()
 
-        assert [((REMOTE,), "SWMTKN", "")] == bed.certificates.asked
-        assert bed.file.state is not None
-        assert bed.file.state.pending is None
+        assert [((REMOTE,), "SWMTKN", "")] == harness.certificates.requests
+        assert harness.file.state is not None
+        assert harness.file.state.pending is None
         assert "active" == local_state(node.status)
-        assert not bed.launcher.launched
+        assert not harness.launcher.launched
 
 
-async def test_a_manager_joins_through_the_manager_that_it_was_given() -> None:
-    bed = Bed(JOINING, FakeCertificates(granted=MANAGER))
-    bed.leader.messages.put_nowait(news(role=MANAGER))
+async def test_manager_joins_through_remote_address() -> None:
+    harness = NodeHarness(JOINING, FakeCertificates(granted=MANAGER))
+    harness.leader.messages.put_nowait(session_message(role=MANAGER))
 
-    async with bed.running(Join()) as node:
+    async with harness.running(JoinSwarm()) as node:
         await node.wait_ready()
 
         assert has_control(node.status)
-        assert [(REMOTE,)] == [each.join for each, _ in bed.launcher.launched]
-    assert 1 == bed.launcher.launched[0][1].stops
+        assert [(REMOTE,)] == [item.join for item, _ in harness.launcher.launched]
+    assert 1 == harness.launcher.launched[0][1].stops
 
 
-async def test_a_refused_join_ends_with_the_managers_words() -> None:
-    bed = Bed(JOINING, FakeCertificates(granted=InvalidJoinToken()))
+async def test_refused_join_raises_managers_error() -> None:
+    harness = NodeHarness(JOINING, FakeCertificates(granted=InvalidJoinToken()))
 
-    async with bed.running(Join()) as node:
+    async with harness.running(JoinSwarm()) as node:
         with pytest.raises(InvalidJoinToken):
             await node.wait_ready()
 
 
-async def test_a_join_that_nobody_answers_fails_unless_it_is_resumed() -> None:
-    """Who waits at the terminal wants to know; after a restart nobody does."""
-    bed = Bed(JOINING, FakeCertificates(granted=Unavailable("nobody")))
-    async with bed.running(Join()) as node:
+async def test_unanswered_join_is_retried_only_after_restart() -> None:
+    """A user at the terminal needs the error; after a restart, nobody is waiting."""
+    harness = NodeHarness(JOINING, FakeCertificates(granted=Unavailable("nobody")))
+    async with harness.running(JoinSwarm()) as node:
         with pytest.raises(Unavailable):
             await node.wait_ready()
 
     certificates = FakeCertificates()
     certificates.granted = [Unavailable("nobody"), WORKER]
-    bed = Bed(JOINING, certificates)
-    bed.leader.messages.put_nowait(news())
-    async with bed.running(Resume()) as node:
+    harness = NodeHarness(JOINING, certificates)
+    harness.leader.messages.put_nowait(session_message())
+    async with harness.running(ResumeSwarm()) as node:
         await until(lambda: node.status.error == "nobody")
-        bed.clock.advance(1)
+        harness.clock.advance(1)
         await node.wait_ready()
 
 
-async def test_the_founder_starts_its_manager_and_takes_the_certificate_that_this_makes() -> None:
+async def test_init_starts_manager_and_loads_its_certificate() -> None:
     certificates = FakeCertificates()
-    bed = Bed(FOUNDED, certificates)
-    bed.leader.messages.put_nowait(news(role=MANAGER))
+    harness = NodeHarness(INITIALIZED, certificates)
+    harness.leader.messages.put_nowait(session_message(role=MANAGER))
 
-    async with bed.running(Create(b"{}")) as node:
-        await until(lambda: len(bed.launcher.launched) == 1)
+    async with harness.running(CreateSwarm(b"{}")) as node:
+        await until(lambda: len(harness.launcher.launched) == 1)
         certificates.on_disk = MANAGER
         await node.wait_ready()
 
-        arguments = bed.launcher.launched[0][0]
+        arguments = harness.launcher.launched[0][0]
         assert (b"{}", ()) == (arguments.init, arguments.join)
-        assert bed.file.state is not None, "kept only once the swarm is there"
+        assert harness.file.state is not None, "saved only once the swarm exists"
 
 
-async def test_a_founding_that_fails_says_why_and_keeps_nothing() -> None:
-    bed = Bed(FOUNDED, FakeCertificates(), ManagerFailed("invalid spec", 400))
+async def test_failed_init_raises_and_saves_no_state() -> None:
+    harness = NodeHarness(INITIALIZED, FakeCertificates(), ManagerFailed("invalid spec", 400))
 
-    async with bed.running(Create(b"{}")) as node:
+    async with harness.running(CreateSwarm(b"{}")) as node:
         with pytest.raises(ManagerFailed, match="invalid spec"):
             await node.wait_ready()
 
-    assert bed.file.state is None
+    assert harness.file.state is None
 
 
-async def test_promotion_is_another_certificate_and_a_manager() -> None:
-    bed = Bed(MEMBER, FakeCertificates(on_disk=WORKER, granted=MANAGER))
-    bed.leader.messages.put_nowait(news(role=WORKER))
+async def test_promotion_renews_certificate_and_starts_manager() -> None:
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=WORKER, granted=MANAGER))
+    harness.leader.messages.put_nowait(session_message(role=WORKER))
 
-    async with bed.running(Resume()) as node:
+    async with harness.running(ResumeSwarm()) as node:
         await node.wait_ready()
-        bed.leader.messages.put_nowait(news(role=MANAGER))
+        harness.leader.messages.put_nowait(session_message(role=MANAGER))
 
-        await bed.manager_phase(ManagerPhase.SERVING)
+        await harness.manager_phase(ManagerPhase.SERVING)
 
         assert MANAGER is node.status.role
-        assert [(REMOTE,)] == [each.join for each, _ in bed.launcher.launched]
-        await until(lambda: len(bed.leader.registrations) == 2)
+        assert [(REMOTE,)] == [item.join for item, _ in harness.launcher.launched]
+        await until(lambda: len(harness.leader.registrations) == 2)
 
 
-async def test_demotion_stops_the_manager_and_wipes_what_it_kept() -> None:
-    bed = Bed(MEMBER, FakeCertificates(on_disk=MANAGER, granted=WORKER))
-    bed.file.has_log = True
-    bed.leader.messages.put_nowait(news(role=MANAGER))
+async def test_demotion_stops_manager_and_deletes_its_state() -> None:
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=MANAGER, granted=WORKER))
+    harness.file.has_log = True
+    harness.leader.messages.put_nowait(session_message(role=MANAGER))
 
-    async with bed.running(Resume()) as node:
+    async with harness.running(ResumeSwarm()) as node:
         await node.wait_ready()
-        assert [()] == [each.join for each, _ in bed.launcher.launched], "it has its log"
-        bed.leader.messages.put_nowait(news(role=WORKER))
+        assert [()] == [item.join for item, _ in harness.launcher.launched], "it has its log"
+        harness.leader.messages.put_nowait(session_message(role=WORKER))
 
-        await until(lambda: "clear manager" in bed.file.history)
+        await until(lambda: "clear manager" in harness.file.history)
 
         assert ManagerPhase.ABSENT is node.status.manager
-        assert 1 == bed.launcher.launched[0][1].stops
-        assert 1 == bed.certificates.released, "the key is no longer locked by the manager's"
+        assert 1 == harness.launcher.launched[0][1].stops
+        assert 1 == harness.certificates.released, "the key is no longer locked by the manager's"
 
 
-async def test_a_node_stops_also_while_its_manager_is_stopping() -> None:
+async def test_node_stop_waits_for_stopping_manager() -> None:
     """A manager that leaves by force is demoted first, and its node is stopped right after."""
-    bed = Bed(MEMBER, FakeCertificates(on_disk=MANAGER, granted=WORKER))
-    bed.file.has_log = True
-    bed.leader.messages.put_nowait(news(role=MANAGER))
-    bed.node.start(Resume())
-    await bed.node.wait_ready()
-    manager = bed.launcher.launched[0][1]
-    manager.may_end.clear()
-    bed.leader.messages.put_nowait(news(role=WORKER))
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=MANAGER, granted=WORKER))
+    harness.file.has_log = True
+    harness.leader.messages.put_nowait(session_message(role=MANAGER))
+    harness.node.start(ResumeSwarm())
+    await harness.node.wait_ready()
+    manager = harness.launcher.launched[0][1]
+    manager.may_exit.clear()
+    harness.leader.messages.put_nowait(session_message(role=WORKER))
     await until(lambda: manager.stops == 1)
 
-    stopping = asyncio.ensure_future(bed.node.stop())
+    stopping = asyncio.ensure_future(harness.node.stop())
     for _ in range(20):
         await asyncio.sleep(0)
     assert not stopping.done(), "its manager still writes to the disk"
-    manager.may_end.set()
+    manager.may_exit.set()
 
     async with asyncio.timeout(5):
         await stopping
 
 
-async def test_a_node_that_is_promoted_again_while_its_manager_stops_has_a_fresh_one() -> None:
-    """The cluster removed the old one, and takes no member with its log."""
+async def test_promotion_during_demotion_starts_fresh_manager() -> None:
+    """The cluster removed the old Raft member, and accepts no member with its log."""
     certificates = FakeCertificates(on_disk=MANAGER)
     certificates.granted = [WORKER, MANAGER]
-    bed = Bed(MEMBER, certificates)
-    bed.file.has_log = True
-    bed.leader.messages.put_nowait(news(role=MANAGER))
+    harness = NodeHarness(MEMBER, certificates)
+    harness.file.has_log = True
+    harness.leader.messages.put_nowait(session_message(role=MANAGER))
 
-    async with bed.running(Resume()) as node:
+    async with harness.running(ResumeSwarm()) as node:
         await node.wait_ready()
-        old = bed.launcher.launched[0][1]
-        old.may_end.clear()
-        bed.leader.messages.put_nowait(news(role=WORKER))
+        old = harness.launcher.launched[0][1]
+        old.may_exit.clear()
+        harness.leader.messages.put_nowait(session_message(role=WORKER))
         await until(lambda: old.stops == 1)
-        bed.leader.messages.put_nowait(news(role=MANAGER))
+        harness.leader.messages.put_nowait(session_message(role=MANAGER))
         await until(lambda: node.status.role is MANAGER)
-        old.may_end.set()
+        old.may_exit.set()
 
-        await until(lambda: len(bed.launcher.launched) == 2)
+        await until(lambda: len(harness.launcher.launched) == 2)
 
-        assert "clear manager" in bed.file.history
-        assert (REMOTE,) == bed.launcher.launched[1][0].join
+        assert "clear manager" in harness.file.history
+        assert (REMOTE,) == harness.launcher.launched[1][0].join
 
 
-async def test_a_locked_manager_waits_and_has_its_session_after_unlocking() -> None:
+async def test_locked_manager_opens_session_after_unlock() -> None:
     certificates = FakeCertificates(on_disk=MANAGER)
     certificates.is_locked = True
-    bed = Bed(MEMBER, certificates, ManagerReady("self", locked=True))
-    bed.file.has_log = True
+    harness = NodeHarness(MEMBER, certificates, ManagerReady("self", locked=True))
+    harness.file.has_log = True
 
-    async with bed.running(Resume()) as node:
+    async with harness.running(ResumeSwarm()) as node:
         await node.wait_ready()
         assert "locked" == local_state(node.status)
-        assert not bed.leader.registrations
+        assert not harness.leader.registrations
 
         await node.on_unlocked("right")
-        bed.leader.messages.put_nowait(news(role=MANAGER))
+        harness.leader.messages.put_nowait(session_message(role=MANAGER))
 
         await node.wait_ready()
         assert has_control(node.status)
 
 
 @pytest.mark.parametrize("locked", [False, True])
-async def test_after_a_restart_requests_wait_until_the_manager_has_spoken(*, locked: bool) -> None:
-    """`docker swarm unlock` after a boot would hear that the swarm is not locked."""
-    bed = Bed(MEMBER, FakeCertificates(on_disk=MANAGER), ManagerReady("self", locked=locked))
-    bed.file.has_log = True
-    bed.launcher.may_speak.clear()
+async def test_requests_wait_for_manager_status_after_restart(*, locked: bool) -> None:
+    """`docker swarm unlock` after a boot would otherwise report that the swarm is not locked."""
+    harness = NodeHarness(
+        MEMBER, FakeCertificates(on_disk=MANAGER), ManagerReady("self", locked=locked)
+    )
+    harness.file.has_log = True
+    harness.launcher.may_report.clear()
 
-    async with bed.running(Resume()) as node:
+    async with harness.running(ResumeSwarm()) as node:
         request = asyncio.ensure_future(node.wait_for_status())
-        await until(lambda: len(bed.launcher.launched) == 1)
+        await until(lambda: len(harness.launcher.launched) == 1)
         for _ in range(20):
             await asyncio.sleep(0)
         assert not request.done()
 
-        bed.launcher.may_speak.set()
+        harness.launcher.may_report.set()
 
         await request
         assert (ManagerPhase.LOCKED if locked else ManagerPhase.SERVING) is node.status.manager
 
 
-async def test_after_a_restart_a_worker_answers_without_its_managers() -> None:
-    bed = Bed(MEMBER, FakeCertificates(on_disk=WORKER))
+async def test_worker_status_is_known_without_managers_after_restart() -> None:
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=WORKER))
 
-    async with bed.running(Resume()) as node:
+    async with harness.running(ResumeSwarm()) as node:
         async with asyncio.timeout(5):
             await node.wait_for_status()
 
-        assert not bed.leader.beats
+        assert not harness.leader.heartbeats
 
 
-async def test_a_forced_cluster_is_asked_of_the_first_manager_alone() -> None:
-    bed = Bed(MEMBER, FakeCertificates(on_disk=MANAGER))
-    bed.file.has_log = True
-    bed.leader.messages.put_nowait(news(role=MANAGER))
+async def test_force_new_cluster_is_not_repeated_on_manager_restart() -> None:
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=MANAGER))
+    harness.file.has_log = True
+    harness.leader.messages.put_nowait(session_message(role=MANAGER))
 
-    async with bed.running(Resume(force_new_cluster=True)) as node:
+    async with harness.running(ResumeSwarm(force_new_cluster=True)) as node:
         await node.wait_ready()
-        bed.launcher.launched[0][1].end(-9)
-        await bed.manager_phase(ManagerPhase.STARTING)
-        bed.clock.advance(1)
-        await until(lambda: len(bed.launcher.launched) == 2)
+        harness.launcher.launched[0][1].exit(-9)
+        await harness.manager_phase(ManagerPhase.STARTING)
+        harness.clock.advance(1)
+        await until(lambda: len(harness.launcher.launched) == 2)
 
-    assert [True, False] == [each.force_new_cluster for each, _ in bed.launcher.launched]
+    assert [True, False] == [item.force_new_cluster for item, _ in harness.launcher.launched]
 
 
-async def test_a_node_that_was_removed_says_so() -> None:
-    bed = Bed(MEMBER, FakeCertificates(on_disk=WORKER))
-    bed.leader.messages.put_nowait(NotFound("node self not found"))
+async def test_removed_node_reports_error_state() -> None:
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=WORKER))
+    harness.leader.messages.put_nowait(NotFound("node self not found"))
 
-    async with bed.running(Resume()) as node:
+    async with harness.running(ResumeSwarm()) as node:
         await until(lambda: local_state(node.status) == "error")
 
         assert "if it was removed from the swarm" in node.status.error
 
 
-async def test_managers_are_remembered_for_the_next_start() -> None:
-    bed = Bed(MEMBER, FakeCertificates(on_disk=WORKER))
-    bed.leader.messages.put_nowait(news(managers=(("m1", REMOTE), ("m2", "10.0.0.2:2377"))))
+async def test_manager_addresses_are_saved() -> None:
+    harness = NodeHarness(MEMBER, FakeCertificates(on_disk=WORKER))
+    harness.leader.messages.put_nowait(
+        session_message(managers=(("m1", REMOTE), ("m2", "10.0.0.2:2377")))
+    )
 
-    async with bed.running(Resume()) as node:
+    async with harness.running(ResumeSwarm()) as node:
         await node.wait_ready()
 
-    assert bed.file.state is not None
-    assert [REMOTE, "10.0.0.2:2377"] == [each.address for each in bed.file.state.managers]
+    assert harness.file.state is not None
+    assert [REMOTE, "10.0.0.2:2377"] == [item.address for item in harness.file.state.managers]

@@ -1,4 +1,4 @@
-"""The local manager is there as long as it should be, whatever happens to its process."""
+"""The supervisor keeps the local manager running."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 
 from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import ManagerArguments, ManagerFailed, ManagerReady
-from agent.swarm.supervisor import ManagerStatus, Supervisor
+from agent.swarm.supervisor import Supervisor, SupervisorStatus
 from process.manager_exit import REMOVED_CODE
 from tests.fakes.clock import FakeClock
 from tests.fakes.manager_process import FakeLauncher
@@ -22,21 +22,21 @@ ARGUMENTS = ManagerArguments(
     listen="0.0.0.0:2377",
     advertise="10.0.0.1:2377",
 )
-SERVES = ManagerReady("node", locked=False)
-SERVING = ManagerStatus(ManagerPhase.SERVING)
+READY = ManagerReady("node", locked=False)
+SERVING = SupervisorStatus(ManagerPhase.SERVING)
 
 
-class Bed:
-    """A supervisor among fakes."""
+class SupervisorHarness:
+    """A supervisor whose dependencies are fakes."""
 
-    def __init__(self, *words: ManagerReady | ManagerFailed) -> None:
-        self.launcher = FakeLauncher([*words])
+    def __init__(self, *outcomes: ManagerReady | ManagerFailed) -> None:
+        self.launcher = FakeLauncher([*outcomes])
         self.clock = FakeClock()
-        self.told: list[ManagerStatus] = []
-        self.supervisor = Supervisor(self.launcher, self.clock, lambda: 0.0, self._note)
+        self.statuses: list[SupervisorStatus] = []
+        self.supervisor = Supervisor(self.launcher, self.clock, lambda: 0.0, self._record)
 
-    def _note(self) -> None:
-        self.told.append(self.supervisor.status)
+    def _record(self) -> None:
+        self.statuses.append(self.supervisor.status)
 
     @asynccontextmanager
     async def running(self, arguments: ManagerArguments = ARGUMENTS) -> AsyncIterator[None]:
@@ -53,7 +53,7 @@ class Bed:
             if condition():
                 return
             await asyncio.sleep(0)
-        pytest.fail("it does not come")
+        pytest.fail("the condition is never met")
 
     async def until_serving(self, count: int) -> None:
         await self.until(
@@ -62,126 +62,126 @@ class Bed:
 
 
 async def test_a_manager_serves_and_is_stopped_with_its_supervisor() -> None:
-    bed = Bed(SERVES)
+    harness = SupervisorHarness(READY)
 
-    async with bed.running():
-        await bed.until_serving(1)
+    async with harness.running():
+        await harness.until_serving(1)
 
-    assert ManagerStatus() == bed.supervisor.status
-    assert 1 == bed.launcher.launched[0][1].stops
-    phases = [each.phase for each in bed.told]
+    assert SupervisorStatus() == harness.supervisor.status
+    assert 1 == harness.launcher.launched[0][1].stops
+    phases = [item.phase for item in harness.statuses]
     assert [ManagerPhase.STARTING, ManagerPhase.SERVING, ManagerPhase.ABSENT] == phases
 
 
-async def test_a_manager_that_was_removed_is_not_started_again() -> None:
+async def test_removed_manager_is_not_restarted() -> None:
     """Its raft member never comes back; the node becomes a worker, or has to leave."""
-    bed = Bed(SERVES)
+    harness = SupervisorHarness(READY)
 
-    async with bed.running():
-        await bed.until_serving(1)
-        bed.launcher.launched[0][1].end(REMOVED_CODE)
-        await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.ABSENT)
-        bed.clock.advance(3600)
-        assert "was removed from the cluster" in bed.supervisor.status.error
-        assert 1 == len(bed.launcher.launched)
+    async with harness.running():
+        await harness.until_serving(1)
+        harness.launcher.launched[0][1].exit(REMOVED_CODE)
+        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.ABSENT)
+        harness.clock.advance(3600)
+        assert "was removed from the cluster" in harness.supervisor.status.error
+        assert 1 == len(harness.launcher.launched)
 
-    assert ManagerStatus() == bed.supervisor.status
+    assert SupervisorStatus() == harness.supervisor.status
 
 
-async def test_a_manager_that_dies_is_started_again_after_growing_waits() -> None:
-    """A manager that cannot live must not keep the machine busy."""
-    bed = Bed(SERVES)
+async def test_crashed_manager_is_restarted_with_backoff() -> None:
+    """A manager in a crash loop must not keep the machine busy."""
+    harness = SupervisorHarness(READY)
 
-    async with bed.running():
+    async with harness.running():
         for count, wait_s in ((1, 0.1), (2, 0.2), (3, 0.4)):
-            await bed.until_serving(count)
-            bed.launcher.launched[-1][1].end(-9)
-            await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.STARTING)
-            assert "the manager ended with -9" == bed.supervisor.status.error
-            bed.clock.advance(wait_s - 0.01)
+            await harness.until_serving(count)
+            harness.launcher.launched[-1][1].exit(-9)
+            await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
+            assert "the manager ended with -9" == harness.supervisor.status.error
+            harness.clock.advance(wait_s - 0.01)
             await asyncio.sleep(0)
-            assert count == len(bed.launcher.launched)
-            bed.clock.advance(0.02)
-        await bed.until_serving(4)
+            assert count == len(harness.launcher.launched)
+            harness.clock.advance(0.02)
+        await harness.until_serving(4)
 
 
-async def test_why_a_manager_ended_is_told_until_another_one_serves() -> None:
-    """`docker info` shows it: the log of the daemon is not everybody's to read."""
-    bed = Bed(SERVES)
+async def test_status_shows_exit_reason() -> None:
+    """`docker info` shows it: not every user can read the daemon's log."""
+    harness = SupervisorHarness(READY)
 
-    async with bed.running():
-        await bed.until_serving(1)
-        bed.launcher.launched[-1][1].end(1, "database or disk is full")
-        await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.STARTING)
+    async with harness.running():
+        await harness.until_serving(1)
+        harness.launcher.launched[-1][1].exit(1, "database or disk is full")
+        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
 
-        assert "the manager ended: database or disk is full" == bed.supervisor.status.error
+        assert "the manager ended: database or disk is full" == harness.supervisor.status.error
 
 
-async def test_long_service_makes_good_for_failures() -> None:
-    bed = Bed(ManagerFailed("no"), ManagerFailed("no"), SERVES)
+async def test_backoff_resets_after_long_uptime() -> None:
+    harness = SupervisorHarness(ManagerFailed("no"), ManagerFailed("no"), READY)
 
-    async with bed.running():
+    async with harness.running():
         for count in (1, 2):
-            await bed.until(lambda n=count: len(bed.launcher.launched) == n)  # type: ignore[misc] # bound
+            await harness.until(lambda n=count: len(harness.launcher.launched) == n)  # type: ignore[misc] # bound
             await asyncio.sleep(0)
-            bed.clock.advance(1)
-        await bed.until_serving(3)
-        bed.clock.advance(60)
-        bed.launcher.launched[-1][1].end(1)
-        await bed.until(lambda: bed.supervisor.status != SERVING)
-        bed.clock.advance(0.11)
-        await bed.until_serving(4)
+            harness.clock.advance(1)
+        await harness.until_serving(3)
+        harness.clock.advance(60)
+        harness.launcher.launched[-1][1].exit(1)
+        await harness.until(lambda: harness.supervisor.status != SERVING)
+        harness.clock.advance(0.11)
+        await harness.until_serving(4)
 
 
-async def test_making_and_joining_are_asked_until_a_manager_served_and_never_again() -> None:
-    bed = Bed(ManagerFailed("nobody there"), SERVES)
+async def test_join_arguments_are_dropped_once_manager_has_served() -> None:
+    harness = SupervisorHarness(ManagerFailed("nobody there"), READY)
     joining = replace(ARGUMENTS, join=("10.0.0.2:2377",))
 
-    async with bed.running(joining):
-        await bed.until(lambda: len(bed.launcher.launched) == 1)
+    async with harness.running(joining):
+        await harness.until(lambda: len(harness.launcher.launched) == 1)
         await asyncio.sleep(0)
-        bed.clock.advance(1)
-        await bed.until_serving(2)
-        bed.launcher.launched[-1][1].end(0)
-        await bed.until(lambda: bed.supervisor.status != SERVING)
-        bed.clock.advance(1)
-        await bed.until_serving(3)
+        harness.clock.advance(1)
+        await harness.until_serving(2)
+        harness.launcher.launched[-1][1].exit(0)
+        await harness.until(lambda: harness.supervisor.status != SERVING)
+        harness.clock.advance(1)
+        await harness.until_serving(3)
 
-    assert [joining, joining, ARGUMENTS] == [each for each, _ in bed.launcher.launched]
+    assert [joining, joining, ARGUMENTS] == [item for item, _ in harness.launcher.launched]
 
 
-async def test_the_first_managers_failure_is_told_and_final_where_somebody_waits() -> None:
-    """`docker swarm init` shows it, and nothing goes on behind its back."""
-    bed = Bed(ManagerFailed("invalid spec", 400))
+async def test_first_failure_is_final_when_caller_waits() -> None:
+    """`docker swarm init` shows the error, and nothing continues in the background."""
+    harness = SupervisorHarness(ManagerFailed("invalid spec", 400))
     first: asyncio.Future[ManagerReady] = asyncio.get_running_loop().create_future()
 
-    await bed.supervisor.run(replace(ARGUMENTS, init=b"{}"), first)
+    await harness.supervisor.run(replace(ARGUMENTS, init=b"{}"), first)
 
     with pytest.raises(ManagerFailed, match="invalid spec"):
         first.result()
-    assert 1 == len(bed.launcher.launched)
+    assert 1 == len(harness.launcher.launched)
 
 
 async def test_a_locked_manager_serves_once_it_has_its_key() -> None:
-    bed = Bed(ManagerReady("node", locked=True))
+    harness = SupervisorHarness(ManagerReady("node", locked=True))
 
-    async with bed.running():
-        await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.LOCKED)
-        bed.supervisor.on_unlocked()
+    async with harness.running():
+        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
+        harness.supervisor.on_unlocked()
 
-        assert SERVING == bed.supervisor.status
+        assert SERVING == harness.supervisor.status
 
 
-async def test_locked_manager_keeps_the_reason_of_its_last_end() -> None:
+async def test_locked_manager_keeps_last_exit_reason() -> None:
     """A manager that is too old for the cluster's state finds this out after each unlock."""
     locked = ManagerReady("node", locked=True)
-    bed = Bed(locked, locked)
+    harness = SupervisorHarness(locked, locked)
 
-    async with bed.running():
-        await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.LOCKED)
-        bed.launcher.launched[-1][1].end(1, "upgrade this manager")
-        await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.STARTING)
-        bed.clock.advance(60)
-        await bed.until(lambda: bed.supervisor.status.phase is ManagerPhase.LOCKED)
+    async with harness.running():
+        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
+        harness.launcher.launched[-1][1].exit(1, "upgrade this manager")
+        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.STARTING)
+        harness.clock.advance(60)
+        await harness.until(lambda: harness.supervisor.status.phase is ManagerPhase.LOCKED)
 
-        assert bed.supervisor.status.error == "the manager ended: upgrade this manager"
+        assert harness.supervisor.status.error == "the manager ended: upgrade this manager"

@@ -8,54 +8,54 @@ from agent.core.addresses import NodeAddresses
 from agent.core.node_state import initial_state
 from agent.core.swarm_status import ManagerPhase
 from agent.ports.manager_process import ManagerReady
-from agent.swarm.bootstrap import Resume
+from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.init import init
-from agent.swarm.leave import Refused, leave
+from agent.swarm.leave import ManagerErrorResponse, leave
 from agent.swarm.unlock import unlock
 from api.swarm_errors import LeaveLocked, NotManager, SwarmNotLocked
 from api.types.swarm import SwarmInitRequest, SwarmUnlockRequest
-from tests.fakes.manager_api import FakeAnswer
-from tests.unit.agent.swarm.harness import SELF, Bed
+from tests.fakes.manager_api import FakeManagerResponse
+from tests.unit.agent.swarm.harness import SELF, SwarmHarness
 
 UNLOCK = (b"POST", b"/swarm/unlock")
 
 
-async def locked(bed: Bed) -> None:
-    """Let the node be a manager that waits for its key after a restart."""
-    bed.launcher.words = [ManagerReady("self", locked=True)]
-    bed.certificates.is_locked = True
-    bed.file.has_log = True
+async def start_locked(harness: SwarmHarness) -> None:
+    """Start the node as a manager that waits for its unlock key after a restart."""
+    harness.launcher.outcomes = [ManagerReady("self", locked=True)]
+    harness.certificates.is_locked = True
+    harness.file.has_log = True
     state = initial_state(NodeAddresses("0.0.0.0:2377", SELF, "", "10.0.0.9"))
-    bed.membership.node = await bed.env.new_node(state)
-    bed.membership.node.start(Resume())
-    await bed.membership.node.wait_ready()
+    harness.membership.node = await harness.env.new_node(state)
+    harness.membership.node.start(ResumeSwarm())
+    await harness.membership.node.wait_ready()
 
 
-async def test_a_locked_manager_is_unlocked_by_its_key(bed: Bed) -> None:
-    await locked(bed)
+async def test_a_locked_manager_is_unlocked_by_its_key(harness: SwarmHarness) -> None:
+    await start_locked(harness)
     with pytest.raises(LeaveLocked):
-        await leave(bed.env, force=False)
+        await leave(harness.env, force=False)
 
-    await unlock(bed.env, SwarmUnlockRequest("right"))
+    await unlock(harness.env, SwarmUnlockRequest("right"))
 
-    assert ManagerPhase.SERVING is bed.status.manager
-    assert b'{"UnlockKey":"right"}' == bed.manager.asked[-1].body
-
-
-async def test_a_wrong_key_leaves_it_locked(bed: Bed) -> None:
-    await locked(bed)
-    bed.manager.answers[UNLOCK] = FakeAnswer(401, b'{"message":"invalid key"}')
-
-    with pytest.raises(Refused, match="invalid key"):
-        await unlock(bed.env, SwarmUnlockRequest("wrong"))
-
-    assert ManagerPhase.LOCKED is bed.status.manager
+    assert ManagerPhase.SERVING is harness.status.manager
+    assert b'{"UnlockKey":"right"}' == harness.manager.requests[-1].body
 
 
-async def test_there_must_be_something_to_unlock(bed: Bed) -> None:
+async def test_wrong_key_leaves_manager_locked(harness: SwarmHarness) -> None:
+    await start_locked(harness)
+    harness.manager.responses[UNLOCK] = FakeManagerResponse(401, b'{"message":"invalid key"}')
+
+    with pytest.raises(ManagerErrorResponse, match="invalid key"):
+        await unlock(harness.env, SwarmUnlockRequest("wrong"))
+
+    assert ManagerPhase.LOCKED is harness.status.manager
+
+
+async def test_unlock_without_locked_manager_is_refused(harness: SwarmHarness) -> None:
     with pytest.raises(NotManager):
-        await unlock(bed.env, SwarmUnlockRequest("right"))
+        await unlock(harness.env, SwarmUnlockRequest("right"))
 
-    await init(bed.env, SwarmInitRequest())
+    await init(harness.env, SwarmInitRequest())
     with pytest.raises(SwarmNotLocked):
-        await unlock(bed.env, SwarmUnlockRequest("right"))
+        await unlock(harness.env, SwarmUnlockRequest("right"))

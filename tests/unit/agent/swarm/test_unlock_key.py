@@ -1,35 +1,35 @@
-"""What the daemon asks its own manager for: the key that it locks by."""
+"""The daemon fetches the unlock key from its local manager."""
 
 from __future__ import annotations
 
 import pytest
 
-from agent.swarm.unlock_key import ask_unlock_key
+from agent.swarm.unlock_key import fetch_unlock_key
 from api.errors import Unavailable
-from tests.fakes.manager_api import FakeAnswer, FakeManagerApi
+from tests.fakes.manager_api import FakeManagerClient, FakeManagerResponse
 
 
-def manager(answer: FakeAnswer) -> FakeManagerApi:
-    """Return a local manager that answers so."""
-    return FakeManagerApi({(b"GET", b"/swarm/unlockkey"): answer})
+def manager(answer: FakeManagerResponse) -> FakeManagerClient:
+    """Return a local manager with this response."""
+    return FakeManagerClient({(b"GET", b"/swarm/unlockkey"): answer})
 
 
-async def test_key_is_what_the_manager_says() -> None:
-    answer = FakeAnswer(200, b'{"UnlockKey":"SWMKEY-1-x"}')
+async def test_unlock_key_is_returned() -> None:
+    answer = FakeManagerResponse(200, b'{"UnlockKey":"SWMKEY-1-x"}')
 
-    assert "SWMKEY-1-x" == await ask_unlock_key(manager(answer))
+    assert "SWMKEY-1-x" == await fetch_unlock_key(manager(answer))
 
 
 @pytest.mark.parametrize(
     "answer",
     [
-        FakeAnswer(503, b'{"message":"Swarm is encrypted"}'),
-        FakeAnswer(200, b'{"UnlockKey":""}'),
-        FakeAnswer(200, b"<html>"),
-        FakeAnswer(200, b""),
+        FakeManagerResponse(503, b'{"message":"Swarm is encrypted"}'),
+        FakeManagerResponse(200, b'{"UnlockKey":""}'),
+        FakeManagerResponse(200, b"<html>"),
+        FakeManagerResponse(200, b""),
     ],
     ids=["locked", "no-lock", "nonsense", "empty"],
 )
-async def test_anything_else_means_not_yet(answer: FakeAnswer) -> None:
+async def test_response_without_key_raises_unavailable(answer: FakeManagerResponse) -> None:
     with pytest.raises(Unavailable):
-        await ask_unlock_key(manager(answer))
+        await fetch_unlock_key(manager(answer))

@@ -1,4 +1,4 @@
-"""A node sends the logs that readers ask for."""
+"""A node publishes the logs of its tasks for subscriptions."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ from tests.fakes.small_cluster import until
 from tests.fakes.task_logs import FakeTaskLogs
 
 
-class Bench:
-    """A publisher, the tasks of its node, and the manager that asks."""
+class PublisherHarness:
+    """A log publisher with fake tasks and a fake manager."""
 
     def __init__(self) -> None:
         self.logs = FakeTaskLogs()
         self.manager = FakeManager()
-        self.seen = Notifier()
+        self.task_changed = Notifier()
         self.runners: dict[str, Any] = {}
-        self.publisher = LogPublisher(self.logs, self._runner, self.seen)
+        self.publisher = LogPublisher(self.logs, self._runner, self.task_changed)
 
     def add(self, task_id: str, container_id: str | None, state: TaskState) -> None:
         self.runners[task_id] = SimpleNamespace(
@@ -36,7 +36,7 @@ class Bench:
             container_id=container_id,
             status=TaskStatus(State=state),
         )
-        self.seen.notify()
+        self.task_changed.notify()
 
     def _runner(self, task_id: str) -> TaskRunner | None:
         return cast("TaskRunner | None", self.runners.get(task_id))
@@ -47,44 +47,44 @@ class Bench:
 
 
 @asynccontextmanager
-async def bench() -> AsyncIterator[Bench]:
-    made = Bench()
-    part = asyncio.ensure_future(made.publisher.run(made.manager, "s1"))
+async def running_publisher() -> AsyncIterator[PublisherHarness]:
+    harness = PublisherHarness()
+    task = asyncio.ensure_future(harness.publisher.run(harness.manager, "s1"))
     try:
-        yield made
+        yield harness
     finally:
-        part.cancel()
-        await asyncio.gather(part, return_exceptions=True)
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
 
 
 def of_task(data: bytes) -> PublishLogsMessage:
     return PublishLogsMessage(data, task_id="t1")
 
 
-async def test_a_log_goes_on_behind_what_the_reader_has() -> None:
-    async with bench() as found:
-        found.logs.chunks["c1"] = [b"three"]
-        found.add("t1", "c1", TaskState.RUNNING)
+async def test_log_resumes_after_subscribers_position() -> None:
+    async with running_publisher() as harness:
+        harness.logs.chunks["c1"] = [b"three"]
+        harness.add("t1", "c1", TaskState.RUNNING)
         options = LogOptions(follow=True, tail=2)
         position = LogPosition(5000, 3)
 
-        found.manager.orders.put_nowait(
+        harness.manager.subscriptions.put_nowait(
             SubscriptionMessage("r1", options, ("t1",), positions={"t1": position})
         )
 
-        await found.sent("r1", 1)
-        assert LogOptions(follow=True, since_ns=5000, skip=3) == found.logs.asked[0][1]
+        await harness.sent("r1", 1)
+        assert LogOptions(follow=True, since_ns=5000, skip=3) == harness.logs.reads[0][1]
 
 
 async def test_whole_log_is_sent_with_its_context() -> None:
-    async with bench() as found:
-        found.logs.chunks["c1"] = [b"one", b"two"]
-        found.add("t1", "c1", TaskState.RUNNING)
+    async with running_publisher() as harness:
+        harness.logs.chunks["c1"] = [b"one", b"two"]
+        harness.add("t1", "c1", TaskState.RUNNING)
 
-        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(), ("t1",)))
+        harness.manager.subscriptions.put_nowait(SubscriptionMessage("r1", LogOptions(), ("t1",)))
 
-        assert [of_task(b"one"), of_task(b"two"), None] == await found.sent("r1", 3)
-        context = found.logs.asked[0][2]
+        assert [of_task(b"one"), of_task(b"two"), None] == await harness.sent("r1", 3)
+        context = harness.logs.reads[0][2]
         assert (
             "com.docker.swarm.node.id=n,com.docker.swarm.service.id=s,com.docker.swarm.task.id=t1"
             == context
@@ -92,49 +92,59 @@ async def test_whole_log_is_sent_with_its_context() -> None:
 
 
 async def test_task_without_a_container_has_no_log() -> None:
-    async with bench() as found:
-        found.add("t1", None, TaskState.REJECTED)
+    async with running_publisher() as harness:
+        harness.add("t1", None, TaskState.REJECTED)
 
-        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(), ("t1", "unknown")))
+        harness.manager.subscriptions.put_nowait(
+            SubscriptionMessage("r1", LogOptions(), ("t1", "unknown"))
+        )
 
-        assert [None] == await found.sent("r1", 1)
-
-
-async def test_unreadable_log_is_a_problem_and_no_end() -> None:
-    async with bench() as found:
-        found.logs.chunks["c2"] = [b"two"]
-        found.add("t1", "gone", TaskState.RUNNING)
-        found.add("t2", "c2", TaskState.RUNNING)
-
-        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(), ("t1", "t2")))
-
-        pieces = [each for each in await found.sent("r1", 3) if each is not None]
-        assert [b"", b"two"] == sorted(each.data for each in pieces)
-        assert any("t1" in each.problem for each in pieces)
+        assert [None] == await harness.sent("r1", 1)
 
 
-async def test_follower_waits_for_a_task_to_run() -> None:
-    async with bench() as found:
-        found.logs.chunks["c1"] = [b"begun"]
-        found.add("t1", None, TaskState.PREPARING)
-        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(follow=True), ("t1",)))
-        await until(lambda: "r1" in found.manager.published)
-        assert not found.logs.asked
+async def test_unreadable_log_is_reported_and_others_continue() -> None:
+    async with running_publisher() as harness:
+        harness.logs.chunks["c2"] = [b"two"]
+        harness.add("t1", "gone", TaskState.RUNNING)
+        harness.add("t2", "c2", TaskState.RUNNING)
 
-        found.add("t1", "c1", TaskState.RUNNING)
+        harness.manager.subscriptions.put_nowait(
+            SubscriptionMessage("r1", LogOptions(), ("t1", "t2"))
+        )
 
-        assert [of_task(b"begun")] == await found.sent("r1", 1)
+        messages = [message for message in await harness.sent("r1", 3) if message is not None]
+        assert [b"", b"two"] == sorted(message.data for message in messages)
+        assert any("t1" in message.problem for message in messages)
 
 
-async def test_order_to_close_ends_what_is_sent() -> None:
-    async with bench() as found:
-        found.logs.chunks["c1"] = [b"x"]
-        found.add("t1", "c1", TaskState.RUNNING)
-        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(follow=True), ("t1",)))
-        await found.sent("r1", 1)
+async def test_follow_waits_until_task_runs() -> None:
+    async with running_publisher() as harness:
+        harness.logs.chunks["c1"] = [b"begun"]
+        harness.add("t1", None, TaskState.PREPARING)
+        harness.manager.subscriptions.put_nowait(
+            SubscriptionMessage("r1", LogOptions(follow=True), ("t1",))
+        )
+        await until(lambda: "r1" in harness.manager.published)
+        assert not harness.logs.reads
 
-        found.manager.orders.put_nowait(SubscriptionMessage("r1", LogOptions(), is_close=True))
-        found.manager.orders.put_nowait(SubscriptionMessage("r2", LogOptions(), ("t1",)))
+        harness.add("t1", "c1", TaskState.RUNNING)
 
-        await found.sent("r2", 2)
-        assert [of_task(b"x")] == found.manager.published["r1"]
+        assert [of_task(b"begun")] == await harness.sent("r1", 1)
+
+
+async def test_closing_subscription_stops_publishing() -> None:
+    async with running_publisher() as harness:
+        harness.logs.chunks["c1"] = [b"x"]
+        harness.add("t1", "c1", TaskState.RUNNING)
+        harness.manager.subscriptions.put_nowait(
+            SubscriptionMessage("r1", LogOptions(follow=True), ("t1",))
+        )
+        await harness.sent("r1", 1)
+
+        harness.manager.subscriptions.put_nowait(
+            SubscriptionMessage("r1", LogOptions(), is_close=True)
+        )
+        harness.manager.subscriptions.put_nowait(SubscriptionMessage("r2", LogOptions(), ("t1",)))
+
+        await harness.sent("r2", 2)
+        assert [of_task(b"x")] == harness.manager.published["r1"]

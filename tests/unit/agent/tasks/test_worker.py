@@ -1,4 +1,4 @@
-"""Tasks from their assignment to their end, among fakes."""
+"""The life cycle of tasks, from their assignment to their removal."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ TASK = AssignedTask(ID="t", ServiceName="web", Slot=1, NodeID="n", Spec=SPEC, Re
 NAME = "web.1.t"
 
 
-class Bed:
-    """A worker among fakes, and the manager that it tells."""
+class WorkerHarness:
+    """A worker whose dependencies are fakes, and the manager to which it reports."""
 
     def __init__(self, records: FakeTaskRecords | None = None) -> None:
         self.executor = FakeExecutor()
@@ -68,31 +68,33 @@ class Bed:
 
     @asynccontextmanager
     async def running(self, *, session: bool = True) -> AsyncIterator[None]:
-        parts = [asyncio.ensure_future(self.worker.run())]
+        loops = [asyncio.ensure_future(self.worker.run())]
         if session:
-            parts += map(asyncio.ensure_future, self.worker.session_loops(self.manager, "s"))
+            loops += map(asyncio.ensure_future, self.worker.session_loops(self.manager, "s"))
         try:
             yield
         finally:
-            for part in parts:
-                part.cancel()
-            await asyncio.wait(parts)
+            for loop in loops:
+                loop.cancel()
+            await asyncio.wait(loops)
 
     def assign(self, *tasks: AssignedTask, complete: bool = False) -> None:
-        self.manager.pieces.put_nowait(AssignmentsMessage(items=tasks, is_complete=complete))
+        self.manager.assignment_messages.put_nowait(
+            AssignmentsMessage(items=tasks, is_complete=complete)
+        )
 
-    async def told(self, state: TaskState, task_id: str = "t") -> TaskStatus:
-        """Return the status of a task once the manager has heard that it is in this state."""
+    async def reported(self, state: TaskState, task_id: str = "t") -> TaskStatus:
+        """Wait until the manager has received this state of a task, and return the status."""
 
         def last() -> TaskStatus | None:
-            found = [each[task_id] for each in self.manager.reports if task_id in each]
-            return found[-1] if found else None
+            statuses = [item[task_id] for item in self.manager.reports if task_id in item]
+            return statuses[-1] if statuses else None
 
-        def is_there() -> bool:
+        def has_state() -> bool:
             status = last()
             return status is not None and status.State is state
 
-        await until(is_there, f"state {state.value}, not {last()}")
+        await until(has_state, f"state {state.value}, not {last()}")
         status = last()
         assert status is not None
         return status
@@ -103,116 +105,118 @@ class Bed:
 
 
 @pytest.fixture
-async def bed() -> AsyncIterator[Bed]:
-    """Lend a worker that runs and has a session."""
-    made = Bed()
-    async with made.running():
-        yield made
+async def harness() -> AsyncIterator[WorkerHarness]:
+    """Yield a running worker that has a session."""
+    harness = WorkerHarness()
+    async with harness.running():
+        yield harness
 
 
-async def test_nothing_is_told_of_tasks_that_are_not_the_managers_any_more() -> None:
-    """They were restored from a backup, and would refuse all that comes with it."""
+async def test_unassigned_stored_tasks_are_not_reported() -> None:
+    """Managers that were restored from a backup would refuse the whole batch."""
     records = FakeTaskRecords()
-    kept = replace(TASK, Status=TaskStatus(State=TaskState.ASSIGNED))
-    await records.put([TaskRecord(kept, kept.Status)], [])
-    bed = Bed(records)
-    async with bed.running():
-        await until(lambda: NAME in bed.executor.containers, "it to go on")
-        assert [] == bed.manager.reports
+    stored = replace(TASK, Status=TaskStatus(State=TaskState.ASSIGNED))
+    await records.put([TaskRecord(stored, stored.Status)], [])
+    harness = WorkerHarness(records)
+    async with harness.running():
+        await until(lambda: NAME in harness.executor.containers, "the stored task to resume")
+        assert [] == harness.manager.reports
 
-        bed.assign(replace(TASK, ID="new"), complete=True)
+        harness.assign(replace(TASK, ID="new"), complete=True)
 
-        await bed.told(TaskState.RUNNING, "new")
-        assert not any("t" in each for each in bed.manager.reports)
+        await harness.reported(TaskState.RUNNING, "new")
+        assert not any("t" in item for item in harness.manager.reports)
 
 
-async def test_a_task_is_pulled_created_started_and_told(bed: Bed) -> None:
-    bed.assign(TASK)
+async def test_task_is_pulled_created_started_and_reported(harness: WorkerHarness) -> None:
+    harness.assign(TASK)
 
-    status = await bed.told(TaskState.RUNNING)
+    status = await harness.reported(TaskState.RUNNING)
 
-    assert [("busybox", "auth")] == bed.executor.pulls
-    assert 1 == bed.container.started
+    assert [("busybox", "auth")] == harness.executor.pulls
+    assert 1 == harness.container.started
     assert status.ContainerStatus is not None
     assert (NAME, 4711) == (status.ContainerStatus.ContainerID, status.ContainerStatus.PID)
     assert "2023-11-14T22:13:20Z" == status.Timestamp
 
 
-async def test_an_end_with_success_completes_the_task(bed: Bed) -> None:
-    bed.assign(TASK)
-    await bed.told(TaskState.RUNNING)
+async def test_exit_code_zero_completes_task(harness: WorkerHarness) -> None:
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
 
-    bed.container.end(0)
+    harness.container.finish(0)
 
-    status = await bed.told(TaskState.COMPLETE)
+    status = await harness.reported(TaskState.COMPLETE)
     assert ("finished", "") == (status.Message, status.Err)
 
 
-async def test_an_end_with_an_error_is_told_in_the_references_words(bed: Bed) -> None:
-    bed.assign(TASK)
-    await bed.told(TaskState.RUNNING)
+async def test_non_zero_exit_fails_task_with_dockers_message(harness: WorkerHarness) -> None:
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
 
-    bed.container.end(3)
+    harness.container.finish(3)
 
-    status = await bed.told(TaskState.FAILED)
+    status = await harness.reported(TaskState.FAILED)
     assert "task: non-zero exit (3)" == status.Err
     assert status.ContainerStatus is not None
     assert 3 == status.ContainerStatus.ExitCode
 
 
-async def test_an_image_that_is_not_there_rejects_the_task(bed: Bed) -> None:
-    bed.executor.pull_error = NoSuchImage("busybox")
+async def test_missing_image_rejects_task(harness: WorkerHarness) -> None:
+    harness.executor.pull_error = NoSuchImage("busybox")
 
-    bed.assign(TASK)
+    harness.assign(TASK)
 
-    assert "No such image: busybox" == (await bed.told(TaskState.REJECTED)).Err
-
-
-async def test_a_container_that_cannot_start_fails_the_task(bed: Bed) -> None:
-    bed.executor.start_error = Internal("exec: no such file")
-
-    bed.assign(TASK)
-
-    told = await bed.told(TaskState.FAILED)
-    assert "starting container failed: exec: no such file" == told.Err
+    assert "No such image: busybox" == (await harness.reported(TaskState.REJECTED)).Err
 
 
-async def test_a_removed_container_fails_the_task(bed: Bed) -> None:
-    bed.assign(TASK)
-    await bed.told(TaskState.RUNNING)
+async def test_a_container_that_cannot_start_fails_the_task(harness: WorkerHarness) -> None:
+    harness.executor.start_error = Internal("exec: no such file")
 
-    bed.executor.vanish(NAME)
+    harness.assign(TASK)
 
-    assert "removed" in (await bed.told(TaskState.FAILED)).Err
+    reported = await harness.reported(TaskState.FAILED)
+    assert "starting container failed: exec: no such file" == reported.Err
+
+
+async def test_a_removed_container_fails_the_task(harness: WorkerHarness) -> None:
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
+
+    harness.executor.remove_externally(NAME)
+
+    assert "removed" in (await harness.reported(TaskState.FAILED)).Err
 
 
 @pytest.mark.parametrize(
     ("code", "state", "error"),
     [(0, TaskState.COMPLETE, ""), (3, TaskState.FAILED, "task: non-zero exit (3)")],
 )
-async def test_a_task_that_ends_before_its_first_probe_is_judged_by_its_exit_code(
-    bed: Bed, code: int, state: TaskState, error: str
+async def test_exit_before_first_health_check_is_judged_by_exit_code(
+    harness: WorkerHarness, code: int, state: TaskState, error: str
 ) -> None:
     """A migration that is done must not run again because its image has a health check."""
-    bed.executor.probed = True
-    bed.assign(TASK)
-    await until(lambda: NAME in bed.executor.containers and bed.container.started, "the start")
+    harness.executor.probed = True
+    harness.assign(TASK)
+    await until(
+        lambda: NAME in harness.executor.containers and harness.container.started, "the start"
+    )
 
-    bed.container.end(code)
+    harness.container.finish(code)
 
-    status = await bed.told(state)
+    status = await harness.reported(state)
     assert error == status.Err
     assert status.ContainerStatus is not None
     assert code == status.ContainerStatus.ExitCode
 
 
-async def test_a_failed_task_is_warned_of_by_its_name_and_container(bed: Bed) -> None:
-    """Its id alone says nothing to an operator, and is unknown once the history moved on."""
-    bed.assign(TASK)
-    await bed.told(TaskState.RUNNING)
+async def test_failed_task_is_logged_with_name_and_container(harness: WorkerHarness) -> None:
+    """The id alone means nothing to an operator once the task has left the history."""
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
     with capture_logs() as lines:
-        bed.container.end(3)
-        await bed.told(TaskState.FAILED)
+        harness.container.finish(3)
+        await harness.reported(TaskState.FAILED)
 
     (warning,) = (line for line in lines if line["event"] == "task.failed")
     assert ("warning", "web.1.t", NAME, "task: non-zero exit (3)") == (
@@ -220,160 +224,168 @@ async def test_a_failed_task_is_warned_of_by_its_name_and_container(bed: Bed) ->
     )  # fmt: skip
 
 
-async def test_a_probed_task_runs_once_it_is_healthy(bed: Bed) -> None:
-    """Updates go on only when the new task can serve."""
-    bed.executor.probed = True
-    bed.assign(TASK)
-    await bed.told(TaskState.STARTING)
+async def test_task_with_health_check_runs_once_healthy(harness: WorkerHarness) -> None:
+    """Updates continue only when the new task can serve."""
+    harness.executor.probed = True
+    harness.assign(TASK)
+    await harness.reported(TaskState.STARTING)
 
-    bed.container.health.set_result(True)
+    harness.container.health.set_result(True)
 
-    await bed.told(TaskState.RUNNING)
+    await harness.reported(TaskState.RUNNING)
 
 
 @pytest.mark.parametrize("after_start", [True, False])
-async def test_an_unhealthy_task_is_stopped_and_fails(bed: Bed, after_start: bool) -> None:
-    bed.executor.probed = True
-    bed.assign(TASK)
-    await bed.told(TaskState.STARTING)
-    bed.container.health.set_result(after_start)
+async def test_an_unhealthy_task_is_stopped_and_fails(
+    harness: WorkerHarness, after_start: bool
+) -> None:
+    harness.executor.probed = True
+    harness.assign(TASK)
+    await harness.reported(TaskState.STARTING)
+    harness.container.health.set_result(after_start)
     if after_start:
-        await bed.told(TaskState.RUNNING)
-        bed.container.ailing.set()
+        await harness.reported(TaskState.RUNNING)
+        harness.container.unhealthy.set()
 
-    status = await bed.told(TaskState.FAILED)
+    status = await harness.reported(TaskState.FAILED)
 
     assert "task: non-zero exit (143): unhealthy container" == status.Err
-    assert 1 == bed.container.stops
+    assert 1 == harness.container.stops
 
 
-async def test_an_unhealthy_task_on_a_network_is_told_of_before_it_is_stopped(bed: Bed) -> None:
-    """So that it gets nothing new while it ends."""
-    parts = [asyncio.ensure_future(each) for each in bed.networks.session_loops(bed.manager, "s")]
-    bed.manager.overlay_news.put_nowait(OverlayUpdate(is_complete=True, sequence=1))
-    await until(lambda: bed.manager.confirmed == [1])
-    bed.executor.probed = True
+async def test_unhealthy_task_is_reported_and_drained_before_stop(harness: WorkerHarness) -> None:
+    """The task must get no new connections while it stops."""
+    loops = [
+        asyncio.ensure_future(item) for item in harness.networks.session_loops(harness.manager, "s")
+    ]
+    harness.manager.overlay_updates.put_nowait(OverlayUpdate(is_complete=True, sequence=1))
+    await until(lambda: harness.manager.confirmed == [1])
+    harness.executor.probed = True
     task = replace(TASK, Networks=[AssignedNetwork(NetworkID="net", Addresses=["10.0.1.2/24"])])
-    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(ClusterNetwork(ID="net"), task)))
-    await bed.told(TaskState.STARTING)
-    bed.container.health.set_result(True)
-    await bed.told(TaskState.RUNNING)
+    harness.manager.assignment_messages.put_nowait(
+        AssignmentsMessage(items=(ClusterNetwork(ID="net"), task))
+    )
+    await harness.reported(TaskState.STARTING)
+    harness.container.health.set_result(True)
+    await harness.reported(TaskState.RUNNING)
 
-    bed.container.ailing.set()
+    harness.container.unhealthy.set()
 
-    await bed.told(TaskState.FAILED)
-    told = [each["t"] for each in bed.manager.reports if "t" in each]
-    assert (TaskState.RUNNING, UNHEALTHY) == (told[-2].State, told[-2].Err)
-    assert bed.container.drained_before_stop
-    for part in parts:
-        part.cancel()
-    await asyncio.wait(parts)
-
-
-async def test_a_task_that_is_not_wanted_is_stopped(bed: Bed) -> None:
-    bed.assign(TASK)
-    await bed.told(TaskState.RUNNING)
-
-    bed.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN))
-
-    await bed.told(TaskState.SHUTDOWN)
-    assert 1 == bed.container.stops
-    assert [] == bed.executor.removed, "its logs can still be read"
+    await harness.reported(TaskState.FAILED)
+    reported = [item["t"] for item in harness.manager.reports if "t" in item]
+    assert (TaskState.RUNNING, UNHEALTHY) == (reported[-2].State, reported[-2].Err)
+    assert harness.container.drained_before_stop
+    for loop in loops:
+        loop.cancel()
+    await asyncio.wait(loops)
 
 
-async def test_a_task_on_a_network_is_drained_before_it_is_stopped(bed: Bed) -> None:
-    """What nobody accepted yet would be reset."""
+async def test_desired_shutdown_stops_container(harness: WorkerHarness) -> None:
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
+
+    harness.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN))
+
+    await harness.reported(TaskState.SHUTDOWN)
+    assert 1 == harness.container.stops
+    assert [] == harness.executor.removed, "its logs can still be read"
+
+
+async def test_a_task_on_a_network_is_drained_before_it_is_stopped(harness: WorkerHarness) -> None:
+    """Connections that are not accepted yet would be reset."""
     network = AssignedNetwork(NetworkID="net", Addresses=["10.0.1.2/24"])
     task = replace(TASK, Networks=[network])
-    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(ClusterNetwork(ID="net"), task)))
-    await bed.told(TaskState.RUNNING)
+    harness.manager.assignment_messages.put_nowait(
+        AssignmentsMessage(items=(ClusterNetwork(ID="net"), task))
+    )
+    await harness.reported(TaskState.RUNNING)
 
-    bed.assign(replace(task, DesiredState=TaskState.SHUTDOWN))
+    harness.assign(replace(task, DesiredState=TaskState.SHUTDOWN))
 
-    await bed.told(TaskState.SHUTDOWN)
-    assert bed.container.drained_before_stop
-
-
-async def test_a_pull_is_given_up_when_the_task_is_not_wanted(bed: Bed) -> None:
-    bed.executor.pulling = asyncio.Event()
-    bed.assign(TASK)
-    await bed.told(TaskState.PREPARING)
-
-    bed.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN))
-
-    await bed.told(TaskState.SHUTDOWN)
-    assert {} == bed.executor.containers
+    await harness.reported(TaskState.SHUTDOWN)
+    assert harness.container.drained_before_stop
 
 
-async def test_a_held_task_starts_when_it_may(bed: Bed) -> None:
-    bed.assign(replace(TASK, DesiredState=TaskState.READY))
-    await bed.told(TaskState.READY)
-    assert 0 == bed.container.started
+async def test_desired_shutdown_cancels_pull(harness: WorkerHarness) -> None:
+    harness.executor.pulling = asyncio.Event()
+    harness.assign(TASK)
+    await harness.reported(TaskState.PREPARING)
 
-    bed.assign(TASK)
+    harness.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN))
 
-    await bed.told(TaskState.RUNNING)
+    await harness.reported(TaskState.SHUTDOWN)
+    assert {} == harness.executor.containers
 
 
-async def test_what_is_wanted_never_falls_back(bed: Bed) -> None:
+async def test_task_waits_in_ready_until_desired_running(harness: WorkerHarness) -> None:
+    harness.assign(replace(TASK, DesiredState=TaskState.READY))
+    await harness.reported(TaskState.READY)
+    assert 0 == harness.container.started
+
+    harness.assign(TASK)
+
+    await harness.reported(TaskState.RUNNING)
+
+
+async def test_desired_state_never_moves_backwards(harness: WorkerHarness) -> None:
     """A late message must not wake a task that was shut down."""
-    bed.assign(TASK)
-    await bed.told(TaskState.RUNNING)
-    bed.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN))
-    bed.assign(TASK)
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
+    harness.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN))
+    harness.assign(TASK)
 
-    await bed.told(TaskState.SHUTDOWN)
+    await harness.reported(TaskState.SHUTDOWN)
 
 
-async def test_a_task_that_is_not_assigned_any_more_is_stopped_and_removed(bed: Bed) -> None:
-    bed.assign(TASK)
-    await bed.told(TaskState.RUNNING)
-    container = bed.container
+async def test_unassigned_task_is_stopped_and_removed(harness: WorkerHarness) -> None:
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
+    container = harness.container
 
-    bed.assign(complete=True)
+    harness.assign(complete=True)
 
-    await until(lambda: bed.executor.removed == [NAME] and not bed.records.tasks)
+    await until(lambda: harness.executor.removed == [NAME] and not harness.records.tasks)
     assert 1 == container.stops
 
 
-async def test_a_removal_that_fails_is_tried_again(bed: Bed) -> None:
-    bed.assign(TASK)
-    await bed.told(TaskState.RUNNING)
-    bed.executor.remove_errors = [Internal("busy"), Internal("busy")]
+async def test_failed_removal_is_retried(harness: WorkerHarness) -> None:
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
+    harness.executor.remove_errors = [Internal("busy"), Internal("busy")]
 
-    bed.assign(complete=True)
+    harness.assign(complete=True)
 
     for _ in range(2):
-        await until(lambda: len(bed.clock._sleepers) == 1)
-        bed.clock.advance(2)
-    await until(lambda: bed.executor.removed == [NAME])
+        await until(lambda: len(harness.clock._sleepers) == 1)
+        harness.clock.advance(2)
+    await until(lambda: harness.executor.removed == [NAME])
 
 
-async def test_tasks_go_on_over_a_restart_without_managers() -> None:
-    """Their containers run on; nothing is started twice."""
-    before = Bed()
+async def test_tasks_survive_restart_without_managers() -> None:
+    """Their containers keep running; nothing is started twice."""
+    before = WorkerHarness()
     async with before.running():
         before.assign(TASK)
-        await before.told(TaskState.RUNNING)
-    after = Bed(before.records)
+        await before.reported(TaskState.RUNNING)
+    after = WorkerHarness(before.records)
     after.executor.containers = before.executor.containers
 
     async with after.running(session=False):
-        await until(lambda: len(after.worker._driving) == 1)
-        after.container.end(0)
+        await until(lambda: len(after.worker._run_tasks) == 1)
+        after.container.finish(0)
         await until(lambda: after.records.tasks["t"].status.State is TaskState.COMPLETE)
 
     assert 1 == after.container.started
 
 
-async def test_container_that_ended_while_the_daemon_was_down_is_reported_so() -> None:
-    before = Bed()
+async def test_exit_while_daemon_was_down_is_reported() -> None:
+    before = WorkerHarness()
     async with before.running():
         before.assign(TASK)
-        await before.told(TaskState.RUNNING)
+        await before.reported(TaskState.RUNNING)
         await until(lambda: before.records.tasks["t"].status.State is TaskState.RUNNING)
-    before.container.end(137)
-    after = Bed(before.records)
+    before.container.finish(137)
+    after = WorkerHarness(before.records)
     after.executor.containers = before.executor.containers
 
     async with after.running(session=False):
@@ -382,71 +394,73 @@ async def test_container_that_ended_while_the_daemon_was_down_is_reported_so() -
     assert after.records.tasks["t"].status.Err == f"task: non-zero exit (137): {NODE_RESTARTED}"
 
 
-async def test_new_task_of_a_rollout_is_starting_until_it_listens(bed: Bed) -> None:
+async def test_new_task_of_a_rollout_is_starting_until_it_listens(harness: WorkerHarness) -> None:
     ports = [PortConfig(TargetPort=80, Protocol="tcp"), PortConfig(TargetPort=53, Protocol="udp")]
-    bed.assign(replace(TASK, ServiceLabels={PORT_TIMEOUT_LABEL: "30s"}, Ports=ports))
-    await bed.told(TaskState.STARTING)
-    await until(lambda: bed.container.awaited_ports == ({80}, 30))
+    harness.assign(replace(TASK, ServiceLabels={PORT_TIMEOUT_LABEL: "30s"}, Ports=ports))
+    await harness.reported(TaskState.STARTING)
+    await until(lambda: harness.container.awaited_ports == ({80}, 30))
 
-    bed.container.listens.set()
+    harness.container.listens.set()
 
-    await bed.told(TaskState.RUNNING)
+    await harness.reported(TaskState.RUNNING)
 
 
-async def test_http_task_is_starting_until_it_listens_on_its_http_port(bed: Bed) -> None:
+async def test_http_task_is_starting_until_it_listens_on_its_http_port(
+    harness: WorkerHarness,
+) -> None:
     ports = [PortConfig(TargetPort=9000, Protocol="tcp")]
-    bed.assign(replace(TASK, ServiceLabels={"skep.http.port": '"8080"'}, Ports=ports))
-    await bed.told(TaskState.STARTING)
-    await until(lambda: bed.container.awaited_ports == ({8080}, 30))
+    harness.assign(replace(TASK, ServiceLabels={"skep.http.port": '"8080"'}, Ports=ports))
+    await harness.reported(TaskState.STARTING)
+    await until(lambda: harness.container.awaited_ports == ({8080}, 30))
 
-    bed.container.listens.set()
+    harness.container.listens.set()
 
-    await bed.told(TaskState.RUNNING)
+    await harness.reported(TaskState.RUNNING)
 
 
 async def test_networks_of_former_tasks_are_forgotten_at_a_restart() -> None:
-    bed = Bed()
+    harness = WorkerHarness()
     task = replace(TASK, Networks=[AssignedNetwork(NetworkID="used", Addresses=["10.0.1.2/24"])])
     record = TaskRecord(task, TaskStatus(State=TaskState.ASSIGNED))
-    await bed.records.put([record], [ClusterNetwork(ID="used"), ClusterNetwork(ID="former")])
+    await harness.records.put([record], [ClusterNetwork(ID="used"), ClusterNetwork(ID="former")])
 
-    async with bed.running(session=False):
-        await until(lambda: NAME in bed.executor.containers)
+    async with harness.running(session=False):
+        await until(lambda: NAME in harness.executor.containers)
 
-    assert ["used"] == list(bed.records.networks)
+    assert ["used"] == list(harness.records.networks)
 
 
-async def test_what_ended_without_managers_is_told_when_they_are_back() -> None:
+async def test_status_from_outage_is_reported_on_reconnect() -> None:
     records = FakeTaskRecords()
     records.tasks["t"] = TaskRecord(TASK, TaskStatus(State=TaskState.FAILED, Err="gone"))
-    bed = Bed(records)
+    harness = WorkerHarness(records)
 
-    async with bed.running():
-        bed.assign(replace(TASK, Status=TaskStatus(State=TaskState.RUNNING)), complete=True)
+    async with harness.running():
+        harness.assign(replace(TASK, Status=TaskStatus(State=TaskState.RUNNING)), complete=True)
 
-        assert "gone" == (await bed.told(TaskState.FAILED)).Err
+        assert "gone" == (await harness.reported(TaskState.FAILED)).Err
 
 
-async def test_tasks_of_another_life_of_this_node_are_forgotten() -> None:
+async def test_tasks_of_former_node_id_are_deleted() -> None:
     records = FakeTaskRecords()
     records.tasks["t"] = TaskRecord(replace(TASK, NodeID="old"), TaskStatus())
-    bed = Bed(records)
+    harness = WorkerHarness(records)
 
-    async with bed.running(session=False):
+    async with harness.running(session=False):
         await until(lambda: not records.tasks)
 
-    assert [] == bed.executor.pulls
+    assert [] == harness.executor.pulls
 
 
-async def test_a_task_that_the_node_has_forgotten_is_not_begun_again() -> None:
-    """A second run of what the managers saw running may do harm."""
-    bed = Bed()
+async def test_running_task_without_record_is_not_started_again() -> None:
+    """Running a task for a second time may do harm."""
+    harness = WorkerHarness()
 
-    async with bed.running():
-        bed.assign(replace(TASK, Status=TaskStatus(State=TaskState.RUNNING)))
+    async with harness.running():
+        harness.assign(replace(TASK, Status=TaskStatus(State=TaskState.RUNNING)))
 
-        assert "removed" in (await bed.told(TaskState.FAILED)).Err
-    assert {} == bed.executor.containers
+        assert "removed" in (await harness.reported(TaskState.FAILED)).Err
+    assert {} == harness.executor.containers
 
 
 def with_secret() -> AssignedTask:
@@ -455,173 +469,190 @@ def with_secret() -> AssignedTask:
     return replace(TASK, Spec=TaskSpec(ContainerSpec=spec))
 
 
-async def test_secrets_are_laid_down_before_the_start_and_taken_away_after_the_end(
-    bed: Bed,
+async def test_secrets_are_written_before_start_and_deleted_after_shutdown(
+    harness: WorkerHarness,
 ) -> None:
     secret = AssignedSecret(ID="s", Name="pw", Data=b"x")
-    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(secret, with_secret())))
-    await bed.told(TaskState.RUNNING)
-    assert ["/run/secrets/pw"] == [each.target for each in bed.container.files]
-    assert [b"x"] == [each.content for each in bed.files.placed["t"]]
+    harness.manager.assignment_messages.put_nowait(
+        AssignmentsMessage(items=(secret, with_secret()))
+    )
+    await harness.reported(TaskState.RUNNING)
+    assert ["/run/secrets/pw"] == [item.target for item in harness.container.files]
+    assert [b"x"] == [item.content for item in harness.files.placed["t"]]
 
-    bed.assign(replace(with_secret(), DesiredState=TaskState.SHUTDOWN))
+    harness.assign(replace(with_secret(), DesiredState=TaskState.SHUTDOWN))
 
-    await bed.told(TaskState.SHUTDOWN)
-    assert {} == bed.files.placed
+    await harness.reported(TaskState.SHUTDOWN)
+    assert {} == harness.files.placed
 
 
 @pytest.mark.parametrize(("code", "state"), [(0, TaskState.COMPLETE), (1, TaskState.FAILED)])
 async def test_secrets_are_deleted_when_a_task_ends_by_itself(
-    bed: Bed, code: int, state: TaskState
+    harness: WorkerHarness, code: int, state: TaskState
 ) -> None:
     secret = AssignedSecret(ID="s", Name="pw", Data=b"x")
-    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(secret, with_secret())))
-    await bed.told(TaskState.RUNNING)
+    harness.manager.assignment_messages.put_nowait(
+        AssignmentsMessage(items=(secret, with_secret()))
+    )
+    await harness.reported(TaskState.RUNNING)
 
-    bed.container.end(code)
+    harness.container.finish(code)
 
-    await bed.told(state)
-    assert bed.files.placed == {}
+    await harness.reported(state)
+    assert harness.files.placed == {}
 
 
-async def test_task_recreates_a_network_that_the_node_dropped_after_its_last_task(bed: Bed) -> None:
+async def test_task_recreates_a_network_that_the_node_dropped_after_its_last_task(
+    harness: WorkerHarness,
+) -> None:
     task = replace(TASK, Networks=[AssignedNetwork(NetworkID="net", Addresses=["10.0.1.2/24"])])
-    bed.manager.pieces.put_nowait(AssignmentsMessage(items=(ClusterNetwork(ID="net"), task)))
-    await bed.told(TaskState.RUNNING)
-    bed.container.end(0)
-    await bed.told(TaskState.COMPLETE)
-    plane = bed.networks._plane
+    harness.manager.assignment_messages.put_nowait(
+        AssignmentsMessage(items=(ClusterNetwork(ID="net"), task))
+    )
+    await harness.reported(TaskState.RUNNING)
+    harness.container.finish(0)
+    await harness.reported(TaskState.COMPLETE)
+    plane = harness.networks._plane
     await plane.drop("net")
 
-    bed.assign(replace(task, ID="next"))
+    harness.assign(replace(task, ID="next"))
 
-    await bed.told(TaskState.RUNNING, "next")
+    await harness.reported(TaskState.RUNNING, "next")
     assert plane.network_ids() == {"net"}
 
 
-async def test_a_secret_that_did_not_come_rejects_the_task(bed: Bed) -> None:
-    bed.assign(with_secret())
+async def test_missing_secret_rejects_task(harness: WorkerHarness) -> None:
+    harness.assign(with_secret())
 
-    assert "secret pw not found" == (await bed.told(TaskState.REJECTED)).Err
-
-
-async def test_neither_secrets_nor_credentials_are_kept(bed: Bed) -> None:
-    bed.assign(TASK)
-    await bed.told(TaskState.RUNNING)
-
-    assert "" == bed.records.tasks["t"].task.RegistryAuth
+    assert "secret pw not found" == (await harness.reported(TaskState.REJECTED)).Err
 
 
-async def test_statuses_that_come_while_the_manager_is_slow_are_told_together(bed: Bed) -> None:
-    bed.manager.may_report.clear()
-    bed.assign(*(replace(TASK, ID=str(each)) for each in range(50)))
+async def test_registry_credentials_are_not_stored(harness: WorkerHarness) -> None:
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
+
+    assert "" == harness.records.tasks["t"].task.RegistryAuth
+
+
+async def test_statuses_are_batched_while_manager_is_slow(harness: WorkerHarness) -> None:
+    harness.manager.may_report.clear()
+    harness.assign(*(replace(TASK, ID=str(item)) for item in range(50)))
     await until(
-        lambda: len([each for each in bed.executor.containers.values() if each.started]) == 50
+        lambda: len([item for item in harness.executor.containers.values() if item.started]) == 50
     )
     for _ in range(20):
         await asyncio.sleep(0)
 
-    bed.manager.may_report.set()
+    harness.manager.may_report.set()
 
-    await bed.told(TaskState.RUNNING, "49")
-    assert len(bed.manager.reports) < 5
+    await harness.reported(TaskState.RUNNING, "49")
+    assert len(harness.manager.reports) < 5
 
 
-async def test_a_report_that_fails_is_told_to_the_next_manager() -> None:
-    bed = Bed()
-    bed.manager.report_error = Internal("gone")
-    async with bed.running(session=False):
-        bed.assign(TASK)
+async def test_failed_report_is_resent_in_next_session() -> None:
+    harness = WorkerHarness()
+    harness.manager.report_error = Internal("gone")
+    async with harness.running(session=False):
+        harness.assign(TASK)
         with pytest.raises(SkepError, match="gone"):
-            await asyncio.gather(*bed.worker.session_loops(bed.manager, "s"))
-        bed.manager = FakeManager()
-        bed.assign(TASK, complete=True)
-        parts = [
-            asyncio.ensure_future(each) for each in bed.worker.session_loops(bed.manager, "s2")
+            await asyncio.gather(*harness.worker.session_loops(harness.manager, "s"))
+        harness.manager = FakeManager()
+        harness.assign(TASK, complete=True)
+        loops = [
+            asyncio.ensure_future(item)
+            for item in harness.worker.session_loops(harness.manager, "s2")
         ]
 
-        await bed.told(TaskState.RUNNING)
+        await harness.reported(TaskState.RUNNING)
 
-        for part in parts:
-            part.cancel()
-        await asyncio.wait(parts)
-
-
-async def test_a_full_disk_does_not_stop_tasks(bed: Bed) -> None:
-    bed.assign(TASK)
-    await bed.told(TaskState.RUNNING)
-    bed.records.error = Internal("disk full")
-
-    bed.container.end(0)
-
-    await bed.told(TaskState.COMPLETE)
+        for loop in loops:
+            loop.cancel()
+        await asyncio.wait(loops)
 
 
-async def test_a_spec_that_makes_no_sense_rejects_its_task_alone(bed: Bed) -> None:
+async def test_a_full_disk_does_not_stop_tasks(harness: WorkerHarness) -> None:
+    harness.assign(TASK)
+    await harness.reported(TaskState.RUNNING)
+    harness.records.error = Internal("disk full")
+
+    harness.container.finish(0)
+
+    await harness.reported(TaskState.COMPLETE)
+
+
+async def test_invalid_spec_rejects_only_its_task(harness: WorkerHarness) -> None:
     bad = replace(TASK, ID="bad", Spec=TaskSpec(Runtime="plugin"))
 
-    bed.assign(bad, TASK)
+    harness.assign(bad, TASK)
 
-    assert "runtime" in (await bed.told(TaskState.REJECTED, "bad")).Err
-    await bed.told(TaskState.RUNNING)
+    assert "runtime" in (await harness.reported(TaskState.REJECTED, "bad")).Err
+    await harness.reported(TaskState.RUNNING)
 
 
-async def test_a_task_whose_session_broke_before_it_was_kept_runs_by_the_next() -> None:
-    """The leader was lost at that moment; the next one brings the same list."""
-    bed = Bed()
-    async with bed.running(session=False):
-        bed.records.may_write.clear()
-        bed.assign(TASK, complete=True)
-        parts = [
-            asyncio.ensure_future(each) for each in bed.worker.session_loops(bed.manager, "s1")
+async def test_task_interrupted_before_being_stored_runs_in_next_session() -> None:
+    """The leader was lost at that moment; the next one sends the same assignments."""
+    harness = WorkerHarness()
+    async with harness.running(session=False):
+        harness.records.may_write.clear()
+        harness.assign(TASK, complete=True)
+        loops = [
+            asyncio.ensure_future(item)
+            for item in harness.worker.session_loops(harness.manager, "s1")
         ]
-        await until(lambda: "t" in bed.worker._runners)
-        for part in parts:
-            part.cancel()
-        await asyncio.wait(parts)
-        bed.records.may_write.set()
+        await until(lambda: "t" in harness.worker._runners)
+        for loop in loops:
+            loop.cancel()
+        await asyncio.wait(loops)
+        harness.records.may_write.set()
 
-        bed.assign(TASK, complete=True)
-        parts = [
-            asyncio.ensure_future(each) for each in bed.worker.session_loops(bed.manager, "s2")
+        harness.assign(TASK, complete=True)
+        loops = [
+            asyncio.ensure_future(item)
+            for item in harness.worker.session_loops(harness.manager, "s2")
         ]
 
-        await bed.told(TaskState.RUNNING)
-        assert "t" in bed.records.tasks
-        for part in parts:
-            part.cancel()
-        await asyncio.wait(parts)
+        await harness.reported(TaskState.RUNNING)
+        assert "t" in harness.records.tasks
+        for loop in loops:
+            loop.cancel()
+        await asyncio.wait(loops)
 
 
-async def test_a_task_that_cannot_be_kept_is_rejected_and_the_node_gets_no_others() -> None:
-    bed = Bed()
-    async with bed.running():
-        bed.assign(TASK)
-        await bed.told(TaskState.RUNNING)
-        bed.records.error = Internal("no space left on device: /data")
+async def test_full_disk_rejects_new_task_and_pauses_node() -> None:
+    harness = WorkerHarness()
+    async with harness.running():
+        harness.assign(TASK)
+        await harness.reported(TaskState.RUNNING)
+        harness.records.error = Internal("no space left on device: /data")
 
-        bed.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN), replace(TASK, ID="new"))
+        harness.assign(replace(TASK, DesiredState=TaskState.SHUTDOWN), replace(TASK, ID="new"))
 
-        assert "no space left on device: /data" in (await bed.told(TaskState.REJECTED, "new")).Err
-        await bed.told(TaskState.SHUTDOWN)
-        await until(lambda: bed.manager.pauses == ["s"])
-        assert "this node takes no new tasks: no space left" in bed.worker.problem
+        assert (
+            "no space left on device: /data"
+            in (await harness.reported(TaskState.REJECTED, "new")).Err
+        )
+        await harness.reported(TaskState.SHUTDOWN)
+        await until(lambda: harness.manager.pauses == ["s"])
+        assert "this node takes no new tasks: no space left" in harness.worker.problem
 
 
-async def test_a_node_is_ready_again_when_its_disk_takes_tasks() -> None:
-    """By a new session: the managers take a node as ready when it registers."""
-    bed = Bed()
-    async with bed.running(session=False):
-        bed.records.error = Internal("full")
-        parts = [asyncio.ensure_future(each) for each in bed.worker.session_loops(bed.manager, "s")]
-        bed.assign(TASK)
-        await until(lambda: bed.manager.pauses == ["s"])
+async def test_recovered_disk_restarts_session() -> None:
+    """The managers mark a node as ready when it registers."""
+    harness = WorkerHarness()
+    async with harness.running(session=False):
+        harness.records.error = Internal("full")
+        loops = [
+            asyncio.ensure_future(item)
+            for item in harness.worker.session_loops(harness.manager, "s")
+        ]
+        harness.assign(TASK)
+        await until(lambda: harness.manager.pauses == ["s"])
 
-        bed.records.error = None
-        bed.clock.advance(10)
+        harness.records.error = None
+        harness.clock.advance(10)
 
-        await until(lambda: any(each.done() for each in parts))
-        assert "" == bed.worker.problem
-        for part in parts:
-            part.cancel()
-        await asyncio.wait(parts)
+        await until(lambda: any(item.done() for item in loops))
+        assert "" == harness.worker.problem
+        for loop in loops:
+            loop.cancel()
+        await asyncio.wait(loops)

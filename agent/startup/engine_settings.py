@@ -1,0 +1,225 @@
+"""Convert the daemon's options to the engine's settings, and validate them."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import fields
+from pathlib import Path
+from typing import Any
+
+from msgspec import UNSET
+
+from agent.core.generic_resources import parse_generic_resources
+from agent.startup.builder_options import builder_settings
+from agent.startup.options import DaemonOptions
+from api.errors import InvalidArgument
+from api.types.containers import LogConfig
+from engine.core.images.registry_settings import read_insecure, read_mirrors
+from engine.core.logs.log_options import check_log
+from engine.settings import AddressPool, RuntimeBinary, Settings
+
+_INTERFACE = re.compile(r"[A-Za-z0-9_.-]{1,15}")
+_TABLE = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}")
+_SIZE = re.compile(r"([0-9]{1,15})\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
+_UNITS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
+_MINIMUM_MTU = 68
+
+
+class InvalidConfiguration(InvalidArgument):
+    """File or flags cannot be used; the message names the file and the key."""
+
+
+def or_default(value: Any, default: Any) -> Any:
+    """Return an option's value, or the default if it is unset."""
+    return default if value is UNSET else value
+
+
+_SAME_NAMES = frozenset(field.name for field in fields(Settings)) & frozenset(
+    DaemonOptions.__struct_fields__
+)
+
+
+def build_settings(options: DaemonOptions) -> Settings:
+    """Return the engine's settings; options with the name of a setting are copied unchanged."""
+    values: dict[str, Any] = {}
+    for name in _SAME_NAMES:
+        value = getattr(options, name)
+        if value is not UNSET:
+            values[name] = tuple(value) if isinstance(value, list) else value
+    for name, (target, convert) in _CONVERTED.items():
+        value = getattr(options, name)
+        if value is not UNSET:
+            values[target or name] = convert(value)
+    if or_default(options.features, {}).get("cdi") is False:
+        values["cdi_spec_dirs"] = ()
+    if options.host_gateway_ip is not UNSET:
+        values.setdefault("host_gateway_ips", (options.host_gateway_ip,))
+    settings = Settings(**values)
+    for check in _CHECKS:
+        check(settings)
+    return settings
+
+
+def _parse_absolute(text: str) -> Path:
+    path = Path(text)
+    if not path.is_absolute():
+        raise InvalidConfiguration(f"data-root and exec-root must be absolute paths: {text}")
+    return path
+
+
+def _parse_directories(texts: Iterable[str]) -> tuple[Path, ...]:
+    for text in texts:
+        if not Path(text).is_absolute():
+            raise InvalidConfiguration(f"cdi-spec-dirs: not an absolute path: {text}")
+    return tuple(map(Path, texts))
+
+
+def _parse_runtimes(options: Mapping[str, Any]) -> dict[str, RuntimeBinary]:
+    configured = {
+        name: RuntimeBinary(option.path, tuple(option.runtime_args))
+        for name, option in options.items()
+    }
+    return {**Settings().runtimes, **configured}
+
+
+def _parse_pools(options: Iterable[Any]) -> tuple[AddressPool, ...]:
+    pools = []
+    for option in options:
+        network = ipaddress.ip_network(option.base)
+        if not network.prefixlen <= option.size <= network.max_prefixlen:
+            raise InvalidConfiguration(
+                f"default-address-pools: size {option.size} does not fit {option.base}"
+            )
+        pools.append(AddressPool(str(network), option.size))
+    return tuple(pools)
+
+
+def _parse_shm_size(value: str | int) -> int:
+    if isinstance(value, int):
+        return value
+    match = _SIZE.fullmatch(value.strip())
+    if match is None:
+        raise InvalidConfiguration(f"default-shm-size: invalid size: {value!r}")
+    return int(match[1]) << _UNITS[match[2].lower()]
+
+
+def _identity(value: Any) -> Any:
+    return value
+
+
+# By option: the setting's name ("" if it is the same), and the function that converts the value.
+_CONVERTED: dict[str, tuple[str, Callable[[Any], Any]]] = {
+    "builder": ("", builder_settings),
+    "data_root": ("", _parse_absolute),
+    "exec_root": ("", _parse_absolute),
+    "runtimes": ("", _parse_runtimes),
+    "default_shm_size": ("", _parse_shm_size),
+    "shutdown_timeout": ("shutdown_timeout_s", _identity),
+    "default_stop_timeout": ("default_stop_timeout_s", _identity),
+    "default_address_pools": ("address_pools", _parse_pools),
+    "ip": ("default_host_ip", _identity),
+    "insecure_registries": ("", read_insecure),
+    "registry_mirrors": ("", read_mirrors),
+    "cdi_spec_dirs": ("", _parse_directories),
+    "node_generic_resources": ("generic_resources", parse_generic_resources),
+}
+
+
+def _check_names(settings: Settings) -> None:
+    if not _INTERFACE.fullmatch(settings.bridge) or settings.bridge in (".", ".."):
+        raise InvalidConfiguration(f"bridge: invalid interface name: {settings.bridge!r}")
+    if not _TABLE.fullmatch(settings.firewall_table):
+        raise InvalidConfiguration(
+            f"firewall-table: invalid table name: {settings.firewall_table!r}"
+        )
+    for label in settings.labels:
+        if not label.partition("=")[0]:
+            raise InvalidConfiguration(f"labels: not of the form key=value: {label!r}")
+
+
+def _check_runtime(settings: Settings) -> None:
+    if settings.default_runtime not in settings.runtimes:
+        raise InvalidConfiguration(
+            f"default-runtime: {settings.default_runtime!r} is not among the runtimes: "
+            f"{', '.join(sorted(settings.runtimes))}"
+        )
+
+
+def _check_addresses(settings: Settings) -> None:
+    for key, text in (("bip", settings.bip), ("bip6", settings.bip6)):
+        if text and "/" not in text:
+            raise InvalidConfiguration(f"{key}: expected an address with a prefix length: {text}")
+        _check_address(key, ipaddress.ip_interface, text)
+    _check_address("fixed-cidr", ipaddress.ip_network, settings.fixed_cidr)
+    _check_address("fixed-cidr-v6", ipaddress.IPv6Network, settings.fixed_cidr_v6)
+    _check_address("default-gateway", ipaddress.IPv4Address, settings.default_gateway)
+    _check_address("default-gateway-v6", ipaddress.IPv6Address, settings.default_gateway_v6)
+    for address in settings.host_gateway_ips:
+        _check_address("host-gateway-ips", ipaddress.ip_address, address)
+    _check_address("ip", ipaddress.ip_address, settings.default_host_ip)
+    for server in settings.dns:
+        _check_address("dns", ipaddress.ip_address, server)
+
+
+def _check_address(key: str, read: Callable[[str], object], text: str) -> None:
+    try:
+        if text:
+            read(text)
+    except ValueError as error:
+        raise InvalidConfiguration(f"{key}: {error}") from error
+
+
+def _check_numbers(settings: Settings) -> None:
+    if settings.mtu < _MINIMUM_MTU:
+        raise InvalidConfiguration(f"mtu: {settings.mtu} is too small")
+    for key, number, minimum in (
+        ("shutdown-timeout", settings.shutdown_timeout_s, -1),
+        ("default-stop-timeout", settings.default_stop_timeout_s, -1),
+        ("max-concurrent-downloads", settings.max_concurrent_downloads, 1),
+        ("max-concurrent-uploads", settings.max_concurrent_uploads, 1),
+        ("max-download-attempts", settings.max_download_attempts, 1),
+        ("default-shm-size", settings.default_shm_size, 1),
+    ):
+        if number < minimum:
+            raise InvalidConfiguration(f"{key}: {number} is less than {minimum}")
+
+
+def _check_modes(settings: Settings) -> None:
+    check_choice("default-ipc-mode", settings.default_ipc_mode, ("private", "shareable"))
+    check_choice("default-cgroupns-mode", settings.default_cgroupns_mode, ("", "host", "private"))
+
+
+def _check_remap(settings: Settings) -> None:
+    if settings.userns_remap.count(":") > 1 or settings.userns_remap.startswith(":"):
+        raise InvalidConfiguration(
+            "userns-remap: invalid user/group specification: "
+            f"{settings.userns_remap!r}: expected default, user, user:group, uid or uid:gid"
+        )
+
+
+def _check_logs(settings: Settings) -> None:
+    try:
+        check_log(LogConfig(settings.log_driver, dict(settings.log_opts)))
+    except InvalidArgument as error:
+        raise InvalidConfiguration(f"log-driver, log-opts: {error.message}") from error
+
+
+_CHECKS = (
+    _check_names,
+    _check_runtime,
+    _check_addresses,
+    _check_numbers,
+    _check_modes,
+    _check_remap,
+    _check_logs,
+)
+
+
+def check_choice(key: str, value: str, allowed: tuple[str, ...]) -> str:
+    """Return the value if it is allowed. Errors: InvalidConfiguration."""
+    if value not in allowed:
+        choices = ", ".join(filter(None, allowed))
+        raise InvalidConfiguration(f"{key}: {value!r} is not one of {choices}")
+    return value
