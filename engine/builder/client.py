@@ -1,4 +1,4 @@
-"""The client's side of a build: its files, logins, secrets and keys, and where results go."""
+"""The client of a build: its local contexts, credentials, secrets, SSH agents and outputs."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ SMALL_FILE_BYTES = 16 << 20
 
 @dataclass(frozen=True, slots=True)
 class RegistryCredentials:
-    """A registry login; with an empty `username` the secret is an identity token.
+    """Credentials for a registry. If `username` is empty, `secret` is an identity token.
 
-    With a `keeper` both are empty: the client keeps them. `identity` is the same for equal logins.
+    With a `keeper` both are empty, because the client does not reveal them. `identity` is the same
+    for equal credentials.
     """
 
     username: str
@@ -29,7 +30,7 @@ class RegistryCredentials:
 
     @property
     def auth(self) -> AuthConfig:
-        """The login in the form that `Registry` accepts."""
+        """The credentials in the form that `Registry` accepts."""
         if self.keeper is not None:
             return DelegatedAuth(provider=self.keeper, identity=self.identity)
         if self.username:
@@ -39,7 +40,10 @@ class RegistryCredentials:
 
 @dataclass(frozen=True, slots=True)
 class LocalFilesRequest:
-    """Files of a local folder: paths to `follow` through links (() for all), less `exclude`."""
+    """Files of a local context: the paths in `follow` (() for all), minus `exclude`.
+
+    Symlinks in `follow` are followed.
+    """
 
     name: str
     follow: Sequence[str] = ()
@@ -47,46 +51,46 @@ class LocalFilesRequest:
 
 
 class BuildClient(Protocol):
-    """Fulfilled by a BuildKit session, and by a context that was uploaded as a tar."""
+    """Implemented by a BuildKit session, and by a context that was uploaded as a tar."""
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
-        """Return small files of a local folder by path, without missing ones."""
+        """Return small files of a local context by path, omitting missing ones."""
 
     def open_directory(
-        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
+        self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AbstractAsyncContextManager[Path]:
-        """Provide a directory with the wanted files, unchanged until the end of the block.
+        """Provide a directory with the requested files, unchanged until the block exits.
 
-        `progress` gets the number of bytes received so far. Owners are 0:0; times, modes and links
-        are the client's. An unchanged file keeps its inode from build to build. A change of
-        content, mode or time replaces the file by a new one, through a rename: layers share these
-        files by hard links, and cached facts about a directory are valid until its change time
-        differs.
-        Errors:  NotFound (no such folder is offered), InvalidArgument (bad paths), Unavailable.
+        `progress` receives the number of bytes received so far. Owners are 0:0; times, modes and
+        links are the client's. An unchanged file keeps its inode from build to build. A change of
+        content, mode or time replaces the file through a rename: layers share these files by hard
+        links, and the cached hash of a directory is valid until its ctime changes.
+        Errors:  NotFound (the client offers no such context), InvalidArgument (bad paths),
+                 Unavailable.
         """
 
     async def credentials(self, host: str) -> RegistryCredentials | None:
-        """Return the client's login for a registry, None if it has none."""
+        """Return the client's credentials for a registry, None if it has none."""
 
     async def secret(self, secret_id: str) -> bytes | None:
         """Return a secret, None if the client does not provide it."""
 
     async def has_ssh_agent(self, agent_id: str) -> bool:
-        """Return whether the client forwards this ssh agent."""
+        """Return whether the client forwards this SSH agent."""
 
     async def forward_ssh_agent(
         self, agent_id: str, reader: AsyncIterator[bytes]
     ) -> AsyncIterator[bytes]:
-        """Exchange bytes with an ssh agent for one connection."""
+        """Relay one connection to an SSH agent of the client, and return the agent's responses."""
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
-        """Send a tar to the client's destination for the result; return once it has all."""
+        """Send a tar to the client's output; return once the client has received it."""
 
-    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
-        """Send a directory's files to the client's folder, or to a new `folder` in it."""
+    async def send_directory(self, exporter: int, root: Path, subdir: str = "") -> None:
+        """Send a directory's files to the client's output directory, or to a new `subdir` of it."""
 
     def content_store(self, name: str) -> Registry:
-        """Return a blob store in a client's folder, named `local:DIR` or `oci:ID` by the client.
+        """Return a content store of the client, which names it `local:DIR` or `oci:ID`.
 
         References to it are resolved by their digests alone. Errors: Unsupported.
         """

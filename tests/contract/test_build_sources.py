@@ -1,4 +1,4 @@
-"""Downloads and git repositories for builds, from servers on the loopback."""
+"""HTTP downloads and Git checkouts for builds, against servers on the loopback."""
 
 from __future__ import annotations
 
@@ -36,69 +36,69 @@ from tests.integration.node.test_images_unpack import entry, packed
 DIGEST = f"sha256:{hashlib.sha256(CONTENT).hexdigest()}"
 
 
-def nothing(current: int, total: int) -> None:
-    """Show no progress."""
+def ignore_progress(current: int, total: int) -> None:
+    """Ignore a progress report."""
 
 
 @pytest.fixture
 async def site() -> AsyncIterator[Site]:
-    """Lend a web server."""
-    async with serving() as made:
-        yield made
+    """Run a web server."""
+    async with serving() as site:
+        yield site
 
 
 @pytest.fixture
 def sources(tmp_path: Path, files: FileOps) -> Iterator[DiskSourceProvider]:
-    """Lend an empty store of sources."""
-    made = DiskSourceProvider(tmp_path / "sources", files, SystemClock())
-    yield made
-    made.close()
+    """Yield a provider with an empty cache."""
+    provider = DiskSourceProvider(tmp_path / "sources", files, SystemClock())
+    yield provider
+    provider.close()
 
 
 @pytest.fixture
 def files(tmp_path: Path) -> FileOps:
-    """Lend what copies files."""
+    """Return the file operations."""
     return FileOps(tmp_path / "memory")
 
 
-def only_file(lent: SourceLease) -> Path:
-    """Return the file that was lent."""
-    [found] = lent.tree.root.iterdir()
-    return found
+def only_file(lease: SourceLease) -> Path:
+    """Return the only file of a lease."""
+    [file] = lease.tree.root.iterdir()
+    return file
 
 
 async def test_download_has_name_time_and_mode(site: Site, sources: DiskSourceProvider) -> None:
-    seen: list[tuple[int, int]] = []
+    reports: list[tuple[int, int]] = []
 
-    lent = await sources.download(
-        RemoteFile(site.url("/moved/file")), lambda *counts: seen.append(counts)
+    lease = await sources.download(
+        RemoteFile(site.url("/moved/file")), lambda *counts: reports.append(counts)
     )
 
-    file = only_file(lent)
+    file = only_file(lease)
     assert ("file", CONTENT) == (file.name, file.read_bytes())
     assert 1445412480 == file.stat().st_mtime
     assert 0o600 == stat.S_IMODE(file.stat().st_mode)
-    assert (len(CONTENT), len(CONTENT)) == seen[-1]
+    assert (len(CONTENT), len(CONTENT)) == reports[-1]
 
 
 async def test_unchanged_file_is_not_sent_again(site: Site, tmp_path: Path, files: FileOps) -> None:
     source = RemoteFile(site.url("/a%20b"))
     for _ in range(2):  # the second time by the next daemon
         sources = DiskSourceProvider(tmp_path / "sources", files, SystemClock())
-        lent = await sources.download(source, nothing)
-        assert ("a b", 1) == (only_file(lent).name, site.sent)
-        lent.release()
+        lease = await sources.download(source, ignore_progress)
+        assert ("a b", 1) == (only_file(lease).name, site.sent)
+        lease.release()
         sources.close()
 
 
-async def test_changed_file_takes_the_place_of_the_kept_one(
+async def test_changed_file_replaces_the_cached_one(
     site: Site, sources: DiskSourceProvider
 ) -> None:
     source = RemoteFile(site.url("/file"))
-    before = await sources.download(source, nothing)
+    before = await sources.download(source, ignore_progress)
     site.content, site.etag = b"new", '"2"'
 
-    after = await sources.download(source, nothing)
+    after = await sources.download(source, ignore_progress)
 
     assert b"new" == only_file(after).read_bytes()
     assert CONTENT == only_file(before).read_bytes()
@@ -107,48 +107,51 @@ async def test_changed_file_takes_the_place_of_the_kept_one(
     assert 1 == len(sources.list_cached())
 
 
-async def test_checksum_is_verified_and_spares_the_question(
+async def test_checksum_is_verified_and_skips_revalidation(
     site: Site, sources: DiskSourceProvider
 ) -> None:
     url = site.url("/file")
     with pytest.raises(ChecksumMismatch, match=DIGEST):
-        await sources.download(RemoteFile(url, f"sha256:{'0' * 64}"), nothing)
+        await sources.download(RemoteFile(url, f"sha256:{'0' * 64}"), ignore_progress)
     assert [] == sources.list_cached()
 
-    (await sources.download(RemoteFile(url, DIGEST), nothing)).release()
+    (await sources.download(RemoteFile(url, DIGEST), ignore_progress)).release()
     assert site.server is not None
     await site.server.close()
 
     assert (
-        CONTENT == only_file(await sources.download(RemoteFile(url, DIGEST), nothing)).read_bytes()
+        CONTENT
+        == only_file(await sources.download(RemoteFile(url, DIGEST), ignore_progress)).read_bytes()
     )
 
 
 @pytest.mark.parametrize(
-    ("path", "kind", "words"),
+    ("path", "kind", "message"),
     [
         ("/missing", NotFound, "invalid response status 404 Not Found"),
         ("/broken", Unavailable, "invalid response status 502"),
         ("/short", SkepError, "unexpected EOF"),
     ],
 )
-async def test_failure_says_why_and_leaves_nothing(
-    site: Site, sources: DiskSourceProvider, path: str, kind: type[SkepError], words: str
+async def test_failed_download_reports_the_cause_and_caches_nothing(
+    site: Site, sources: DiskSourceProvider, path: str, kind: type[SkepError], message: str
 ) -> None:
-    with pytest.raises(kind, match=words):
-        await sources.download(RemoteFile(site.url(path)), nothing)
+    with pytest.raises(kind, match=message):
+        await sources.download(RemoteFile(site.url(path)), ignore_progress)
 
     assert [] == sources.list_cached()
 
 
 async def test_file_beyond_the_limit_is_refused(site: Site, tmp_path: Path) -> None:
-    kept = SourceCache(tmp_path, SystemClock())
+    cache = SourceCache(tmp_path, SystemClock())
 
     with pytest.raises(InvalidArgument, match="is larger than"):
-        await HttpDownloader(kept, max_bytes=1000).lend(RemoteFile(site.url("/file")), nothing)
+        await HttpDownloader(cache, max_bytes=1000).acquire(
+            RemoteFile(site.url("/file")), ignore_progress
+        )
 
-    assert [] == kept.list_cached()
-    kept.close()
+    assert [] == cache.list_cached()
+    cache.close()
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="unpacking needs root")
@@ -156,48 +159,48 @@ async def test_remote_context_is_an_archive_or_a_dockerfile(
     site: Site, sources: DiskSourceProvider
 ) -> None:
     site.content = gzip.compress(packed((entry("d/Dockerfile"), b"FROM scratch")))
-    archive = await sources.context(site.url("/context"), "Dockerfile", nothing)
+    archive = await sources.context(site.url("/context"), "Dockerfile", ignore_progress)
     site.content, site.etag = b"FROM busybox", '"2"'
-    alone = await sources.context(site.url("/context"), "my.Dockerfile", nothing)
+    dockerfile = await sources.context(site.url("/context"), "my.Dockerfile", ignore_progress)
 
     assert {"d": "/", "d/Dockerfile": "FROM scratch"} == listing(archive.tree.root)
-    assert {"my.Dockerfile": "FROM busybox"} == listing(alone.tree.root)
-    found = await sources.read(archive.tree, ["d/Dockerfile", ".dockerignore", "d"])
-    assert {"d/Dockerfile": b"FROM scratch"} == found
+    assert {"my.Dockerfile": "FROM busybox"} == listing(dockerfile.tree.root)
+    contents = await sources.read(archive.tree, ["d/Dockerfile", ".dockerignore", "d"])
+    assert {"d/Dockerfile": b"FROM scratch"} == contents
 
 
 async def test_here_documents_are_files(sources: DiskSourceProvider) -> None:
-    lent = await sources.inline(InlineFiles((("EOF", b"text"), ("*", b"star")), mode=0o755))
+    lease = await sources.inline(InlineFiles((("EOF", b"text"), ("*", b"star")), mode=0o755))
 
-    assert {"EOF": "text", "*": "star"} == listing(lent.tree.root)
-    assert 0o755 == stat.S_IMODE((lent.tree.root / "EOF").stat().st_mode)
-    lent.release()
-    assert not lent.tree.root.exists()
+    assert {"EOF": "text", "*": "star"} == listing(lease.tree.root)
+    assert 0o755 == stat.S_IMODE((lease.tree.root / "EOF").stat().st_mode)
+    lease.release()
+    assert not lease.tree.root.exists()
     with pytest.raises(InvalidArgument, match="invalid name"):
         await sources.inline(InlineFiles((("../x", b""),)))
 
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[GitServer]:
-    """Lend a git server with one repository, `repo`."""
+    """Run a Git server with one repository, `repo`."""
     root = tmp_path / "served"
     root.mkdir()
     with listening(root) as port:
-        made = GitServer(root, port)
-        made.commit("repo", {"a": "1", "docs/b": "b", "docs/link": "->../a"})
-        yield made
+        server = GitServer(root, port)
+        server.commit("repo", {"a": "1", "docs/b": "b", "docs/link": "->../a"})
+        yield server
 
 
-async def tree_of(sources: DiskSourceProvider, address: str) -> dict[str, str]:
-    """Return the files that an address means."""
-    lent = await sources.clone(parse_git_url(address), GitCredentials())
+async def checkout_files(sources: DiskSourceProvider, git_url: str) -> dict[str, str]:
+    """Return the files that a Git URL resolves to."""
+    lease = await sources.clone(parse_git_url(git_url), GitCredentials())
     try:
-        return listing(lent.tree.root)
+        return listing(lease.tree.root)
     finally:
-        lent.release()
+        lease.release()
 
 
-async def test_branch_tag_commit_and_folder_are_found(
+async def test_branch_tag_commit_and_subdir_are_resolved(
     server: GitServer, sources: DiskSourceProvider
 ) -> None:
     server.git("repo", "tag", "-a", "v1", "-m", "first")
@@ -208,97 +211,99 @@ async def test_branch_tag_commit_and_folder_are_found(
     server.commit("repo", {"a": "3"})
     repo = f"{server.url}/repo"
 
-    found = {
-        name: (await tree_of(sources, f"{repo}{name}"))["a"]
+    contents = {
+        name: (await checkout_files(sources, f"{repo}{name}"))["a"]
         for name in ("", "#v1", "#next", "?branch=next", f"#{first}", f"#{first[:8]}")
     }
 
-    assert ["3", "1", "2", "2", "1", "1"] == list(found.values())
-    assert {"b": "b", "link": "->../a"} == await tree_of(sources, f"{repo}#v1:docs")
-    for address in (f"{repo}#nope", f"{repo}#v1:nope"):
+    assert ["3", "1", "2", "2", "1", "1"] == list(contents.values())
+    assert {"b": "b", "link": "->../a"} == await checkout_files(sources, f"{repo}#v1:docs")
+    for git_url in (f"{repo}#nope", f"{repo}#v1:nope"):
         with pytest.raises(NotFound):
-            await tree_of(sources, address)
+            await checkout_files(sources, git_url)
 
 
-async def test_known_commit_needs_no_server(server: GitServer, sources: DiskSourceProvider) -> None:
+async def test_cached_commit_needs_no_server(
+    server: GitServer, sources: DiskSourceProvider
+) -> None:
     commit = server.git("repo", "rev-parse", "HEAD")
-    before = await tree_of(sources, f"{server.url}/repo#{commit}")
+    before = await checkout_files(sources, f"{server.url}/repo#{commit}")
     (server.root / "repo").rename(server.root / "gone")
 
-    assert before == await tree_of(sources, f"{server.url}/repo#{commit}")
+    assert before == await checkout_files(sources, f"{server.url}/repo#{commit}")
 
 
 async def test_git_directory_is_kept_only_if_asked_for(
     server: GitServer, sources: DiskSourceProvider
 ) -> None:
     assert {"a", "docs", "docs/b", "docs/link"} == (
-        await tree_of(sources, f"{server.url}/repo")
+        await checkout_files(sources, f"{server.url}/repo")
     ).keys()
-    address = parse_git_url(f"{server.url}/repo", keeps_git_dir=True)
+    git_url = parse_git_url(f"{server.url}/repo", keeps_git_dir=True)
 
-    lent = await sources.clone(address, GitCredentials())
+    lease = await sources.clone(git_url, GitCredentials())
 
-    assert (lent.tree.root / ".git/HEAD").is_file()
+    assert (lease.tree.root / ".git/HEAD").is_file()
 
 
 async def test_checksum_names_the_commit(server: GitServer, sources: DiskSourceProvider) -> None:
     commit = server.git("repo", "rev-parse", "HEAD")
 
-    assert await tree_of(sources, f"{server.url}/repo?branch=main&checksum={commit[:10]}")
+    assert await checkout_files(sources, f"{server.url}/repo?branch=main&checksum={commit[:10]}")
     with pytest.raises(InvalidArgument, match="expected checksum to match"):
-        await tree_of(sources, f"{server.url}/repo?branch=main&checksum={'0' * 10}")
+        await checkout_files(sources, f"{server.url}/repo?branch=main&checksum={'0' * 10}")
 
 
-async def test_submodules_come_along_but_not_from_the_host(
+async def test_submodules_are_checked_out_except_from_host_paths(
     server: GitServer, sources: DiskSourceProvider
 ) -> None:
     server.commit("inner", {"x": "x"})
     server.git("repo", "submodule", "-q", "add", f"{server.url}/inner", "sub")
     server.commit("repo", {"c": "c"})
 
-    assert "x" == (await tree_of(sources, f"{server.url}/repo"))["sub/x"]
-    assert "sub/x" not in await tree_of(sources, f"{server.url}/repo?submodules=0")
+    assert "x" == (await checkout_files(sources, f"{server.url}/repo"))["sub/x"]
+    assert "sub/x" not in await checkout_files(sources, f"{server.url}/repo?submodules=0")
 
     server.commit("bad", {"a": "a"})
     server.git("bad", "submodule", "-q", "add", str(server.root / "inner"), "sub")
     server.commit("bad", {"c": "c"})
     with pytest.raises(InvalidArgument, match="transport 'file' not allowed"):
-        await tree_of(sources, f"{server.url}/bad")
+        await checkout_files(sources, f"{server.url}/bad")
     assert ["repo", "repo"] == [
-        Path(each.description.partition("#")[0]).name for each in sources.list_cached()
+        Path(source.description.partition("#")[0]).name for source in sources.list_cached()
     ]
 
 
 async def test_ssh_gets_the_clients_agent_and_no_key_of_the_host(
     server: GitServer, sources: DiskSourceProvider, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A program called ssh tells what it was started with, and does what the far side would."""
-    program = fill(tmp_path / "bin", {"ssh": f"""#!{sys.executable}
+    """A fake `ssh` records its arguments and environment, and runs the remote command locally."""
+    fake_ssh = fill(tmp_path / "bin", {"ssh": f"""#!{sys.executable}
 import os, subprocess, sys
 open({str(tmp_path / "said")!r}, "w").write(repr((sys.argv, dict(os.environ))))
 sys.exit(subprocess.call(sys.argv[-1], shell=True))
 """}) / "ssh"  # fmt: skip
-    program.chmod(0o755)
-    monkeypatch.setenv("PATH", f"{program.parent}:{os.environ['PATH']}")
+    fake_ssh.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{fake_ssh.parent}:{os.environ['PATH']}")
     monkeypatch.setenv("SSH_AUTH_SOCK", "/host/agent")
-    address = parse_git_url(f"git@host.test:{server.root}/repo")
+    git_url = parse_git_url(f"git@host.test:{server.root}/repo")
 
-    lent = await sources.clone(address, GitCredentials(agent=Path("/client/agent")))
+    lease = await sources.clone(git_url, GitCredentials(agent=Path("/client/agent")))
 
-    assert "1" == (lent.tree.root / "a").read_text()
-    said = (tmp_path / "said").read_text()
-    assert "IdentityAgent=/client/agent" in said
-    assert "IdentityFile=none" in said
-    assert "/host/agent" not in said
+    assert "1" == (lease.tree.root / "a").read_text()
+    recorded = (tmp_path / "said").read_text()
+    assert "IdentityAgent=/client/agent" in recorded
+    assert "IdentityFile=none" in recorded
+    assert "/host/agent" not in recorded
 
 
-async def test_missing_git_is_said(
+async def test_missing_git_binary_is_reported(
     sources: DiskSourceProvider, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
 
     with pytest.raises(Unsupported, match="git is not installed"):
-        await tree_of(sources, "git://127.0.0.1:1/repo")
+        await checkout_files(sources, "git://127.0.0.1:1/repo")
 
 
 async def test_download_keeps_escapes_of_url_and_redirect(
@@ -306,7 +311,7 @@ async def test_download_keeps_escapes_of_url_and_redirect(
 ) -> None:
     site.redirects = {"/first": "/signed/a%2Fb c?key=KEY%2F2026%3A1%2C"}
 
-    await sources.download(RemoteFile(f"{site.url('/first')}?a=b%2Fc"), nothing)
+    await sources.download(RemoteFile(f"{site.url('/first')}?a=b%2Fc"), ignore_progress)
 
     targets = [target for target, _ in site.requests]
     assert targets == ["/first?a=b%2Fc", "/signed/a%2Fb%20c?key=KEY%2F2026%3A1%2C"]
@@ -318,7 +323,7 @@ async def test_authorization_is_sent_to_the_first_server_only(
     async with serving() as storage:
         site.redirects = {"/first": "/second", "/second": storage.url("/file")}
 
-        await sources.download(RemoteFile(site.url("/first")), nothing, "Bearer token")
+        await sources.download(RemoteFile(site.url("/first")), ignore_progress, "Bearer token")
 
     assert site.requests == [("/first", "Bearer token"), ("/second", "Bearer token")]
     assert storage.requests == [("/file", "")]
@@ -328,7 +333,7 @@ async def test_redirect_loop_is_refused(site: Site, sources: DiskSourceProvider)
     site.redirects = {"/loop": "/loop"}
 
     with pytest.raises(InvalidArgument, match="stopped after 10 redirects"):
-        await sources.download(RemoteFile(site.url("/loop")), nothing)
+        await sources.download(RemoteFile(site.url("/loop")), ignore_progress)
 
 
 def files_containing(root: Path, text: bytes) -> list[Path]:
@@ -341,7 +346,9 @@ def files_containing(root: Path, text: bytes) -> list[Path]:
 async def test_download_password_is_sent_but_not_stored(
     site: Site, sources: DiskSourceProvider, tmp_path: Path
 ) -> None:
-    await sources.download(RemoteFile(site.url("/file").replace("//", "//ci:s3cret@")), nothing)
+    await sources.download(
+        RemoteFile(site.url("/file").replace("//", "//ci:s3cret@")), ignore_progress
+    )
 
     assert site.requests == [("/file", "Basic Y2k6czNjcmV0")]
     assert files_containing(tmp_path / "sources", b"s3cret") == []
@@ -356,12 +363,12 @@ async def test_git_password_is_in_no_file_and_no_error(
     async with serving_git(server.root, "ci:s3cret") as host:
         url = f"http://ci:s3cret@{host}/repo"
 
-        lent = await sources.clone(parse_git_url(url, keeps_git_dir=True), GitCredentials())
+        lease = await sources.clone(parse_git_url(url, keeps_git_dir=True), GitCredentials())
         (server.root / "inner").rename(server.root / "gone")
         with pytest.raises(InvalidArgument) as failure:
             await sources.clone(parse_git_url(url), GitCredentials())
 
-    assert (lent.tree.root / "sub/x").read_text() == "x"
+    assert (lease.tree.root / "sub/x").read_text() == "x"
     assert files_containing(tmp_path / "sources", b"s3cret") == []
     assert "s3cret" not in failure.value.message
 
@@ -375,11 +382,11 @@ async def test_kept_git_directory_has_the_requested_ref(
 ) -> None:
     server.git("repo", "tag", "-a", "v1.0", "-m", "first")
     server.git("repo", "tag", "light")
-    for each in ("#v1.0", fragment):  # the same commit under another ref is another checkout
-        address = parse_git_url(f"{server.url}/repo{each}", keeps_git_dir=True)
-        lent = await sources.clone(address, GitCredentials())
+    for suffix in ("#v1.0", fragment):  # the same commit under another ref is another checkout
+        git_url = parse_git_url(f"{server.url}/repo{suffix}", keeps_git_dir=True)
+        lease = await sources.clone(git_url, GitCredentials())
 
-    assert server.git(str(lent.tree.root), "describe", "--all") == described
+    assert server.git(str(lease.tree.root), "describe", "--all") == described
 
 
 async def test_full_checksum_is_compared_with_the_ref(
@@ -389,11 +396,11 @@ async def test_full_checksum_is_compared_with_the_ref(
     server.git("repo", "tag", "-a", "v1", "-m", "first")
     server.commit("repo", {"a": "2"})
     pinned = f"{server.url}/repo?checksum={first}"
-    files = await tree_of(sources, f"{pinned}#v1")
+    files = await checkout_files(sources, f"{pinned}#v1")
 
     with pytest.raises(NotFound, match="does not contain ref nosuchtag"):
-        await tree_of(sources, f"{pinned}#nosuchtag")
+        await checkout_files(sources, f"{pinned}#nosuchtag")
     with pytest.raises(InvalidArgument, match="expected checksum to match"):
-        await tree_of(sources, f"{pinned}#main")
+        await checkout_files(sources, f"{pinned}#main")
     (server.root / "repo").rename(server.root / "gone")
-    assert await tree_of(sources, f"{pinned}#v1") == files
+    assert await checkout_files(sources, f"{pinned}#v1") == files

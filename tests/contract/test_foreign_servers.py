@@ -42,7 +42,7 @@ async def url(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[
 async def test_download_trusts_an_intermediate_authority(url: str, tmp_path: Path) -> None:
     kept = SourceCache(tmp_path / "kept", SystemClock())
 
-    lent = await HttpDownloader(kept).lend(RemoteFile(url), lambda *_: None)
+    lent = await HttpDownloader(kept).acquire(RemoteFile(url), lambda *_: None)
 
     assert (lent.tree.root / "file").read_text() == TARGET
     kept.close()

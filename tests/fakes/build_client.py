@@ -1,4 +1,4 @@
-"""A client of the builder that has everything in directories and dictionaries."""
+"""A fake build client, backed by directories and dictionaries."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from engine.ports.registry import Registry
 
 @dataclass
 class FakeBuildClient:
-    """Implements `BuildClient`; `answer` is what its ssh agent says to anything."""
+    """Implements `BuildClient`. `agents` maps each SSH agent to its fixed response."""
 
     folders: dict[str, Path] = field(default_factory=dict)
     secrets: dict[str, bytes] = field(default_factory=dict)
@@ -26,20 +26,20 @@ class FakeBuildClient:
     lent: int = 0
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
-        """Return small files of a folder."""
-        found = {path: self.folders[name] / path for path in paths}
-        return {path: file.read_bytes() for path, file in found.items() if file.is_file()}
+        """Return small files of a local context."""
+        files = {path: self.folders[name] / path for path in paths}
+        return {path: file.read_bytes() for path, file in files.items() if file.is_file()}
 
     @asynccontextmanager
     async def open_directory(
-        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
+        self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
-        """Lend a folder itself."""
+        """Yield the context's directory itself."""
         self.lent += 1
-        yield self.folders[wanted.name]
+        yield self.folders[request.name]
 
     async def credentials(self, host: str) -> RegistryCredentials | None:
-        """Return no login."""
+        """Return no credentials."""
         return None
 
     async def secret(self, secret_id: str) -> bytes | None:
@@ -53,25 +53,25 @@ class FakeBuildClient:
     async def forward_ssh_agent(
         self, agent_id: str, reader: AsyncIterator[bytes]
     ) -> AsyncIterator[bytes]:
-        """Answer each message with the agent's word."""
+        """Respond to each message with the agent's fixed response."""
 
-        async def answers() -> AsyncIterator[bytes]:
+        async def responses() -> AsyncIterator[bytes]:
             async for _ in reader:
                 yield self.agents[agent_id]
 
-        return answers()
+        return responses()
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
-        """Keep a tar."""
+        """Record a tar."""
         self.tars[exporter] = b"".join([chunk async for chunk in chunks])
 
-    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
-        """Keep the names of what is at the top, behind that of its folder."""
-        found = [os.path.join(folder, each) for each in sorted(os.listdir(root))]
-        self.sent[exporter] = [*(self.sent.get(exporter, []) if folder else []), *found]
+    async def send_directory(self, exporter: int, root: Path, subdir: str = "") -> None:
+        """Record the names of the top-level entries, prefixed with `subdir`."""
+        names = [os.path.join(subdir, name) for name in sorted(os.listdir(root))]
+        self.sent[exporter] = [*(self.sent.get(exporter, []) if subdir else []), *names]
 
     def content_store(self, name: str) -> Registry:
-        """Return a folder of blobs."""
+        """Return a content store."""
         if name not in self.stores:
             raise NotFound(f"unknown store {name}")
         return self.stores[name]

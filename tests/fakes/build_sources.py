@@ -1,4 +1,4 @@
-"""Sources of builds that are nowhere: what was asked for is remembered."""
+"""A fake source provider, which records requests and touches no disk."""
 
 from __future__ import annotations
 
@@ -20,27 +20,27 @@ class FakeSourceProvider:
     """Implements `SourceProvider`. `leases` counts unreleased leases; every tree has `files`."""
 
     def __init__(self, files: Mapping[str, bytes] | None = None) -> None:
-        self.asked: list[object] = []
-        self.accesses: list[GitCredentials] = []
+        self.requests: list[object] = []
+        self.credentials: list[GitCredentials] = []
         self.files = files or {}
-        self.lent = 0
+        self.leases = 0
 
     async def inline(self, source: InlineFiles) -> SourceLease:
-        """Lend an empty place."""
-        return self._lend(source)
+        """Lease a nonexistent directory."""
+        return self._acquire(source)
 
     async def download(
         self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
     ) -> SourceLease:
-        """Lend an empty place, after half of the file and all of it."""
+        """Report 50% and 100% progress, then lease a nonexistent directory."""
         progress(5, 10)
         progress(10, 10)
-        return self._lend(source)
+        return self._acquire(source)
 
-    async def clone(self, address: GitUrl, access: GitCredentials) -> SourceLease:
-        """Lend an empty place."""
-        self.accesses.append(access)
-        return self._lend(address)
+    async def clone(self, url: GitUrl, credentials: GitCredentials) -> SourceLease:
+        """Lease a nonexistent directory."""
+        self.credentials.append(credentials)
+        return self._acquire(url)
 
     async def context(
         self,
@@ -51,11 +51,11 @@ class FakeSourceProvider:
         *,
         owner: str = "",
     ) -> SourceLease:
-        """Lend an empty place."""
-        return self._lend((url, dockerfile))
+        """Lease a nonexistent directory."""
+        return self._acquire((url, dockerfile))
 
     async def read(self, tree: FileTree, paths: Sequence[str]) -> dict[str, bytes]:
-        """Return the files that there are."""
+        """Return the requested files that exist."""
         return {path: self.files[path] for path in paths if path in self.files}
 
     def list_cached(self) -> list[CachedSource]:
@@ -65,10 +65,10 @@ class FakeSourceProvider:
     def remove(self, ids: Sequence[str]) -> None:
         """Delete nothing."""
 
-    def _lend(self, what: object) -> SourceLease:
-        self.asked.append(what)
-        self.lent += 1
-        return SourceLease(FileTree(Path(f"/nowhere/{len(self.asked)}")), self._take_back)
+    def _acquire(self, request: object) -> SourceLease:
+        self.requests.append(request)
+        self.leases += 1
+        return SourceLease(FileTree(Path(f"/nowhere/{len(self.requests)}")), self._release)
 
-    def _take_back(self) -> None:
-        self.lent -= 1
+    def _release(self) -> None:
+        self.leases -= 1

@@ -1,4 +1,4 @@
-"""Attestations that travel with an image: an index lists both."""
+"""Attach attestations to an image: an index lists both."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from api.errors import SkepError
 from api.references import Reference
-from engine.builder.attestations.attest import attestations_of, is_asked_for
-from engine.builder.attestations.core.manifest import attestation_manifest, in_oci_form
+from engine.builder.attestations.attest import create_attestations, is_explicitly_requested
+from engine.builder.attestations.core.manifest import attestation_manifest, to_oci_manifest
 from engine.builder.attestations.core.purl import image_purl
-from engine.builder.attestations.core.statement import subject
+from engine.builder.attestations.core.statement import to_subject
 from engine.builder.env import BuildEnv
 from engine.builder.requests import BuildResult, BuiltImage
 from engine.core.images.index_document import as_attestation, describe, encode_index
@@ -34,7 +34,7 @@ _UNNAMED = "_"
 
 
 class Attester:
-    """Attests one image that was built, in the same words for all its names."""
+    """Attests one built image, with identical statements for all of its names."""
 
     def __init__(
         self, env: BuildEnv, built: BuildResult, image: BuiltImage, names: Sequence[Reference]
@@ -43,68 +43,76 @@ class Attester:
         self._built = built
         self._image = image
         self._names = names
-        self._made: dict[str, tuple[Manifest, list[bytes]]] = {}
+        self._manifests: dict[str, tuple[Manifest, list[bytes]]] = {}
 
-    async def manifest(self, image: Descriptor, document: Manifest) -> tuple[Manifest, list[bytes]]:
-        """Return the manifest of the attestations, and all that it lists.
+    async def _get_manifest(
+        self, image: Descriptor, document: Manifest
+    ) -> tuple[Manifest, list[bytes]]:
+        """Return the attestation manifest and its blobs, creating them at the first call.
 
-        `image` describes the `document` of the image.
-        Errors:  InvalidArgument (what the generator wrote).
+        `image` is the descriptor of the image manifest `document`.
+        Errors:  InvalidArgument (invalid output of the SBOM generator).
         """
-        if image.digest not in self._made:
+        if image.digest not in self._manifests:
             platform = self._image.target.platform
             names = [image_purl(str(name), platform) for name in self._names] or [_UNNAMED]
-            found = await attestations_of(
+            attestations = await create_attestations(
                 self._env, self._built, self._image, is_inline=True, layers=document.layers
             )
-            subjects = [subject(name, image.digest) for name in names]
-            self._made[image.digest] = attestation_manifest(found, subjects)
-        return self._made[image.digest]
+            subjects = [to_subject(name, image.digest) for name in names]
+            self._manifests[image.digest] = attestation_manifest(attestations, subjects)
+        return self._manifests[image.digest]
 
     async def push(self, target: PushTarget, document: bytes, media_type: str) -> tuple[bytes, str]:
-        """Implement `Accompany`: push manifests of image and attestations, return their index.
+        """Push the image manifest and the attestation manifest, and return their index.
 
-        A registry may refuse them. That is an error only if a user asked for attestations.
+        A registry may reject them. That is an error only if the user requested attestations.
         """
         try:
             return await self._push(target, document, media_type)
         except SkepError:
-            if is_asked_for(self._built):
+            if is_explicitly_requested(self._built):
                 raise
             return document, media_type
 
     async def _push(
         self, target: PushTarget, document: bytes, media_type: str
     ) -> tuple[bytes, str]:
-        registry, place = self._env.images.registry, target.reference.bare()
-        plain = read_manifest(document)
-        assert isinstance(plain, Manifest)
-        manifest = in_oci_form(plain)
-        document = document if manifest is plain else encode_manifest(manifest)
+        registry, repository = self._env.images.registry, target.reference.bare()
+        original = read_manifest(document)
+        assert isinstance(original, Manifest)
+        manifest = to_oci_manifest(original)
+        document = document if manifest is original else encode_manifest(manifest)
         platform = self._image.target.platform
         image = replace(describe(document, manifest.mediaType or media_type), platform=platform)
-        spoken, blobs = await self.manifest(image, manifest)
+        attestations_manifest, blobs = await self._get_manifest(image, manifest)
         for blob in blobs:
             await upload_document(registry, target, blob)
-        told = encode_manifest(spoken)
-        found = as_attestation(describe(told, OCI_MANIFEST), image)
-        index = encode_index([image, found], {})
-        listing = describe(index, OCI_INDEX)
-        for each, content in ((image, document), (found, told), (listing, index)):
-            reference = place.with_digest(each.digest)
-            await registry.put_manifest(reference, each.mediaType, content, target.auth)
+        attestations_document = encode_manifest(attestations_manifest)
+        attestations_descriptor = as_attestation(
+            describe(attestations_document, OCI_MANIFEST), image
+        )
+        index = encode_index([image, attestations_descriptor], {})
+        index_descriptor = describe(index, OCI_INDEX)
+        for descriptor, content in (
+            (image, document),
+            (attestations_descriptor, attestations_document),
+            (index_descriptor, index),
+        ):
+            reference = repository.with_digest(descriptor.digest)
+            await registry.put_manifest(reference, descriptor.mediaType, content, target.auth)
         return index, OCI_INDEX
 
     async def store(self, image: ImageRecord, held: ExitStack) -> IndexEntry:
-        """Store the attestations, as an index lists them beside an image as it is stored.
+        """Store the attestations of a stored image, and return their index entry.
 
         Errors:  InvalidArgument, NoSpaceLeft, Internal.
         """
         images = self._env.images
-        described, document = manifest_of(images, image)
+        image_descriptor, document = manifest_of(images, image)
         manifest = read_manifest(document)
         assert isinstance(manifest, Manifest)
-        spoken, blobs = await self.manifest(described, manifest)
+        attestations_manifest, blobs = await self._get_manifest(image_descriptor, manifest)
         for blob in blobs:
             await store_document(images, blob, held)
-        return await store_attestation(images, described, spoken, held)
+        return await store_attestation(images, image_descriptor, attestations_manifest, held)

@@ -1,4 +1,4 @@
-"""Note how a build was made, for the attestations that somebody may want of it."""
+"""Capture the inputs of a build for its provenance, and warn about unsupported options."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ def capture_provenance(
     plan: BuildPlan,
     images: BaseImages,
     sources: SourceFetcher,
-    begun_ns: int,
+    started_ns: int,
 ) -> ProvenanceCapture:
-    """Return how a plan's results are made."""
+    """Capture how the results of a plan are built."""
     return ProvenanceCapture(
         ref=request.ref,
         frontend=request.frontend,
         attributes=request.attributes,
         context=request.context,
-        is_local_file=not request.context or request.dockerfile_dir != CONTEXT,
+        is_local_dockerfile=not request.context or request.dockerfile_dir != CONTEXT,
         dockerfile=definition.dockerfile,
         steps=plan.steps,
         images=images.resolved,
@@ -39,9 +39,9 @@ def capture_provenance(
             for key, image in request.inputs.items()
             if image.capture is not None
         },
-        machine=images.platform,
+        build_platform=images.platform,
         network=request.options.network,
-        begun_ns=begun_ns,
+        started_ns=started_ns,
     )
 
 

@@ -68,7 +68,7 @@ async def export_archive(
                 say(f"exporting manifest {descriptor.digest}")
                 say(f"exporting config {image.id}")
             choice = SavedImage(listed[0], list(names))
-            attested = needs_attestations(built, asked.attributes, by_itself=False)
+            attested = needs_attestations(built, asked.attributes, include_default=False)
             if attested or len(listed) > 1 or index_annotations(asked.attributes):
                 index = await index_of(
                     env, built, listed, names, held, asked.attributes, attested=attested

@@ -103,7 +103,7 @@ async def _to_store(
     """Make images of the result; push them if that is asked for."""
     names, attributes = _names(asked), asked.attributes
     is_pushed = bool(parse_bool_attribute(attributes, "push"))
-    attested = needs_attestations(built, attributes, by_itself=is_pushed)
+    attested = needs_attestations(built, attributes, include_default=is_pushed)
     annotated = any(each.level in {"manifest", "index"} for each in parse_annotations(attributes))
     if not names:
         _warn_unnamed(lines, is_pushed=is_pushed, attested=attested, annotated=annotated)

@@ -1,4 +1,4 @@
-"""What happens during a build, as clients are shown it.
+"""Progress events of a build, as clients display them.
 
 Source:  the fields of BuildKit's status stream.
 """
@@ -7,14 +7,15 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-CANCELED = "context canceled"  # an error with this ending is shown as CANCELED
-IMAGE_EXISTS = "image exists already"  # the export's line when a build changed nothing
+CANCELED = "context canceled"  # clients show an error with this suffix as CANCELED
+IMAGE_EXISTS = "image exists already"  # the exporter's status if nothing changed
 
 
 class Vertex(Struct, frozen=True, kw_only=True, tag="step"):
-    """A step as it stands now; sent whole at each change. Times are nanoseconds, 0 for not yet.
+    """The current state of a step, sent in full at each change.
 
-    `lines` are its first and last in the Dockerfile, (0, 0) for a step that is not written there.
+    Times are in nanoseconds, 0 if not reached yet. `lines` are its first and last Dockerfile lines,
+    (0, 0) for an internal step.
     """
 
     id: str
@@ -28,7 +29,7 @@ class Vertex(Struct, frozen=True, kw_only=True, tag="step"):
 
 
 class VertexStatus(Struct, frozen=True, kw_only=True, tag="status"):
-    """A line below a step: a transfer, a layer; `id` is the text shown, counts are bytes."""
+    """A status line of a vertex, such as a transfer. `id` is the text shown; counts are bytes."""
 
     id: str
     step: str
@@ -50,7 +51,7 @@ class VertexLog(Struct, frozen=True, kw_only=True, tag="log"):
 
 
 class VertexWarning(Struct, frozen=True, kw_only=True, tag="warning"):
-    """A finding of the build checks."""
+    """A lint warning, or a warning about an option."""
 
     step: str
     short: str

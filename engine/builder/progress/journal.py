@@ -1,4 +1,4 @@
-"""The journal of one build: all of its news, for clients that watch and those that ask later."""
+"""The progress events of one build, kept for live and late subscribers."""
 
 from __future__ import annotations
 
@@ -7,25 +7,25 @@ from collections.abc import AsyncIterator
 from engine.builder.progress.events import ProgressEvent, VertexLog
 from process.notifier import Notifier
 
-_LOG_BYTES = 2 << 20  # of one step, as BuildKit cuts it; a note says so
-_BUILD_LOG_BYTES = 128 << 20
+_MAX_STEP_LOG_BYTES = 2 << 20  # BuildKit's limit
+_MAX_BUILD_LOG_BYTES = 128 << 20
 
 
 class ProgressJournal:
-    """News in order. Many may follow it, each from its beginning."""
+    """An append-only list of progress events. Each follower reads it from the start."""
 
     def __init__(self) -> None:
-        self._news: list[ProgressEvent] = []
+        self._events: list[ProgressEvent] = []
         self._is_closed = False
         self._changed = Notifier()
-        self._logged: dict[str, int] = {}
-        self._kept_bytes = 0
+        self._step_log_bytes: dict[str, int] = {}
+        self._total_log_bytes = 0
 
-    def add(self, news: ProgressEvent) -> None:
-        """Append what happened, and wake those who follow."""
-        if isinstance(news, VertexLog) and not self._may_log(news):
+    def add(self, event: ProgressEvent) -> None:
+        """Append an event and wake the followers."""
+        if isinstance(event, VertexLog) and not self._may_log(event):
             return
-        self._news.append(news)
+        self._events.append(event)
         self._changed.notify()
 
     def close(self) -> None:
@@ -35,40 +35,40 @@ class ProgressJournal:
 
     @property
     def events(self) -> tuple[ProgressEvent, ...]:
-        """Everything so far."""
-        return tuple(self._news)
+        """All events so far."""
+        return tuple(self._events)
 
     async def follow(self) -> AsyncIterator[list[ProgressEvent]]:
-        """Yield everything, a list for each wait, until the journal is closed."""
-        at = 0
+        """Yield all events in batches, until the journal is closed."""
+        position = 0
         while True:
-            if at < len(self._news):
-                found, at = self._news[at:], len(self._news)
-                yield found
+            if position < len(self._events):
+                batch, position = self._events[position:], len(self._events)
+                yield batch
             elif self._is_closed:
                 return
             else:
                 await self._changed.wait()
 
-    def _may_log(self, news: VertexLog) -> bool:
-        """Count output; a step that reaches its own limit or the build's gets a note instead."""
-        before = self._logged.get(news.step, 0)
-        if before >= _LOG_BYTES:
+    def _may_log(self, event: VertexLog) -> bool:
+        """Count output against the step's and the build's limit; at a limit, append a notice."""
+        logged_bytes = self._step_log_bytes.get(event.step, 0)
+        if logged_bytes >= _MAX_STEP_LOG_BYTES:
             return False
-        if before + len(news.data) >= _LOG_BYTES:
-            self._clip(news, _LOG_BYTES)
+        if logged_bytes + len(event.data) >= _MAX_STEP_LOG_BYTES:
+            self._clip(event, _MAX_STEP_LOG_BYTES)
             return False
-        if self._kept_bytes + len(news.data) > _BUILD_LOG_BYTES:
-            self._clip(news, _BUILD_LOG_BYTES)
+        if self._total_log_bytes + len(event.data) > _MAX_BUILD_LOG_BYTES:
+            self._clip(event, _MAX_BUILD_LOG_BYTES)
             return False
-        self._logged[news.step] = before + len(news.data)
-        self._kept_bytes += len(news.data)
+        self._step_log_bytes[event.step] = logged_bytes + len(event.data)
+        self._total_log_bytes += len(event.data)
         return True
 
-    def _clip(self, news: VertexLog, limit_bytes: int) -> None:
-        self._logged[news.step] = _LOG_BYTES
+    def _clip(self, event: VertexLog, limit_bytes: int) -> None:
+        self._step_log_bytes[event.step] = _MAX_STEP_LOG_BYTES
         note = f"\n[output clipped, log limit {limit_bytes >> 20}MiB reached]\n".encode()
-        self._news.append(
-            VertexLog(step=news.step, stream=news.stream, data=note, at_ns=news.at_ns)
+        self._events.append(
+            VertexLog(step=event.step, stream=event.stream, data=note, at_ns=event.at_ns)
         )
         self._changed.notify()

@@ -1,4 +1,4 @@
-"""Tell a build's journal what a step is at."""
+"""Report the progress of a step to the build's journal."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from api.errors import SkepError
 from engine.builder.progress.events import CANCELED, Vertex, VertexStatus, VertexWarning
 from engine.builder.progress.journal import ProgressJournal
 
-_SHOWN_EVERY_NS = 100_000_000
+_UPDATE_INTERVAL_NS = 100_000_000
 
 
 def vertex_id(name: str) -> str:
-    """Return the id of a step that is in no plan, the same in each build."""
+    """Return a stable digest for an internal vertex, which is not a step of the plan."""
     return f"sha256:{hashlib.sha256(name.encode()).hexdigest()}"
 
 
@@ -24,20 +24,20 @@ def vertex_id(name: str) -> str:
 def report_step(
     journal: ProgressJournal, now_ns: Callable[[], int], step: Vertex
 ) -> Iterator[None]:
-    """Tell that a step began, and how it ended: done, failed or cancelled."""
+    """Report the start of a step, and its completion, failure or cancellation."""
     step = replace(step, started_ns=now_ns())
     journal.add(step)
     try:
         yield
     except BaseException as error:
-        words = error.message if isinstance(error, SkepError) else CANCELED
-        journal.add(replace(step, completed_ns=now_ns(), error=words))
+        message = error.message if isinstance(error, SkepError) else CANCELED
+        journal.add(replace(step, completed_ns=now_ns(), error=message))
         raise
     journal.add(replace(step, completed_ns=now_ns()))
 
 
 class StatusLines:
-    """The lines below a step, one after the other: each is done when the next one begins."""
+    """Sequential status lines of a step: starting a line completes the previous one."""
 
     def __init__(self, journal: ProgressJournal, now_ns: Callable[[], int], step: str) -> None:
         self._journal = journal
@@ -46,7 +46,7 @@ class StatusLines:
         self._last: VertexStatus | None = None
 
     def start(self, text: str) -> None:
-        """Begin a line."""
+        """Start a new status line."""
         self.finish()
         now = self._now_ns()
         self._last = VertexStatus(id=text, step=self._step, started_ns=now, at_ns=now)
@@ -57,7 +57,7 @@ class StatusLines:
         self._journal.add(VertexWarning(step=self._step, short=text))
 
     def finish(self) -> None:
-        """End the last line."""
+        """Complete the current status line."""
         if self._last is not None:
             now = self._now_ns()
             self._journal.add(replace(self._last, completed_ns=now, at_ns=now))
@@ -65,7 +65,7 @@ class StatusLines:
 
 
 class TransferProgress:
-    """A line below a step that says how many bytes came."""
+    """A status line that shows the number of bytes transferred."""
 
     def __init__(
         self, journal: ProgressJournal, now_ns: Callable[[], int], step: str, text: str
@@ -75,13 +75,13 @@ class TransferProgress:
         self._line = VertexStatus(id=text, step=step, started_ns=now_ns())
 
     def update(self, current: int) -> None:
-        """Show how many there are now, but not more often than people can read it."""
+        """Report the current byte count, at most ten times a second."""
         now, self._line = self._now_ns(), replace(self._line, current=current)
-        if now - self._line.at_ns >= _SHOWN_EVERY_NS:
+        if now - self._line.at_ns >= _UPDATE_INTERVAL_NS:
             self._line = replace(self._line, at_ns=now)
             self._journal.add(self._line)
 
     def finish(self) -> None:
-        """Show that it is done."""
+        """Report that the transfer is complete."""
         now = self._now_ns()
         self._journal.add(replace(self._line, at_ns=now, completed_ns=now))

@@ -1,4 +1,4 @@
-"""The images that a build stands on: found here, or pulled with the client's logins."""
+"""Resolve the base images of a build: locally, or by a pull with the client's credentials."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from engine.builder.progress.journal import ProgressJournal
 from engine.builder.progress.report import report_step, vertex_id
 from engine.builder.requests import BuildRequest, BuiltImage
 from engine.builder.sources.credentials import get_registry_auth
-from engine.builder.sources.oci_layout import LAYOUT, find_in_layout
+from engine.builder.sources.oci_layout import OCI_LAYOUT_SCHEME, fetch_from_layout
 from engine.core.images.image_config import read_config
 from engine.core.images.platform import parse_platform
 from engine.images.pull import pull
@@ -27,99 +27,102 @@ from engine.images.select_platform import choose_image
 from process.error_groups import single
 
 _INPUT = "input:"
-_PULL_STEPS = {"Pull complete", "Already exists"}
+_FINAL_STATUSES = {"Pull complete", "Already exists"}
 
 
 class BaseImages:
-    """Images of one build by what was wanted; all that they stand on is held until `release`."""
+    """The resolved images of one build. Their layers and blobs are held until `release`."""
 
     def __init__(
         self, env: BuildEnv, request: BuildRequest, client: BuildClient, journal: ProgressJournal
     ) -> None:
-        self._build = env
-        self._env = env.images
+        self._env = env
+        self._images = env.images
         self._request = request
         self._client = client
         self._journal = journal
-        self._used: list[str] = []
+        self._held_layers: list[str] = []
         self.records: list[ImageRecord] = []
         self.resolved: dict[ImageRequest, BaseImage] = {}
-        self.platform = self._env.platform
+        self.platform = self._images.platform
 
-    async def resolve(self, wanted: Sequence[ImageRequest]) -> None:
-        """Find images, all at once. Errors: DockerfileError with the lines that name the image."""
+    async def resolve(self, requests: Sequence[ImageRequest]) -> None:
+        """Resolve images concurrently. Errors: DockerfileError with the image's lines."""
         try:
             async with asyncio.TaskGroup() as group:
-                tasks = {each: group.create_task(self._located(each)) for each in wanted}
+                tasks = {
+                    request: group.create_task(self._resolve_with_location(request))
+                    for request in requests
+                }
         except BaseExceptionGroup as failures:
             raise single(failures) from failures
-        self.resolved.update({each: task.result() for each, task in tasks.items()})
+        self.resolved.update({request: task.result() for request, task in tasks.items()})
 
     def release(self) -> None:
-        """Let the images be removed."""
+        """Release the images, so that they can be removed."""
         for image in self.records:
-            release_base_image(self._build, image)
-        self._build.cache.release(self._used)
-        self.records, self._used = [], []
+            release_base_image(self._env, image)
+        self._env.cache.release(self._held_layers)
+        self.records, self._held_layers = [], []
 
-    async def _located(self, wanted: ImageRequest) -> BaseImage:
+    async def _resolve_with_location(self, request: ImageRequest) -> BaseImage:
         try:
-            return await self._find(wanted)
+            return await self._resolve_one(request)
         except SkepError as error:
-            raise DockerfileError(error.message, lines=[wanted.lines]) from error
+            raise DockerfileError(error.message, lines=[request.lines]) from error
 
-    async def _find(self, wanted: ImageRequest) -> BaseImage:
-        if wanted.reference.startswith(_INPUT):
-            return _of_build(self._request.inputs, wanted.reference.removeprefix(_INPUT))
-        name = f"[internal] load metadata for {wanted.reference}"
+    async def _resolve_one(self, request: ImageRequest) -> BaseImage:
+        if request.reference.startswith(_INPUT):
+            return _image_from_input(self._request.inputs, request.reference.removeprefix(_INPUT))
+        name = f"[internal] load metadata for {request.reference}"
         step = vertex_id(name)
-        with report_step(self._journal, self._env.clock.now_ns, Vertex(id=step, name=name)):
-            if wanted.reference.startswith(LAYOUT):
-                shown = PullProgress(self._journal, self._env.clock.now_ns, step)
-                found = await find_in_layout(self._build, self._client, wanted, shown)
-                self._used += found.chain_ids
-                return found
-            image = None if self._request.options.pull else self._here(wanted)
-            image = image or await self._pulled(wanted, step)
-            self._build.cache.acquire_base(image)
+        with report_step(self._journal, self._images.clock.now_ns, Vertex(id=step, name=name)):
+            if request.reference.startswith(OCI_LAYOUT_SCHEME):
+                progress = PullProgress(self._journal, self._images.clock.now_ns, step)
+                base = await fetch_from_layout(self._env, self._client, request, progress)
+                self._held_layers += base.chain_ids
+                return base
+            image = None if self._request.options.pull else self._find_local(request)
+            image = image or await self._pull(request, step)
+            self._env.cache.acquire_base(image)
             self.records.append(image)
-            document = await asyncio.to_thread(self._env.blobs.read, image.id)
+            document = await asyncio.to_thread(self._images.blobs.read, image.id)
         return BaseImage(
-            reference=wanted.reference,
+            reference=request.reference,
             digest=image.manifest_digest or image.id,
             chain_ids=tuple(image.chain_ids),
             config=read_config(document),
         )
 
-    def _here(self, wanted: ImageRequest) -> ImageRecord | None:
-        platform = parse_platform(wanted.platform, self._env.platform)
+    def _find_local(self, request: ImageRequest) -> ImageRecord | None:
+        platform = parse_platform(request.platform, self._images.platform)
         try:
-            return choose_image(self._env, wanted.reference, platform)
+            return choose_image(self._images, request.reference, platform)
         except NotFound:
             return None
 
-    async def _pulled(self, wanted: ImageRequest, step: str) -> ImageRecord:
-        auth = await get_registry_auth(self._client, parse_normalized(wanted.reference))
-        progress = PullProgress(self._journal, self._env.clock.now_ns, step)
+    async def _pull(self, request: ImageRequest, step: str) -> ImageRecord:
+        auth = await get_registry_auth(self._client, parse_normalized(request.reference))
+        progress = PullProgress(self._journal, self._images.clock.now_ns, step)
         (image,) = await pull(
-            self._env, wanted.reference, "", wanted.platform, auth, progress, keeps_others=True
+            self._images, request.reference, "", request.platform, auth, progress, keeps_others=True
         )
         return image
 
 
 def release_base_image(env: BuildEnv, image: ImageRecord) -> None:
-    """Let an image be removed; delete what is left of it if it was removed meanwhile."""
+    """Release a base image; delete its layers and blobs if it was removed meanwhile."""
     env.cache.release_base(image)
     if image not in env.cache.bases and env.images.store.find(image.id) is None:
-        env.live.spawn(_delete_rest(env, image), f"base:{image.id}")
+        env.live.spawn(_delete_leftovers(env, image), f"base:{image.id}")
 
 
-async def _delete_rest(env: BuildEnv, image: ImageRecord) -> None:
+async def _delete_leftovers(env: BuildEnv, image: ImageRecord) -> None:
     await release(env.images, image.blobs, image.chain_ids[::-1])
 
 
 class PullProgress:
-    """Implements `Progress`: shows each layer of a pull as a line below a step."""
+    """Reports each layer of a pull as a status line of a step."""
 
     def __init__(self, journal: ProgressJournal, now_ns: Callable[[], int], step: str) -> None:
         self._journal = journal
@@ -128,20 +131,20 @@ class PullProgress:
         self._started: dict[str, int] = {}
 
     def report_message(self, status: str, item: str = "") -> None:
-        """Do nothing: the step's own name says it."""
+        """Ignore the message: the step's name already covers it."""
 
     def report_step(self, status: str, item: str) -> None:
-        """Show what a layer is at."""
-        self._show(status, item, 0, 0, is_done=status in _PULL_STEPS)
+        """Report a layer's status."""
+        self._report(status, item, 0, 0, is_done=status in _FINAL_STATUSES)
 
     def report_bytes(self, status: str, item: str, current: int, total: int) -> None:
-        """Show how far a layer is."""
-        self._show(status, item, current, total, is_done=False)
+        """Report a layer's transfer progress."""
+        self._report(status, item, current, total, is_done=False)
 
     def report_aux(self, value: object) -> None:
         """Do nothing."""
 
-    def _show(self, status: str, item: str, current: int, total: int, *, is_done: bool) -> None:
+    def _report(self, status: str, item: str, current: int, total: int, *, is_done: bool) -> None:
         now = self._now_ns()
         self._journal.add(
             VertexStatus(
@@ -157,7 +160,7 @@ class PullProgress:
         )
 
 
-def _of_build(inputs: Mapping[str, BuiltImage], key: str) -> BaseImage:
+def _image_from_input(inputs: Mapping[str, BuiltImage], key: str) -> BaseImage:
     """Return another build's result as an image. Errors: NoSuchImage."""
     if key not in inputs:
         raise NoSuchImage(f"{_INPUT}{key}")

@@ -1,4 +1,4 @@
-"""Places that hold blobs: repositories of registries, and folders of clients."""
+"""One interface for remote blob stores: registry repositories, and content stores of clients."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from engine.ports.storage import Layer
 
 @dataclass(frozen=True, slots=True)
 class RemoteBlobStore:
-    """A place with a manifest, which `reference` names, and its blobs.
+    """A store with the manifest that `reference` names, and its blobs.
 
-    `images.registry` leads there, so that the verbs of pull and push serve folders as well.
+    `images.registry` points to the store, so that pull and push also work for a client's store.
     """
 
     images: ImagesEnv
@@ -31,19 +31,21 @@ class RemoteBlobStore:
     auth: AuthConfig | None = None
 
     async def fetch_manifest(self, platform: Platform) -> Manifest:
-        """Return the manifest, of an index that for a platform. Errors: those of `Registry`."""
+        """Fetch the manifest, selecting the platform from an index. Errors: as `Registry`."""
         registry, reference = self.images.registry, self.reference
-        found = read_manifest((await registry.manifest(reference, self.auth)).document)
-        if isinstance(found, ImageIndex):
-            entry = choose_manifest(found, platform)
-            inner = reference.bare().with_digest(entry.digest)
-            found = read_manifest((await registry.manifest(inner, self.auth)).document)
-        if isinstance(found, ImageIndex):
+        manifest_or_index = read_manifest((await registry.manifest(reference, self.auth)).document)
+        if isinstance(manifest_or_index, ImageIndex):
+            entry = choose_manifest(manifest_or_index, platform)
+            platform_reference = reference.bare().with_digest(entry.digest)
+            manifest_or_index = read_manifest(
+                (await registry.manifest(platform_reference, self.auth)).document
+            )
+        if isinstance(manifest_or_index, ImageIndex):
             raise InvalidArgument(f"{reference.familiar} is an index of indexes")
-        return found
+        return manifest_or_index
 
     async def fetch_blob(self, blob: Descriptor, limit_bytes: int) -> bytes:
-        """Return a small blob. Errors: InvalidArgument (too large, another digest)."""
+        """Fetch a small blob. Errors: InvalidArgument (too large, digest mismatch)."""
         if blob.size > limit_bytes:
             raise InvalidArgument(f"{blob.digest} is larger than {limit_bytes} bytes")
         document = await self.images.registry.read_blob(self.reference, blob, self.auth)
@@ -59,18 +61,18 @@ class RemoteBlobStore:
 async def open_registry_store(
     images: ImagesEnv, client: BuildClient, reference: Reference
 ) -> RemoteBlobStore:
-    """Return a repository, to be entered with the client's login."""
+    """Return the store of a repository, with the client's credentials."""
     return RemoteBlobStore(images, reference, await get_registry_auth(client, reference))
 
 
 def open_client_store(
     images: ImagesEnv, client: BuildClient, store: str, digest: str = ""
 ) -> RemoteBlobStore:
-    """Return a client's folder, and the manifest there with this digest.
+    """Return a content store of the client, with the manifest that has this digest.
 
     Errors:  Unsupported (the client has none), InvalidReference.
     """
-    # Transfers of one blob to one repository are shared: each folder is a repository of its own.
+    # Transfers are deduplicated by repository and blob, so each store needs a unique name.
     reference = Reference("client", new_id())
     if digest:
         reference = reference.with_digest(digest)

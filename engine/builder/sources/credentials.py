@@ -1,4 +1,4 @@
-"""The client's logins for registries."""
+"""Look up the client's registry credentials."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from api.references import DEFAULT_DOMAIN, Reference
 from api.types.registry import AuthConfig
 from engine.builder.client import BuildClient
 
-# What the client's own configuration has its login under.
+# The host under which clients store their Docker Hub credentials.
 _DOCKER_HUB = "registry-1.docker.io"
 
 
 async def get_registry_auth(client: BuildClient, reference: Reference) -> AuthConfig | None:
-    """Return the client's login for a reference's registry."""
-    login = await client.credentials(
+    """Return the client's credentials for a reference's registry."""
+    credentials = await client.credentials(
         _DOCKER_HUB if reference.domain == DEFAULT_DOMAIN else reference.domain
     )
-    return None if login is None else login.auth
+    return None if credentials is None else credentials.auth

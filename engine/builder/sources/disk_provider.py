@@ -1,4 +1,4 @@
-"""Sources of builds on the local disk: here-documents, downloads, git repositories."""
+"""Provide here-documents, HTTP downloads and Git checkouts as directories on the local disk."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from engine.builder.fileops.select_sources import read_small
 from engine.builder.fileops.xattrs import drop_attributes
 from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import CopyFiles, CopyPart, InlineFiles, RemoteFile
-from engine.builder.sources.git import Repositories
+from engine.builder.sources.git import GitSource
 from engine.builder.sources.provider import (
     CachedSource,
     DownloadProgress,
@@ -35,7 +35,7 @@ from process.tasks import finish_in_thread
 if TYPE_CHECKING:
     from engine.builder.sources.http_download import HttpDownloader
 
-_CONTEXT = "source.http"
+_CONTEXT_KIND = "source.http"
 
 
 class DiskSourceProvider:
@@ -43,35 +43,35 @@ class DiskSourceProvider:
 
     def __init__(self, root: Path, files: FileOps, clock: Clock) -> None:
         self._files = files
-        self._kept = SourceCache(root, clock)
-        self._made: HttpDownloader | None = None
-        self._repositories = Repositories(self._kept)
+        self._cache = SourceCache(root, clock)
+        self._downloader: HttpDownloader | None = None
+        self._git = GitSource(self._cache)
 
     async def inline(self, source: InlineFiles) -> SourceLease:
-        """Lend here-documents as files."""
-        made = await finish_in_thread(self._write, source)
-        root = made / "files"
-        return SourceLease(FileTree(root, (root,)), lambda: self._kept.drop(made))
+        """Provide here-documents as files."""
+        staging = await finish_in_thread(self._write_heredocs, source)
+        root = staging / "files"
+        return SourceLease(FileTree(root, (root,)), lambda: self._cache.discard_staging(staging))
 
     async def download(
         self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
     ) -> SourceLease:
-        """Lend a directory with one file."""
-        return await (await self._downloads()).lend(source, progress, authorization)
+        """Provide a directory with the downloaded file."""
+        return await (await self._get_downloader()).acquire(source, progress, authorization)
 
-    async def _downloads(self) -> HttpDownloader:
-        """Return the client for http, loaded at its first use: few builds need it."""
-        if self._made is None:
+    async def _get_downloader(self) -> HttpDownloader:
+        """Return the HTTP downloader, imported at first use because few builds need it."""
+        if self._downloader is None:
             module = await asyncio.to_thread(
                 importlib.import_module, "engine.builder.sources.http_download"
             )
-            if self._made is None:
-                self._made = module.HttpDownloader(self._kept)
-        return self._made
+            if self._downloader is None:
+                self._downloader = module.HttpDownloader(self._cache)
+        return self._downloader
 
-    async def clone(self, address: GitUrl, access: GitCredentials) -> SourceLease:
-        """Lend the tree of a commit."""
-        return await self._repositories.lend(address, access)
+    async def clone(self, url: GitUrl, credentials: GitCredentials) -> SourceLease:
+        """Provide the checkout of a commit."""
+        return await self._git.acquire(url, credentials)
 
     async def context(
         self,
@@ -82,88 +82,94 @@ class DiskSourceProvider:
         *,
         owner: str = "",
     ) -> SourceLease:
-        """Lend a build context behind an http address; it is kept as long as the file is."""
+        """Provide a build context from an HTTP URL; it is cached by the download's content hash."""
         part = CopyPart(source=RemoteFile(url))
-        lent = await self.download(RemoteFile(url), progress, authorization)
+        lease = await self.download(RemoteFile(url), progress, authorization)
         try:
-            is_archive = await asyncio.to_thread(_is_archive, lent.tree.root)
-            digest = await self._files.digest(lent.tree, part)
+            is_archive = await asyncio.to_thread(_is_archive, lease.tree.root)
+            digest = await self._files.digest(lease.tree, part)
             key = f"context {digest} {'' if is_archive else dockerfile} owner={owner}"
-            if self._kept.find(key) is None:
-                place = "/" if is_archive else f"/{dockerfile}"
-                copy = CopyFiles(parts=(part,), destination=place, unpack=is_archive, owner=owner)
-                about = SourceMetadata(
-                    key=key, kind=_CONTEXT, description=f"{redact_credentials(url)} unpacked"
+            if self._cache.find(key) is None:
+                destination = "/" if is_archive else f"/{dockerfile}"
+                copy = CopyFiles(
+                    parts=(part,), destination=destination, unpack=is_archive, owner=owner
                 )
-                await self._fill(lent.tree, copy, about)
-            return replace(self._kept.lend(key), digest=lent.digest)
+                metadata = SourceMetadata(
+                    key=key, kind=_CONTEXT_KIND, description=f"{redact_credentials(url)} unpacked"
+                )
+                await self._copy_into_cache(lease.tree, copy, metadata)
+            return replace(self._cache.acquire(key), digest=lease.digest)
         finally:
-            lent.release()
+            lease.release()
 
     async def read(self, tree: FileTree, paths: Sequence[str]) -> dict[str, bytes]:
         """Return small files of a tree by path."""
-        found = await asyncio.to_thread(lambda: {path: _read(tree.root, path) for path in paths})
-        return {path: content for path, content in found.items() if content is not None}
+        contents = await asyncio.to_thread(
+            lambda: {path: _read_file(tree.root, path) for path in paths}
+        )
+        return {path: content for path, content in contents.items() if content is not None}
 
     def list_cached(self) -> list[CachedSource]:
-        """Return what is kept for later builds."""
-        return self._kept.list_cached()
+        """Return the cached sources."""
+        return self._cache.list_cached()
 
     def remove(self, ids: Sequence[str]) -> None:
-        """Delete what is kept, but for what is lent."""
-        self._kept.remove(ids)
+        """Delete cached sources, except those in use."""
+        self._cache.remove(ids)
 
     def close(self) -> None:
         """Stop the threads."""
-        self._repositories.close()
-        self._kept.close()
+        self._git.close()
+        self._cache.close()
 
-    async def _fill(self, tree: FileTree, copy: CopyFiles, about: SourceMetadata) -> None:
-        """Keep a directory with what a copy puts there."""
-        made = await asyncio.to_thread(self._kept.begin)
+    async def _copy_into_cache(
+        self, tree: FileTree, copy: CopyFiles, metadata: SourceMetadata
+    ) -> None:
+        """Create a cache entry from the result of a copy."""
+        staging = await asyncio.to_thread(self._cache.create_staging)
         try:
-            await self._files.copy([tree], copy, NewLayer(made / "files"))
-            await finish_in_thread(drop_attributes, str(made / "files"))
-            await self._kept.keep(made, about)
+            await self._files.copy([tree], copy, NewLayer(staging / "files"))
+            await finish_in_thread(drop_attributes, str(staging / "files"))
+            await self._cache.commit(staging, metadata)
         except BaseException:
-            self._kept.drop(made)
+            self._cache.discard_staging(staging)
             raise
 
-    def _write(self, source: InlineFiles) -> Path:
+    def _write_heredocs(self, source: InlineFiles) -> Path:
         for name, _ in source.files:
             if "/" in name or "\0" in name or name in {"", ".", ".."}:
                 raise InvalidArgument(f"invalid name of a here-document: {name[:200]!r}")
-        made = self._kept.begin()
+        staging = self._cache.create_staging()
         try:
             for name, content in source.files:
-                path = made / "files" / name
+                path = staging / "files" / name
                 path.write_bytes(content)
                 path.chmod(source.mode)
         except OSError as error:
-            self._kept.drop(made)
+            self._cache.discard_staging(staging)
             raise translated(words(error)) from error
-        return made
+        return staging
 
 
 def _is_archive(directory: Path) -> bool:
     """Return whether the only file of a directory is an archive."""
     [name] = os.listdir(directory)
-    opened = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    directory_fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        archive = open_archive(opened, name)
+        archive = open_archive(directory_fd, name)
         if archive is not None:
             os.close(archive)
         return archive is not None
     finally:
-        os.close(opened)
+        os.close(directory_fd)
 
 
-def _read(root: Path, path: str) -> bytes | None:
-    top = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+def _read_file(root: Path, path: str) -> bytes | None:
+    root_fd = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        content = read_small(top, path, SMALL_FILE_BYTES + 1)
+        content = read_small(root_fd, path, SMALL_FILE_BYTES + 1)
     finally:
-        os.close(top)
+        os.close(root_fd)
     if content is not None and len(content) > SMALL_FILE_BYTES:
         raise InvalidArgument(f"{path} is larger than {SMALL_FILE_BYTES >> 20} MiB")
     return content

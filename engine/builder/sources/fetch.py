@@ -1,10 +1,9 @@
-"""Files that steps read from elsewhere: here-documents, downloads, git repositories."""
+"""Fetch the here-documents, HTTP downloads and Git checkouts that a build's steps read."""
 
 from __future__ import annotations
 
 import asyncio
 import base64
-import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -21,7 +20,7 @@ from engine.builder.plan.git_url import GitUrl, is_http_url, parse_git_url
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
 from engine.builder.progress.events import Vertex, VertexStatus
 from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import report_step
+from engine.builder.progress.report import report_step, vertex_id
 from engine.builder.sources.provider import (
     DownloadProgress,
     GitCredentials,
@@ -29,17 +28,17 @@ from engine.builder.sources.provider import (
     SourceProvider,
 )
 
-Elsewhere = InlineFiles | RemoteFile | GitFiles
+FetchedSource = InlineFiles | RemoteFile | GitFiles
 
-_AGENT = "default"
-_TOKEN, _HEADER = "GIT_AUTH_TOKEN", "GIT_AUTH_HEADER"
-_USER = "x-access-token"  # as the token services of git servers want it
+_DEFAULT_AGENT = "default"
+_GIT_TOKEN_SECRET, _GIT_HEADER_SECRET = "GIT_AUTH_TOKEN", "GIT_AUTH_HEADER"
+_GIT_USER = "x-access-token"  # the user name that Git hosts expect with a token
 
 
 class SourceFetcher:
-    """Each is fetched once, when a step first reads it, and lent until `close`.
+    """Fetches each source once, when a step first reads it, and holds it until `close`.
 
-    `digests` are of what came from other machines, by its address.
+    `digests` maps the URL of each remote source to its digest.
     """
 
     def __init__(self, env: BuildEnv, client: BuildClient, journal: ProgressJournal) -> None:
@@ -47,113 +46,115 @@ class SourceFetcher:
         self._client = client
         self._journal = journal
         self._now_ns = env.clock.now_ns
-        self._lent: dict[Elsewhere | str, SourceLease] = {}
-        self._locks: dict[Elsewhere | str, asyncio.Lock] = {}
+        self._leases: dict[FetchedSource | str, SourceLease] = {}
+        self._locks: dict[FetchedSource | str, asyncio.Lock] = {}
         self.digests: dict[str, str] = {}
 
     @property
-    def port(self) -> SourceProvider:
-        """What fetches them."""
+    def provider(self) -> SourceProvider:
+        """The provider that fetches and caches the sources."""
         return self._env.sources
 
-    async def tree(self, source: Elsewhere) -> FileTree:
-        """Return the files of a source. Errors: those of `SourceProvider`."""
-        address = "" if isinstance(source, InlineFiles) else source.url
-        return await self._once(source, lambda: self._fetch(source), address)
+    async def tree(self, source: FetchedSource) -> FileTree:
+        """Return the files of a source. Errors: as `SourceProvider`."""
+        url = "" if isinstance(source, InlineFiles) else source.url
+        return await self._fetch_once(source, lambda: self._fetch(source), url)
 
     async def context(
-        self, address: str, dockerfile: str, *, keeps_git_dir: bool = False, owner: str = ""
+        self, url: str, dockerfile: str, *, keeps_git_dir: bool = False, owner: str = ""
     ) -> FileTree:
-        """Return the build context at a remote address; a Dockerfile alone gets that name.
+        """Return a remote build context. A URL of a lone Dockerfile is saved as `dockerfile`.
 
         `owner` replaces the owners of an archive's files.
         """
         sources = self._env.sources
-        if not is_http_url(address):
-            return await self.tree(GitFiles(address, keep_git_dir=keeps_git_dir))
+        if not is_http_url(url):
+            return await self.tree(GitFiles(url, keep_git_dir=keeps_git_dir))
 
         async def fetch() -> SourceLease:
             title = "[internal] load remote build context"
-            authorization = await self._authorization(address)
-            return await self._receive(
+            authorization = await self._http_authorization(url)
+            return await self._download_with_progress(
                 title,
                 lambda progress: sources.context(
-                    address, dockerfile, progress, authorization, owner=owner
+                    url, dockerfile, progress, authorization, owner=owner
                 ),
             )
 
-        return await self._once(f"{address} {dockerfile}", fetch, address)
+        return await self._fetch_once(f"{url} {dockerfile}", fetch, url)
 
     def close(self) -> None:
-        """Give everything back."""
-        while self._lent:
-            self._lent.popitem()[1].release()
+        """Release all sources."""
+        while self._leases:
+            self._leases.popitem()[1].release()
 
-    async def _once(
-        self, key: Elsewhere | str, fetch: Callable[[], Awaitable[SourceLease]], address: str
+    async def _fetch_once(
+        self, key: FetchedSource | str, fetch: Callable[[], Awaitable[SourceLease]], url: str
     ) -> FileTree:
         async with self._locks.setdefault(key, asyncio.Lock()):
-            if key not in self._lent:
-                self._lent[key] = await fetch()
-                if digest := self._lent[key].digest:
-                    self.digests[address] = digest
-            return self._lent[key].tree
+            if key not in self._leases:
+                self._leases[key] = await fetch()
+                if digest := self._leases[key].digest:
+                    self.digests[url] = digest
+            return self._leases[key].tree
 
-    async def _fetch(self, source: Elsewhere) -> SourceLease:
+    async def _fetch(self, source: FetchedSource) -> SourceLease:
         sources = self._env.sources
         match source:
             case InlineFiles():
                 return await sources.inline(source)
             case RemoteFile():
-                authorization = await self._authorization(source.url)
-                return await self._receive(
+                authorization = await self._http_authorization(source.url)
+                return await self._download_with_progress(
                     redact_credentials(source.url),
-                    lambda shown: sources.download(source, shown, authorization),
+                    lambda progress: sources.download(source, progress, authorization),
                 )
             case GitFiles():
-                address = parse_git_url(
+                git_url = parse_git_url(
                     source.url, keeps_git_dir=source.keep_git_dir, checksum=source.checksum
                 )
                 title = f"[internal] load git source {redact_credentials(source.url)}"
-                with report_step(self._journal, self._now_ns, _step(title)):
-                    async with self._access(address) as access:
-                        return await sources.clone(address, access)
+                with report_step(self._journal, self._now_ns, _internal_vertex(title)):
+                    async with self._git_credentials(git_url) as credentials:
+                        return await sources.clone(git_url, credentials)
 
-    async def _receive(
+    async def _download_with_progress(
         self, title: str, fetch: Callable[[DownloadProgress], Awaitable[SourceLease]]
     ) -> SourceLease:
-        """Download something, and show how far it is."""
-        step = _step(title)
+        """Run a download as a vertex, and report its progress."""
+        step = _internal_vertex(title)
         line = VertexStatus(id="downloading", step=step.id, started_ns=self._now_ns())
 
-        def show(current: int, total: int) -> None:
+        def report(current: int, total: int) -> None:
             now = self._now_ns()
-            ended = now if current == total else 0
+            completed_ns = now if current == total else 0
             self._journal.add(
                 VertexStatus(
                     id=line.id, step=line.step, current=current, total=total, at_ns=now,
-                    started_ns=line.started_ns, completed_ns=ended,
+                    started_ns=line.started_ns, completed_ns=completed_ns,
                 )
             )  # fmt: skip
 
         with report_step(self._journal, self._now_ns, step):
-            return await fetch(show)
+            return await fetch(report)
 
     @asynccontextmanager
-    async def _access(self, address: GitUrl) -> AsyncIterator[GitCredentials]:
-        """Lend what the client gives for a repository: its agent, or a secret."""
-        async with AsyncExitStack() as undo:
-            if address.remote.startswith(("http://", "https://")):
-                yield GitCredentials(header=await self._header(urlsplit(address.remote).netloc))
-            elif address.remote.startswith("git://") or not await self._client.has_ssh_agent(
-                _AGENT
+    async def _git_credentials(self, git_url: GitUrl) -> AsyncIterator[GitCredentials]:
+        """Yield the client's credentials for a repository: its SSH agent, or a secret."""
+        async with AsyncExitStack() as stack:
+            if git_url.remote.startswith(("http://", "https://")):
+                yield GitCredentials(
+                    header=await self._git_auth_header(urlsplit(git_url.remote).netloc)
+                )
+            elif git_url.remote.startswith("git://") or not await self._client.has_ssh_agent(
+                _DEFAULT_AGENT
             ):
                 yield GitCredentials()
             else:
-                yield GitCredentials(agent=await self._agent(undo))
+                yield GitCredentials(agent=await self._serve_ssh_agent(stack))
 
-    async def _authorization(self, url: str) -> str:
-        """Return the Authorization header that the client's secrets give a download, "" for none.
+    async def _http_authorization(self, url: str) -> str:
+        """Return a download's Authorization header from the client's secrets, "" for none.
 
         Errors:  InvalidArgument (a malformed URL).
         """
@@ -166,30 +167,30 @@ class SourceFetcher:
         header = await self._client.secret(f"HTTP_AUTH_HEADER_{host}")
         return header.decode(errors="replace").strip() if header else ""
 
-    async def _header(self, host: str) -> str:
-        """Return the header that the client's secrets make, the host's own before others."""
+    async def _git_auth_header(self, host: str) -> str:
+        """Build the header from the client's secrets; host-specific secrets take precedence."""
         for suffix in (f".{host.rpartition('@')[2]}", ""):
-            header = await self._client.secret(_HEADER + suffix)
+            header = await self._client.secret(_GIT_HEADER_SECRET + suffix)
             if header:
                 return f"Authorization: {header.decode(errors='replace').strip()}"
-            token = await self._client.secret(_TOKEN + suffix)
+            token = await self._client.secret(_GIT_TOKEN_SECRET + suffix)
             if token:
-                pair = f"{_USER}:".encode() + token.strip()
+                pair = f"{_GIT_USER}:".encode() + token.strip()
                 return f"Authorization: Basic {base64.b64encode(pair).decode()}"
         return ""
 
-    async def _agent(self, undo: AsyncExitStack) -> Path:
-        """Return a socket behind which the client's ssh agent is."""
+    async def _serve_ssh_agent(self, stack: AsyncExitStack) -> Path:
+        """Return the path of a socket that forwards to the client's SSH agent."""
         pins, key = self._env.pins, new_id()
-        undo.push_async_callback(pins.release, key)
-        place = await pins.create_mount_point(key, 0)
+        stack.push_async_callback(pins.release, key)
+        directory = await pins.create_mount_point(key, 0)
 
         async def exchange(sent: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-            return await self._client.forward_ssh_agent(_AGENT, sent)
+            return await self._client.forward_ssh_agent(_DEFAULT_AGENT, sent)
 
-        listening = self._env.mounts.listen(place, FileAccess(mode=0o600), exchange)
-        return await undo.enter_async_context(listening)
+        listener = self._env.mounts.listen(directory, FileAccess(mode=0o600), exchange)
+        return await stack.enter_async_context(listener)
 
 
-def _step(title: str) -> Vertex:
-    return Vertex(id=f"sha256:{hashlib.sha256(title.encode()).hexdigest()}", name=title)
+def _internal_vertex(title: str) -> Vertex:
+    return Vertex(id=vertex_id(title), name=title)

@@ -1,4 +1,4 @@
-"""Download files for `ADD`, and ask again only for what is newer than the kept one."""
+"""Download files for `ADD`, revalidating cached files with conditional requests."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from process.tasks import finish_in_thread
 
 _KIND = "source.http"
 _MAX_BYTES = 100 << 30
-_CONNECT_S, _SILENCE_S = 15, 60
+_CONNECT_TIMEOUT_S, _READ_TIMEOUT_S = 15, 60
 _UNNAMED = "__unnamed__"
 _MODE = 0o600
 _REDIRECTS = frozenset({301, 302, 303, 307, 308})
@@ -42,48 +42,50 @@ _SECOND_NS = 1_000_000_000
 
 
 class ChecksumMismatch(InvalidArgument):
-    """What was downloaded is something else than the Dockerfile says."""
+    """The download does not match the checksum in the Dockerfile."""
 
-    def __init__(self, found: str, wanted: str) -> None:
-        super().__init__(f"digest mismatch {found}: {wanted}")
+    def __init__(self, actual: str, expected: str) -> None:
+        super().__init__(f"digest mismatch {actual}: {expected}")
 
 
 class HttpDownloader:
-    """One request at a time for each address."""
+    """Downloads into the source cache; requests for the same URL are serialized."""
 
-    def __init__(self, kept: SourceCache, max_bytes: int = _MAX_BYTES) -> None:
-        self._kept = kept
+    def __init__(self, cache: SourceCache, max_bytes: int = _MAX_BYTES) -> None:
+        self._cache = cache
         self._max_bytes = max_bytes
         self._tls: ssl.SSLContext | None = None
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
-    async def lend(
+    async def acquire(
         self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
     ) -> SourceLease:
-        """Lend a directory with the file. Errors: as `BuildSources.download`."""
-        wanted = source.checksum
-        if wanted and not (is_digest(wanted) and wanted.startswith("sha256:")):
+        """Lease a directory with the file. Errors: as `SourceProvider.download`."""
+        checksum = source.checksum
+        if checksum and not (is_digest(checksum) and checksum.startswith("sha256:")):
             raise InvalidArgument(
-                f"unsupported checksum {wanted[:100]!r}: it is sha256:<64 digits>"
+                f"unsupported checksum {checksum[:100]!r}: it is sha256:<64 digits>"
             )
         key = f"http {url_cache_key(source.url)}"
         async with self._locks.setdefault(key, asyncio.Lock()):
-            known = self._kept.find(key)
-            if known is None or not wanted or known.digest != wanted:
-                known = await self._renew(key, source, known, progress, authorization)
-            _verify(known.digest, source)
-            return self._kept.lend(key)
+            cached = self._cache.find(key)
+            if cached is None or not checksum or cached.digest != checksum:
+                cached = await self._revalidate(key, source, cached, progress, authorization)
+            _verify_checksum(cached.digest, source)
+            return self._cache.acquire(key)
 
-    async def _renew(
+    async def _revalidate(
         self,
         key: str,
         source: RemoteFile,
-        known: SourceMetadata | None,
+        cached: SourceMetadata | None,
         progress: DownloadProgress,
         authorization: str,
     ) -> SourceMetadata:
-        """Ask the server for the file, unless it is the kept one still."""
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT_S, sock_read=_SILENCE_S)
+        """Download the file, unless the server confirms that the cached copy is current."""
+        timeout = aiohttp.ClientTimeout(
+            total=None, sock_connect=_CONNECT_TIMEOUT_S, sock_read=_READ_TIMEOUT_S
+        )
         session = aiohttp.ClientSession(
             timeout=timeout, auto_decompress=False, trust_env=False,
             headers={"User-Agent": "skep", "Accept-Encoding": "identity"},
@@ -91,12 +93,14 @@ class HttpDownloader:
         with translated(redact_credentials(source.url)):
             async with (
                 session,
-                await self._get(session, source.url, _conditions(known), authorization) as answer,
+                await self._get(
+                    session, source.url, _conditional_headers(cached), authorization
+                ) as response,
             ):
-                if answer.status == HTTPStatus.NOT_MODIFIED and known is not None:
-                    return known
-                _check(source.url, answer.status)
-                return await self._receive(key, source, answer, progress)
+                if response.status == HTTPStatus.NOT_MODIFIED and cached is not None:
+                    return cached
+                _check_status(source.url, response.status)
+                return await self._receive(key, source, response, progress)
 
     async def _get(
         self,
@@ -108,20 +112,20 @@ class HttpDownloader:
         """Follow redirects, each through its own proxy; only the first host gets credentials."""
         target = url
         for _ in range(_MAX_REDIRECTS + 1):
-            exact, sent = exact_url(target), dict(headers)
+            exact, request_headers = exact_url(target), dict(headers)
             if authorization and _may_authorize(exact_url(url), exact):
-                exact, sent["Authorization"] = exact.with_user(None), authorization
-            answer = await session.get(
+                exact, request_headers["Authorization"] = exact.with_user(None), authorization
+            response = await session.get(
                 exact,
-                headers=sent,
+                headers=request_headers,
                 proxy=proxy_for(read_proxies(os.environ), target) or None,
                 ssl=await self._tls_context() if exact.scheme == "https" else True,
                 allow_redirects=False,
             )
-            if answer.status not in _REDIRECTS or "Location" not in answer.headers:
-                return answer
-            answer.close()
-            target = urljoin(target, answer.headers["Location"])
+            if response.status not in _REDIRECTS or "Location" not in response.headers:
+                return response
+            response.close()
+            target = urljoin(target, response.headers["Location"])
         raise InvalidArgument(
             f"failed to download {redact_credentials(url)}: "
             f"stopped after {_MAX_REDIRECTS} redirects"
@@ -137,44 +141,44 @@ class HttpDownloader:
         self,
         key: str,
         source: RemoteFile,
-        answer: aiohttp.ClientResponse,
+        response: aiohttp.ClientResponse,
         progress: DownloadProgress,
     ) -> SourceMetadata:
-        expected = answer.content_length
+        expected = response.content_length
         if (expected or 0) > self._max_bytes:
             raise _too_large(source.url, self._max_bytes)
-        made = await asyncio.to_thread(self._kept.begin)
+        staging = await asyncio.to_thread(self._cache.create_staging)
         try:
-            path = made / "files" / _name(source.url)
-            received = _Received(answer.content.iter_any())
+            path = staging / "files" / _file_name(source.url)
+            stream = _HashingStream(response.content.iter_any())
             async with BlobFile.open(
                 path, self._max_bytes, lambda size: progress(size, expected or 0)
             ) as file:
-                await file.take(received.chunks())
-            digest = f"sha256:{received.digest.hexdigest()}"
-            _verify(digest, source)
-            modified = answer.headers.get("Last-Modified", "")
-            await finish_in_thread(_dress, path, modified)
-            about = SourceMetadata(
+                await file.take(stream.chunks())
+            digest = f"sha256:{stream.digest.hexdigest()}"
+            _verify_checksum(digest, source)
+            modified = response.headers.get("Last-Modified", "")
+            await finish_in_thread(_set_mode_and_mtime, path, modified)
+            metadata = SourceMetadata(
                 key=key, kind=_KIND, description=redact_credentials(source.url), size=file.size,
-                etag=answer.headers.get("ETag", ""), modified=modified, digest=digest,
+                etag=response.headers.get("ETag", ""), modified=modified, digest=digest,
             )  # fmt: skip
-            await self._kept.keep(made, about)
+            await self._cache.commit(staging, metadata)
         except BaseException:
-            self._kept.drop(made)
+            self._cache.discard_staging(staging)
             raise
-        return about
+        return metadata
 
 
-class _Received:
-    """Chunks on their way to the disk, digested."""
+class _HashingStream:
+    """Hashes chunks as they pass through."""
 
     def __init__(self, chunks: AsyncIterator[bytes]) -> None:
         self._chunks = chunks
         self.digest = hashlib.sha256()
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        """Yield them."""
+        """Yield the chunks."""
         async for chunk in self._chunks:
             self.digest.update(chunk)
             yield chunk
@@ -187,21 +191,21 @@ def _may_authorize(first: URL, target: URL) -> bool:
     return target.host == first.host and (is_same or is_upgrade)
 
 
-def _conditions(known: SourceMetadata | None) -> Mapping[str, str]:
-    """Return headers by which a server need not send again what is kept."""
-    if known is None:
+def _conditional_headers(cached: SourceMetadata | None) -> Mapping[str, str]:
+    """Return the headers that revalidate a cached file."""
+    if cached is None:
         return {}
-    found = {"If-None-Match": known.etag, "If-Modified-Since": known.modified}
-    return {name: value for name, value in found.items() if value}
+    headers = {"If-None-Match": cached.etag, "If-Modified-Since": cached.modified}
+    return {name: value for name, value in headers.items() if value}
 
 
-def _check(url: str, status: int) -> None:
-    """Errors: NotFound, InvalidArgument, Unavailable."""
+def _check_status(url: str, status: int) -> None:
+    """Raise an error for any status but 200. Errors: NotFound, InvalidArgument, Unavailable."""
     if status == HTTPStatus.OK:
         return
     reason = HTTPStatus(status).phrase if status in set(HTTPStatus) else ""
-    words = f"invalid response status {status} {reason}".rstrip()
-    text = f"failed to download {redact_credentials(url)}: {words}"
+    detail = f"invalid response status {status} {reason}".rstrip()
+    text = f"failed to download {redact_credentials(url)}: {detail}"
     if status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}:
         raise NotFound(text)
     kind: type[SkepError] = (
@@ -210,22 +214,22 @@ def _check(url: str, status: int) -> None:
     raise kind(text)
 
 
-def _verify(digest: str, source: RemoteFile) -> None:
+def _verify_checksum(digest: str, source: RemoteFile) -> None:
     if source.checksum and digest != source.checksum:
         raise ChecksumMismatch(digest, source.checksum)
 
 
-def _name(url: str) -> str:
-    """Return the name that a file is added by: the last part of its address."""
+def _file_name(url: str) -> str:
+    """Return the name of a downloaded file: the last segment of its URL path."""
     name = unquote(urlsplit(url).path).rpartition("/")[2].replace("\0", "")
     return name if name not in {"", ".", ".."} and len(os.fsencode(name)) <= 255 else _UNNAMED
 
 
-def _dress(path: Path, modified: str) -> None:
+def _set_mode_and_mtime(path: Path, modified: str) -> None:
     path.chmod(_MODE)
     with suppress(ValueError, TypeError, OverflowError):
-        moment = int(parsedate_to_datetime(modified).timestamp()) * _SECOND_NS
-        os.utime(path, ns=(moment, moment))
+        mtime_ns = int(parsedate_to_datetime(modified).timestamp()) * _SECOND_NS
+        os.utime(path, ns=(mtime_ns, mtime_ns))
 
 
 def _too_large(url: str, limit: int) -> InvalidArgument:

@@ -1,4 +1,4 @@
-"""The client's folders, as the steps of a build read them."""
+"""Transfer the local contexts that a build's steps read from the client."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from process.tasks import cancel
 
 
 class LocalContexts:
-    """Each folder is requested once, by `fetch`, and lent until `close`."""
+    """Requests each local context once, in `fetch`, and holds it until `close`."""
 
     def __init__(
         self, client: BuildClient, journal: ProgressJournal, now_ns: Callable[[], int]
@@ -28,47 +28,47 @@ class LocalContexts:
         self._client = client
         self._journal = journal
         self._now_ns = now_ns
-        self._lent: dict[str, asyncio.Future[FileTree]] = {}
-        self._lenders: list[asyncio.Task[None]] = []
+        self._trees: dict[str, asyncio.Future[FileTree]] = {}
+        self._holders: list[asyncio.Task[None]] = []
 
     def fetch(self, paths: Mapping[str, tuple[str, ...]], ignored: Sequence[str]) -> None:
-        """Begin the transfers, so that they run beside the steps that read no folder.
+        """Start the transfers, so that they overlap with the steps that need no context.
 
-        `paths` are those that the plan reads of each folder, () for all; `ignored` has the patterns
-        of files to leave out of the main context. A named context has an ignore file of its own.
+        `paths` are the paths that the plan reads from each context, () for all. `ignored` has the
+        ignore patterns of the main context. A named context has its own ignore file.
         """
-        for name, read in paths.items():
-            wanted = LocalFilesRequest(name, read, ignored if name == CONTEXT else ())
-            lent = self._lent[name] = asyncio.get_running_loop().create_future()
-            lender = asyncio.create_task(self._lend(wanted), name=f"folder:{name}")
-            lender.add_done_callback(partial(_pass_on, lent=lent))
-            self._lenders.append(lender)
+        for name, follow in paths.items():
+            request = LocalFilesRequest(name, follow, ignored if name == CONTEXT else ())
+            future = self._trees[name] = asyncio.get_running_loop().create_future()
+            holder = asyncio.create_task(self._hold(request), name=f"folder:{name}")
+            holder.add_done_callback(partial(_propagate_failure, future=future))
+            self._holders.append(holder)
 
     async def tree(self, name: str) -> FileTree:
         """Wait for a local context and return its files. Errors: as `open_directory`."""
-        return await asyncio.shield(self._lent[name])
+        return await asyncio.shield(self._trees[name])
 
     async def close(self) -> None:
-        """Give all folders back."""
-        for lender in self._lenders:
-            await cancel(lender)
+        """Release all contexts."""
+        for holder in self._holders:
+            await cancel(holder)
 
-    async def _lend(self, wanted: LocalFilesRequest) -> None:
-        """Hold a folder until cancelled: the task that borrows it must be the one to return it."""
-        name = wanted.name
+    async def _hold(self, request: LocalFilesRequest) -> None:
+        """Hold a context until cancelled: the task that acquires it must also release it."""
+        name = request.name
         is_main = name == CONTEXT
         title = "[internal] load build context" if is_main else f"[context {name}] load from client"
         step = Vertex(id=vertex_id(title), name=title)
         line = "transferring context:" if is_main else f"transferring {name}:"
-        async with AsyncExitStack() as borrowed:
+        async with AsyncExitStack() as stack:
             with report_step(self._journal, self._now_ns, step):
                 transfer = TransferProgress(self._journal, self._now_ns, step.id, line)
                 if not is_main:
-                    wanted = replace(wanted, exclude=await self._read_ignore(name))
-                folder = self._client.open_directory(wanted, transfer.update)
-                root = await borrowed.enter_async_context(folder)
+                    request = replace(request, exclude=await self._read_ignore(name))
+                directory = self._client.open_directory(request, transfer.update)
+                root = await stack.enter_async_context(directory)
                 transfer.finish()
-            self._lent[name].set_result(FileTree(root, (root,)))
+            self._trees[name].set_result(FileTree(root, (root,)))
             await asyncio.Event().wait()
 
     async def _read_ignore(self, name: str) -> tuple[str, ...]:
@@ -79,10 +79,10 @@ class LocalContexts:
         return patterns
 
 
-def _pass_on(lender: asyncio.Task[None], lent: asyncio.Future[FileTree]) -> None:
-    """Let those who wait for a folder know that it does not come."""
-    if lender.cancelled():
-        lent.cancel()
-    elif (error := lender.exception()) is not None and not lent.done():
-        lent.set_exception(error)
-        lent.exception()  # it is no loss if nobody waits any more
+def _propagate_failure(holder: asyncio.Task[None], future: asyncio.Future[FileTree]) -> None:
+    """Pass the failure or cancellation of a transfer on to its waiters."""
+    if holder.cancelled():
+        future.cancel()
+    elif (error := holder.exception()) is not None and not future.done():
+        future.set_exception(error)
+        future.exception()  # mark it as retrieved: there may be no waiter

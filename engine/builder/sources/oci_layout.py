@@ -1,4 +1,4 @@
-"""Images in folders of the client, as bases of a build: `--build-context base=oci-layout://DIR`."""
+"""Base images from an OCI layout of the client: `--build-context base=oci-layout://DIR`."""
 
 from __future__ import annotations
 
@@ -18,68 +18,71 @@ from engine.images.progress import ProgressOutput
 from engine.images.release import release
 from process.error_groups import single
 
-LAYOUT = "oci-layout://"
+OCI_LAYOUT_SCHEME = "oci-layout://"
 
 
-async def find_in_layout(
-    env: BuildEnv, client: BuildClient, wanted: ImageRequest, progress: ProgressOutput
+async def fetch_from_layout(
+    env: BuildEnv, client: BuildClient, request: ImageRequest, progress: ProgressOutput
 ) -> BaseImage:
-    """Fetch an image that a client's folder has; its layers are used until `end_use`.
+    """Fetch an image from the client's OCI layout. The caller must release its layers.
 
-    They belong to the build cache, so that the image has no name here and goes with the cache.
-    Errors:  InvalidArgument, NoMatchingManifest, and those of `RemoteBlobStore`.
+    The layers belong to the build cache, so the image gets no name and is pruned with the cache.
+    Errors:  InvalidArgument, NoMatchingManifest, and the errors of `RemoteBlobStore`.
     """
     images = env.images
-    store, at, digest = wanted.reference.removeprefix(LAYOUT).partition("@")
+    store_name, at, digest = request.reference.removeprefix(OCI_LAYOUT_SCHEME).partition("@")
     if not at:
-        raise InvalidArgument(f"{wanted.reference[:200]} names no digest")
-    place = open_client_store(images, client, f"oci:{store.partition(':')[0]}", digest)
-    manifest = await place.fetch_manifest(parse_platform(wanted.platform, images.platform))
+        raise InvalidArgument(f"{request.reference[:200]} names no digest")
+    blob_store = open_client_store(images, client, f"oci:{store_name.partition(':')[0]}", digest)
+    manifest = await blob_store.fetch_manifest(parse_platform(request.platform, images.platform))
     check_image(manifest)
-    config = read_config(await place.fetch_blob(manifest.config, MAX_CONFIG_BYTES))
+    config = read_config(await blob_store.fetch_blob(manifest.config, MAX_CONFIG_BYTES))
     plans = plan_layers(manifest, config.rootfs.diff_ids, lambda _: False, images.blobs.has)
-    chains = [plan.chain_id for plan in plans]
-    env.cache.acquire(chains)
+    chain_ids = [plan.chain_id for plan in plans]
+    env.cache.acquire(chain_ids)
     try:
-        await _fetch(env, place, plans, wanted.reference, progress)
+        await _fetch_missing_layers(env, blob_store, plans, request.reference, progress)
     except BaseException:
-        env.cache.release(chains)
-        await release(images, [plan.blob.digest for plan in plans], chains)
+        env.cache.release(chain_ids)
+        await release(images, [plan.blob.digest for plan in plans], chain_ids)
         raise
     return BaseImage(
-        reference=wanted.reference, digest=digest, chain_ids=tuple(chains), config=config
+        reference=request.reference, digest=digest, chain_ids=tuple(chain_ids), config=config
     )
 
 
-async def _fetch(
+async def _fetch_missing_layers(
     env: BuildEnv,
-    place: RemoteBlobStore,
+    blob_store: RemoteBlobStore,
     plans: Sequence[LayerPlan],
     name: str,
     progress: ProgressOutput,
 ) -> None:
     """Fetch the layers that the cache does not have."""
     images, cache = env.images, env.cache
-    chains = [plan.chain_id for plan in plans]
-    missing = [plan for plan in plans if not _is_here(env, plan.chain_id)]
+    chain_ids = [plan.chain_id for plan in plans]
+    missing = [plan for plan in plans if not _is_cached(env, plan.chain_id)]
     with images.store.holding([plan.blob.digest for plan in missing]):
         try:
             async with asyncio.TaskGroup() as group:
-                tasks = [group.create_task(place.fetch_layer(plan, progress)) for plan in missing]
+                tasks = [
+                    group.create_task(blob_store.fetch_layer(plan, progress)) for plan in missing
+                ]
         except BaseExceptionGroup as failures:
             raise single(failures) from failures
         now_ns = images.clock.now_ns()
         for plan, task in zip(missing, tasks, strict=True):
             record = StepRecord(
                 id=plan.chain_id, name=f"pulled from {name}", size=task.result().size,
-                below=chains[: chains.index(plan.chain_id)], created_ns=now_ns, used_ns=now_ns,
-                diff_id=plan.diff_id, chain_id=plan.chain_id, blob=plan.blob.digest,
+                below=chain_ids[: chain_ids.index(plan.chain_id)],
+                created_ns=now_ns, used_ns=now_ns, diff_id=plan.diff_id, chain_id=plan.chain_id,
+                blob=plan.blob.digest,
             )  # fmt: skip
             cache.add(record)
-    await cache.record_use(chains, images.clock.now_ns())
+    await cache.record_use(chain_ids, images.clock.now_ns())
     await cache.write()
 
 
-def _is_here(env: BuildEnv, chain_id: str) -> bool:
+def _is_cached(env: BuildEnv, chain_id: str) -> bool:
     record = env.cache.get(chain_id)
     return record is not None and env.images.blobs.has(record.blob)

@@ -1,4 +1,4 @@
-"""Files that a build reads from other sources: here-documents, downloads, git repositories."""
+"""The interface for sources that are not local contexts: here-documents, HTTP and Git."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import InlineFiles, RemoteFile
 
 DownloadProgress = Callable[[int, int], None]
-"""Gets the number of bytes received so far, and the total, 0 if unknown."""
+"""Receives the number of bytes received so far, and the total, 0 if unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +29,7 @@ class SourceLease:
 
 @dataclass(frozen=True, slots=True)
 class GitCredentials:
-    """The client's credentials for a repository: an ssh agent's socket, and a header for HTTP.
+    """The client's credentials for a repository: an SSH agent socket, or an HTTP header.
 
     The daemon's own keys and passwords are never used.
     """
@@ -40,7 +40,7 @@ class GitCredentials:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CachedSource:
-    """A download that is cached for later builds. Times are seconds since the epoch."""
+    """A download that is cached for later builds. Times are Unix nanoseconds."""
 
     id: str
     kind: str
@@ -65,13 +65,13 @@ class SourceProvider(Protocol):
 
         A cached file is downloaded again only if the server has a newer one. `authorization` is
         the value of that header for the URL's host.
-        Errors:  InvalidArgument (another checksum, too large), NotFound, Unavailable, NoSpaceLeft.
+        Errors:  InvalidArgument (checksum mismatch, too large), NotFound, Unavailable, NoSpaceLeft.
         """
 
-    async def clone(self, address: GitUrl, access: GitCredentials) -> SourceLease:
+    async def clone(self, url: GitUrl, credentials: GitCredentials) -> SourceLease:
         """Provide the tree of a commit.
 
-        Errors:  NotFound (no such ref or folder), InvalidArgument (another checksum, git's
+        Errors:  NotFound (no such ref or subdir), InvalidArgument (checksum mismatch, git's
                  message), Unsupported (git is not installed), NoSpaceLeft.
         """
 
@@ -84,14 +84,14 @@ class SourceProvider(Protocol):
         *,
         owner: str = "",
     ) -> SourceLease:
-        """Provide a build context from an HTTP address: an unpacked archive, or one Dockerfile.
+        """Provide a build context from an HTTP URL: an unpacked archive, or one Dockerfile.
 
         The Dockerfile gets the name `dockerfile`. `owner` (`uid:gid`) replaces an archive's owners.
         Errors:  as `download`.
         """
 
     async def read(self, tree: FileTree, paths: Sequence[str]) -> dict[str, bytes]:
-        """Return small files of a tree by path, without missing ones.
+        """Return small files of a tree by path, omitting missing ones.
 
         Errors:  InvalidArgument (too large).
         """

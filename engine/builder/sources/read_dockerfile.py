@@ -30,9 +30,9 @@ _DEFAULT_NAME = "Dockerfile"
 
 @dataclass(frozen=True, slots=True)
 class BuildDefinition:
-    """A Dockerfile, the patterns of files that the context leaves out, and the step that read it.
+    """A Dockerfile, the context's ignore patterns, and the id of the vertex that read them.
 
-    Findings of the build checks are shown below that step.
+    Clients show lint warnings below that vertex.
     """
 
     dockerfile: Dockerfile
@@ -43,19 +43,21 @@ class BuildDefinition:
 async def read_definition(
     request: BuildRequest, client: BuildClient, journal: ProgressJournal, now_ns: Callable[[], int]
 ) -> BuildDefinition:
-    """Return what a client wants built. Errors: DockerfileError, and what the client raises."""
+    """Read and parse the Dockerfile and ignore file. Errors: DockerfileError, client errors."""
     name, kind = request.dockerfile, request.options.context_kind
-    own_ignore, _ = ignore_file_names(name)
+    dockerfile_ignore, _ = ignore_file_names(name)
     names = dockerfile_names(name)
 
-    async def read(title: str, line: str, folder: str, paths: Sequence[str]) -> dict[str, bytes]:
+    async def read(
+        title: str, line: str, context_name: str, paths: Sequence[str]
+    ) -> dict[str, bytes]:
         step = vertex_id(title)
         with report_step(journal, now_ns, Vertex(id=step, name=title)):
             transfer = TransferProgress(journal, now_ns, step, line)
-            found = await client.read(folder, paths)
-            transfer.update(sum(map(len, found.values())))
+            files = await client.read(context_name, paths)
+            transfer.update(sum(map(len, files.values())))
             transfer.finish()
-        return found
+        return files
 
     async def read_context_ignore() -> dict[str, bytes]:
         if kind not in {ContextKind.LOCAL, ContextKind.CLASSIC}:
@@ -67,28 +69,30 @@ async def read_definition(
             return {}  # no context at all, as with a Dockerfile alone
 
     title = f"[internal] load build definition from {name}"
-    found, ignoring = await asyncio.gather(
-        read(title, "transferring dockerfile:", request.dockerfile_dir, [*names, own_ignore]),
+    files, ignore_files = await asyncio.gather(
+        read(
+            title, "transferring dockerfile:", request.dockerfile_dir, [*names, dockerfile_ignore]
+        ),
         read_context_ignore(),
     )
-    content = found.get(name, found.get(names[-1]))
+    content = files.get(name, files.get(names[-1]))
     if content is None:
         raise DockerfileError(f"failed to read dockerfile: open {name}: no such file or directory")
-    ignore_file = ignoring.get(IGNORE_FILE, b"")
+    ignore_file = ignore_files.get(IGNORE_FILE, b"")
     if kind is ContextKind.LOCAL:
-        ignore_file = found.get(own_ignore, ignore_file)
+        ignore_file = files.get(dockerfile_ignore, ignore_file)
     parsed = request.parsed
     return BuildDefinition(
         parsed if parsed and parsed.source == content else await parse_in_thread(request, content),
-        await asyncio.to_thread(_ignored, request, ignore_file),
+        await asyncio.to_thread(_ignore_patterns, request, ignore_file),
         vertex_id(title),
     )
 
 
 def dockerfile_names(name: str) -> list[str]:
     """Return the paths at which to look for a Dockerfile: the default may be in lower case."""
-    folder, base = posixpath.split(name)
-    return [name, posixpath.join(folder, base.lower())] if base == _DEFAULT_NAME else [name]
+    directory, base = posixpath.split(name)
+    return [name, posixpath.join(directory, base.lower())] if base == _DEFAULT_NAME else [name]
 
 
 async def parse_in_thread(request: BuildRequest, content: bytes) -> Dockerfile:
@@ -97,7 +101,7 @@ async def parse_in_thread(request: BuildRequest, content: bytes) -> Dockerfile:
     return await asyncio.to_thread(parse_dockerfile, content, request.dockerfile, syntax)
 
 
-def _ignored(request: BuildRequest, ignore_file: bytes) -> tuple[str, ...]:
+def _ignore_patterns(request: BuildRequest, ignore_file: bytes) -> tuple[str, ...]:
     patterns = parse_dockerignore(ignore_file)
     if request.options.context_kind is ContextKind.CLASSIC:
         return () if request.context else ignored_build_files(patterns, request.dockerfile)

@@ -1,4 +1,4 @@
-"""A build context that the client names instead of sending it: `docker build URL`."""
+"""A remote build context: `docker build URL`."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from engine.ports.registry import Registry
 
 
 class RemoteContext:
-    """Implements `BuildClient`: its folder `context` is the remote one, all else is the client's.
+    """A `BuildClient` that serves the main context from a fetched tree, and delegates the rest.
 
-    Files that an ignore file names are there as well, as with BuildKit.
+    As in BuildKit, the ignore file does not apply to a remote context.
     """
 
     def __init__(self, client: BuildClient, sources: SourceProvider, tree: FileTree) -> None:
@@ -28,24 +28,24 @@ class RemoteContext:
         self._tree = tree
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
-        """Return small files of a folder by path; those that are missing are left out."""
+        """Return small files of a context by path, omitting missing ones."""
         if name == CONTEXT:
             return await self._sources.read(self._tree, paths)
         return await self._client.read(name, paths)
 
     @asynccontextmanager
     async def open_directory(
-        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
+        self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
-        """Lend a directory that holds the wanted files."""
-        if wanted.name == CONTEXT:
+        """Yield a directory with the requested files."""
+        if request.name == CONTEXT:
             yield self._tree.root
             return
-        async with self._client.open_directory(wanted, progress) as root:
+        async with self._client.open_directory(request, progress) as root:
             yield root
 
     async def credentials(self, host: str) -> RegistryCredentials | None:
-        """Return the client's login for a registry."""
+        """Return the client's credentials for a registry."""
         return await self._client.credentials(host)
 
     async def secret(self, secret_id: str) -> bytes | None:
@@ -53,34 +53,34 @@ class RemoteContext:
         return await self._client.secret(secret_id)
 
     async def has_ssh_agent(self, agent_id: str) -> bool:
-        """Return whether the client forwards this ssh agent."""
+        """Return whether the client forwards this SSH agent."""
         return await self._client.has_ssh_agent(agent_id)
 
     async def forward_ssh_agent(
         self, agent_id: str, reader: AsyncIterator[bytes]
     ) -> AsyncIterator[bytes]:
-        """Exchange bytes with an ssh agent of the client."""
+        """Relay a connection to an SSH agent of the client."""
         return await self._client.forward_ssh_agent(agent_id, reader)
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
         """Send a tar to the client."""
         await self._client.send_tar(exporter, chunks)
 
-    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
+    async def send_directory(self, exporter: int, root: Path, subdir: str = "") -> None:
         """Send a directory's files to the client."""
-        await self._client.send_directory(exporter, root, folder)
+        await self._client.send_directory(exporter, root, subdir)
 
     def content_store(self, name: str) -> Registry:
-        """Return a folder of the client that holds blobs."""
+        """Return a content store of the client."""
         return self._client.content_store(name)
 
 
 async def with_remote_context(
     request: BuildRequest, client: BuildClient, sources: SourceFetcher
 ) -> BuildClient:
-    """Return the client, with the remote context that it names, if any, as one of its folders.
+    """Fetch the request's remote context, if any, and return a client that serves it.
 
-    Errors:  those of `SourceFetcher.context`.
+    Errors:  as `SourceFetcher.context`.
     """
     if not request.context:
         return client
@@ -90,4 +90,4 @@ async def with_remote_context(
         keeps_git_dir=is_enabled(request.options.build_args, KEEP_GIT_DIR),
         owner="0:0" if request.options.context_kind is ContextKind.CLASSIC else "",
     )
-    return RemoteContext(client, sources.port, tree)
+    return RemoteContext(client, sources.provider, tree)

@@ -1,8 +1,8 @@
-"""What builds downloaded, kept for later ones, in a directory of its own for each.
+"""The cache of downloads and Git checkouts, with one directory for each entry.
 
-<sources>/<id>/about.json   what it is; written last, so that half-made ones are known by its lack
-<sources>/<id>/files/       the files, which are never changed any more: layers share them
-<sources>/trash/            what is being deleted
+<sources>/<id>/about.json   metadata; written last, so an entry without it is incomplete
+<sources>/<id>/files/       the files, which never change, because layers hard-link them
+<sources>/trash/            entries that are being deleted
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _TRASH = "trash"
 
 
 class SourceMetadata(Struct, frozen=True, kw_only=True):
-    """What a kept source is. `key` finds it; `etag`, `modified` and `digest` are of a download."""
+    """Metadata of a cache entry. `etag`, `modified` and `digest` apply to HTTP downloads."""
 
     key: str
     kind: str
@@ -43,7 +43,7 @@ class SourceMetadata(Struct, frozen=True, kw_only=True):
 
 
 class SourceCache:
-    """All of them in memory; a new one takes the place of the old one with its key."""
+    """Indexes all entries in memory. A new entry replaces the old entry with the same key."""
 
     def __init__(self, root: Path, clock: Clock) -> None:
         self._root = root
@@ -51,92 +51,100 @@ class SourceCache:
         self._trash.sweep()
         self._clock = clock
         self._users: Counter[str] = Counter()
-        self._about = self._read()
-        self._by_key = {about.key: name for name, about in self._about.items()}
+        self._entries = self._load()
+        self._by_key = {metadata.key: name for name, metadata in self._entries.items()}
 
     def find(self, key: str) -> SourceMetadata | None:
-        """Return what is kept by a key."""
-        return self._about.get(self._by_key.get(key, ""))
+        """Return the metadata of the entry with this key."""
+        return self._entries.get(self._by_key.get(key, ""))
 
-    def begin(self) -> Path:
-        """Return a new directory, to be filled below `files`; then `keep` or `drop` it. Blocks."""
-        made = self._root / secrets.token_hex(16)
-        made.mkdir(mode=0o700)
-        (made / "files").mkdir(mode=0o755)
-        return made
+    def create_staging(self) -> Path:
+        """Create a staging directory. Blocks.
 
-    def drop(self, made: Path) -> None:
-        """Delete what was begun."""
-        self._trash.take(made)
+        The caller fills its `files` subdirectory, then calls `commit` or `discard_staging`.
+        """
+        staging = self._root / secrets.token_hex(16)
+        staging.mkdir(mode=0o700)
+        (staging / "files").mkdir(mode=0o755)
+        return staging
 
-    async def keep(self, made: Path, about: SourceMetadata) -> None:
-        """Let builds find what was begun. Errors: OSError."""
+    def discard_staging(self, staging: Path) -> None:
+        """Delete a staging directory."""
+        self._trash.take(staging)
+
+    async def commit(self, staging: Path, metadata: SourceMetadata) -> None:
+        """Turn a staging directory into a cache entry. Errors: OSError."""
         now = self._clock.now_ns()
-        about = replace(about, created_ns=now, used_ns=now)
-        await finish_in_thread(_write, made, about)
-        before = self._by_key.get(about.key, "")
-        self._about[made.name], self._by_key[about.key] = about, made.name
-        self._retire(before)
+        metadata = replace(metadata, created_ns=now, used_ns=now)
+        await finish_in_thread(_write_metadata, staging, metadata)
+        previous = self._by_key.get(metadata.key, "")
+        self._entries[staging.name], self._by_key[metadata.key] = metadata, staging.name
+        self._retire(previous)
 
-    def lend(self, key: str, folder: str = "") -> SourceLease:
-        """Lend what is kept by a key, or a folder in it; it is there."""
+    def acquire(self, key: str, subdir: str = "") -> SourceLease:
+        """Lease an existing entry, or a subdirectory of it."""
         name = self._by_key[key]
-        about = self._about[name]
+        metadata = self._entries[name]
         self._users[name] += 1
-        self._about[name] = replace(about, used_ns=self._clock.now_ns(), uses=about.uses + 1)
-        root = self._root / name / "files" / folder
+        self._entries[name] = replace(
+            metadata, used_ns=self._clock.now_ns(), uses=metadata.uses + 1
+        )
+        root = self._root / name / "files" / subdir
 
         def release() -> None:
             self._users[name] -= 1
             if self._by_key.get(key) != name:
                 self._retire(name)
 
-        return SourceLease(FileTree(root, (root,)), release, about.digest)
+        return SourceLease(FileTree(root, (root,)), release, metadata.digest)
 
     def list_cached(self) -> list[CachedSource]:
-        """Return everything, in no order."""
+        """Return all entries, in no particular order."""
         return [
             CachedSource(
-                id=name, kind=each.kind, description=each.description, size=each.size,
-                created_ns=each.created_ns, used_ns=each.used_ns, uses=each.uses,
+                id=name, kind=metadata.kind, description=metadata.description, size=metadata.size,
+                created_ns=metadata.created_ns, used_ns=metadata.used_ns, uses=metadata.uses,
                 is_in_use=self._users[name] > 0,
             )
-            for name, each in self._about.items()
+            for name, metadata in self._entries.items()
         ]  # fmt: skip
 
     def remove(self, ids: Sequence[str]) -> None:
-        """Delete what nobody has."""
+        """Delete the entries that are not leased."""
         for name in ids:
-            if name in self._about and not self._users[name]:
-                self._by_key.pop(self._about[name].key, None)
+            if name in self._entries and not self._users[name]:
+                self._by_key.pop(self._entries[name].key, None)
                 self._retire(name)
 
     def close(self) -> None:
-        """Stop deleting; the next start goes on."""
+        """Stop the background deletion; it resumes at the next start."""
         self._trash.close()
 
     def _retire(self, name: str) -> None:
-        """Delete what no key leads to any more, once nobody has it."""
-        if name in self._about and not self._users[name]:
-            del self._about[name], self._users[name]
+        """Delete a replaced or removed entry, unless it is still leased."""
+        if name in self._entries and not self._users[name]:
+            del self._entries[name], self._users[name]
             self._trash.take(self._root / name)
 
-    def _read(self) -> dict[str, SourceMetadata]:
-        """Return what earlier daemons kept; delete what they did not finish."""
-        found: dict[str, SourceMetadata] = {}
+    def _load(self) -> dict[str, SourceMetadata]:
+        """Load the entries of earlier runs, and delete incomplete ones."""
+        entries: dict[str, SourceMetadata] = {}
         for directory in self._root.iterdir():
             if directory.name == _TRASH:
                 continue
             try:
                 content = (directory / "about.json").read_bytes()
-                found[directory.name] = msgspec.json.decode(content, type=SourceMetadata)
+                entries[directory.name] = msgspec.json.decode(content, type=SourceMetadata)
             except (OSError, msgspec.MsgspecError):
                 self._trash.take(directory)
-        return found
+        return entries
 
 
-def _write(made: Path, about: SourceMetadata) -> None:
-    sync_filesystems(made)  # about.json marks the files as complete, also after a power cut
+def _write_metadata(staging: Path, metadata: SourceMetadata) -> None:
+    sync_filesystems(staging)  # about.json marks the files as complete, also after a power cut
     replace_file(
-        made / "about.json", msgspec.json.encode(about), 0o644, temporary=made / "about.new"
+        staging / "about.json",
+        msgspec.json.encode(metadata),
+        0o644,
+        temporary=staging / "about.new",
     )

@@ -1,4 +1,4 @@
-"""Contexts that came as a tar, each in a directory of its own while its build lasts."""
+"""Build contexts uploaded as a tar, each unpacked into a directory for one build."""
 
 from __future__ import annotations
 
@@ -29,19 +29,19 @@ from engine.ports.archiver import Archiver, ExtractRequest, StoppedRootfs
 from engine.ports.registry import Registry
 from process.tasks import finish_in_thread
 
-_FOLDERS = frozenset({CONTEXT, "dockerfile"})
+_CONTEXT_NAMES = frozenset({CONTEXT, "dockerfile"})
 _TRASH = ".trash"
-_TAR = "the build context must be a tar, plain or compressed with gzip, bzip2, xz or zstd"
+_NOT_A_TAR = "the build context must be a tar, plain or compressed with gzip, bzip2, xz or zstd"
 
 
 class UploadedContexts:
-    """Implements `BuildUploads`. `root` is ours alone, on the file system of the layers."""
+    """Implements `BuildUploads`. It owns `root`, which is on the layers' file system."""
 
-    def __init__(self, root: Path, trees: Archiver) -> None:
-        """Begin with no contexts: those of an earlier daemon are deleted."""
+    def __init__(self, root: Path, archiver: Archiver) -> None:
+        """Delete the contexts that an earlier daemon left behind."""
         root.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._root = root
-        self._trees = trees
+        self._archiver = archiver
         self._trash = Trash(root / _TRASH)
         self._trash.sweep()
         for path in root.iterdir():
@@ -49,28 +49,28 @@ class UploadedContexts:
                 self._trash.take(path)
 
     def close(self) -> None:
-        """Stop deleting; the next daemon goes on with it."""
+        """Stop the background deletion; it resumes at the next start."""
         self._trash.close()
 
     @asynccontextmanager
     async def receive(
         self,
         chunks: AsyncIterator[bytes] | None,
-        logins: Mapping[str, RegistryCredentials],
+        credentials: Mapping[str, RegistryCredentials],
         *,
         is_classic: bool = False,
     ) -> AsyncIterator[BuildClient]:
         """Implement `BuildUploads.receive`."""
-        place = self._root / new_id()
-        files, ignored = place / "files", place / "ignored"
+        directory = self._root / new_id()
+        files, ignored = directory / "files", directory / "ignored"
         try:
-            for directory in (place, files, ignored):
-                directory.mkdir(mode=0o755)
+            for path in (directory, files, ignored):
+                path.mkdir(mode=0o755)
             if chunks is not None:
                 await self._unpack(files, chunks, is_classic)
-            yield UploadedClient(files, ignored, logins)
+            yield UploadedClient(files, ignored, credentials)
         finally:
-            self._trash.take(place)
+            self._trash.take(directory)
 
     async def _unpack(self, files: Path, chunks: AsyncIterator[bytes], is_classic: bool) -> None:
         head = await _read_head(chunks, BLOCK)
@@ -79,59 +79,59 @@ class UploadedContexts:
             text = head + await _read_head(chunks, SMALL_FILE_BYTES + 1 - len(head))
             await finish_in_thread((files / "Dockerfile").write_bytes, text)
             return
-        order = ExtractRequest("/", owner=(0, 0) if is_classic else None)
+        request = ExtractRequest("/", owner=(0, 0) if is_classic else None)
         try:
-            await self._trees.extract(StoppedRootfs(files), order, _joined(head, chunks))
+            await self._archiver.extract(StoppedRootfs(files), request, _prepend(head, chunks))
         except InvalidArgument as error:
-            raise InvalidArgument(f"{_TAR}: {error.message}") from error
+            raise InvalidArgument(f"{_NOT_A_TAR}: {error.message}") from error
         await finish_in_thread(drop_attributes, str(files))
 
 
 class UploadedClient:
-    """Implements `BuildClient` with the files in a directory, and has no secrets and no agents.
+    """A `BuildClient` that serves a directory, and has no secrets or SSH agents.
 
-    Files that a build ignores are moved into the directory `ignored`, where only `read` finds them.
+    Ignored files are moved to the directory `ignored`, where only `read` finds them.
     """
 
     def __init__(
-        self, files: Path, ignored: Path, logins: Mapping[str, RegistryCredentials]
+        self, files: Path, ignored: Path, credentials: Mapping[str, RegistryCredentials]
     ) -> None:
         self._files = files
         self._ignored = ignored
-        self._logins = logins
-        self._hidden: tuple[str, ...] | None = None
-        self._hiding = asyncio.Lock()
+        self._credentials = credentials
+        self._applied_patterns: tuple[str, ...] | None = None
+        self._ignore_lock = asyncio.Lock()
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
         """Implement `BuildClient.read`."""
-        _check(name)
-        found = await asyncio.to_thread(lambda: {path: self._read(path) for path in paths})
-        return {path: content for path, content in found.items() if content is not None}
+        _check_context_name(name)
+        contents = await asyncio.to_thread(lambda: {path: self._read(path) for path in paths})
+        return {path: content for path, content in contents.items() if content is not None}
 
     @asynccontextmanager
     async def open_directory(
-        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
+        self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
-        """Implement `BuildClient.open_directory`: all of it is here, whatever is wanted."""
-        _check(wanted.name)
-        exclude = tuple(wanted.exclude)
-        async with self._hiding:
-            if self._hidden is None:
-                await finish_in_thread(self._hide, PathPatterns(exclude))
-                self._hidden = exclude
-        assert exclude == self._hidden, "a build has one ignore file"
+        """Implement `BuildClient.open_directory`. All files are already here."""
+        _check_context_name(request.name)
+        exclude = tuple(request.exclude)
+        async with self._ignore_lock:
+            if self._applied_patterns is None:
+                await finish_in_thread(self._move_ignored, PathPatterns(exclude))
+                self._applied_patterns = exclude
+        assert exclude == self._applied_patterns, "a build has one ignore file"
         yield self._files
 
     async def credentials(self, host: str) -> RegistryCredentials | None:
         """Implement `BuildClient.credentials`."""
-        return self._logins.get(registry_domain(host))
+        return self._credentials.get(registry_domain(host))
 
     async def secret(self, secret_id: str) -> bytes | None:
-        """Implement `BuildClient.secret`: none came along."""
+        """Implement `BuildClient.secret`. An upload has none."""
         return None
 
     async def has_ssh_agent(self, agent_id: str) -> bool:
-        """Implement `BuildClient.has_ssh_agent`: none came along."""
+        """Implement `BuildClient.has_ssh_agent`. An upload has none."""
         return False
 
     async def forward_ssh_agent(
@@ -142,20 +142,20 @@ class UploadedClient:
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
         """Implement `BuildClient.send_tar`."""
-        raise Unsupported("this way to build gives images only, no files")
+        raise Unsupported("POST /build exports only images, not files")
 
-    async def send_directory(self, exporter: int, root: Path, folder: str = "") -> None:
+    async def send_directory(self, exporter: int, root: Path, subdir: str = "") -> None:
         """Implement `BuildClient.send_directory`."""
-        raise Unsupported("this way to build gives images only, no files")
+        raise Unsupported("POST /build exports only images, not files")
 
     def content_store(self, name: str) -> Registry:
         """Implement `BuildClient.content_store`."""
-        raise Unsupported("this way to build reaches no folders of the client")
+        raise Unsupported("POST /build cannot read the client's directories")
 
     def _read(self, path: str) -> bytes | None:
         for root in (self._files, self._ignored):
             try:
-                return _content(root, path)
+                return _read_file(root, path)
             except (FileNotFoundError, NotADirectoryError, ValueError):
                 continue
             except OSError as error:
@@ -164,26 +164,26 @@ class UploadedClient:
                 ) from error
         return None
 
-    def _hide(self, ignored: PathPatterns) -> None:
-        """Move what is ignored out of sight; a folder stays for what is brought back inside."""
+    def _move_ignored(self, ignored: PathPatterns) -> None:
+        """Move ignored files away. A directory stays if an exception re-includes an entry."""
         pending = [""] if ignored else []
         emptied: list[Path] = []
         while pending:
-            folder = pending.pop()
-            for item in os.scandir(self._files / folder):
-                path = f"{folder}/{item.name}".lstrip("/")
-                is_folder = item.is_dir(follow_symlinks=False)
-                if ignored.matches(path) and not (is_folder and ignored.has_exceptions):
+            directory = pending.pop()
+            for item in os.scandir(self._files / directory):
+                path = f"{directory}/{item.name}".lstrip("/")
+                is_directory = item.is_dir(follow_symlinks=False)
+                if ignored.matches(path) and not (is_directory and ignored.has_exceptions):
                     target = self._ignored / path
                     target.parent.mkdir(parents=True, exist_ok=True)
                     os.rename(item.path, target)
-                elif is_folder:
+                elif is_directory:
                     pending.append(path)
                     if ignored.matches(path):
                         emptied.append(Path(item.path))
-        for folder_path in reversed(emptied):
+        for emptied_path in reversed(emptied):
             with suppress(OSError):  # it is not empty
-                folder_path.rmdir()
+                emptied_path.rmdir()
 
 
 async def _read_head(chunks: AsyncIterator[bytes], size: int) -> bytes:
@@ -194,33 +194,33 @@ async def _read_head(chunks: AsyncIterator[bytes], size: int) -> bytes:
     return bytes(head)
 
 
-async def _joined(head: bytes, rest: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+async def _prepend(head: bytes, rest: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     if head:
         yield head
     async for chunk in rest:
         yield chunk
 
 
-def _check(name: str) -> None:
-    if name not in _FOLDERS:
+def _check_context_name(name: str) -> None:
+    if name not in _CONTEXT_NAMES:
         raise NotFound(f"no access allowed to dir {name!r}")
 
 
-def _content(root: Path, path: str) -> bytes:
+def _read_file(root: Path, path: str) -> bytes:
     """Return a file's content, links resolved inside the root. Errors: OSError, InvalidArgument."""
-    directory = os.open(root, os.O_PATH | os.O_DIRECTORY)
+    root_fd = os.open(root, os.O_PATH | os.O_DIRECTORY)
     try:
-        opened = open_in_root(directory, path, os.O_RDONLY | os.O_NONBLOCK)
+        fd = open_in_root(root_fd, path, os.O_RDONLY | os.O_NONBLOCK)
     finally:
-        os.close(directory)
+        os.close(root_fd)
     try:
-        facts = os.fstat(opened)
-        if not stat.S_ISREG(facts.st_mode) or facts.st_size > SMALL_FILE_BYTES:
+        status = os.fstat(fd)
+        if not stat.S_ISREG(status.st_mode) or status.st_size > SMALL_FILE_BYTES:
             raise InvalidArgument(
                 f"{path[:200]} in the build context must be a regular file "
                 f"of at most {SMALL_FILE_BYTES >> 20} MiB"
             )
-        with open(opened, "rb", closefd=False) as file:
+        with open(fd, "rb", closefd=False) as file:
             return file.read()
     finally:
-        os.close(opened)
+        os.close(fd)

@@ -15,14 +15,14 @@ class BuildUploads(Protocol):
     def receive(
         self,
         chunks: AsyncIterator[bytes] | None,
-        logins: Mapping[str, RegistryCredentials],
+        credentials: Mapping[str, RegistryCredentials],
         *,
         is_classic: bool = False,
     ) -> AbstractAsyncContextManager[BuildClient]:
-        """Unpack a tar (plain or compressed); provide it as the client of a build, then delete it.
+        """Unpack a plain or compressed tar, yield it as the client of a build, then delete it.
 
-        Its folders "context" and "dockerfile" are both the tar's root, empty without a tar.
-        `logins` are by registry host. With `is_classic` root owns all files; otherwise files keep
-        their owners, and a plain text is taken as the Dockerfile.
-        Errors:  InvalidArgument for a malformed tar, Internal (disk); nothing is left then.
+        The local contexts "context" and "dockerfile" are both the tar's root, empty without a tar.
+        `credentials` are keyed by registry host. With `is_classic` root owns all files; otherwise
+        files keep their owners, and plain text is taken as the Dockerfile.
+        Errors:  InvalidArgument for a malformed tar, Internal (disk). No files remain afterwards.
         """

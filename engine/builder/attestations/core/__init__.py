@@ -1,1 +1,1 @@
-"""Attestations of builds: how an image came to be, and what is in it."""
+"""Provenance and SBOM documents, without any I/O."""

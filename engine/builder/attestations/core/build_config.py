@@ -1,4 +1,4 @@
-"""The steps of a build as a full provenance lists them.
+"""The `buildConfig` of a `mode=max` provenance: the build's steps as LLB.
 
 Source:  BuildKit's documentation of `llbDefinition`: the JSON form of its graph of operations.
 """
@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from api.url_credentials import redact_credentials
-from engine.builder.attestations.core.capture import ProvenanceCapture, steps_for
+from engine.builder.attestations.core.capture import ProvenanceCapture, required_steps
 from engine.builder.cache.core.keys import inputs_of
 from engine.builder.plan.steps import (
     Action,
@@ -30,68 +30,68 @@ from engine.builder.plan.steps import (
     UseImage,
 )
 
-_KINDS = {"bind": 0, "secret": 1, "ssh": 2, "cache": 3, "tmpfs": 4}
+_MOUNT_TYPES = {"bind": 0, "secret": 1, "ssh": 2, "cache": 3, "tmpfs": 4}
 _NONE = -1
 
 Json = dict[str, Any]
 
 
-class StepList:
-    """Steps by number; other sources are steps of the list, too, before those that read them."""
+class LlbDefinition:
+    """A numbered list of LLB operations. Each source precedes the steps that read it."""
 
     def __init__(self, capture: ProvenanceCapture, target: BuildTarget) -> None:
         self._images = {image.chain_ids: image for image in capture.images.values()}
-        self._numbers: dict[Source, int] = {}
+        self._indexes: dict[Source, int] = {}
         self._steps: list[Json] = []
-        self._source = capture.dockerfile
+        self._dockerfile = capture.dockerfile
         self.names: dict[str, str] = {}
         self._locations: Json = {}
-        for step in steps_for(capture.steps, [target.rootfs_step]):
+        for step in required_steps(capture.steps, [target.rootfs_step]):
             self._add(step)
 
-    def definition(self) -> Json:
+    def to_build_config(self) -> Json:
         """Return the provenance's `buildConfig`."""
         return {"llbDefinition": self._steps, "digestMapping": self.names}
 
-    def source(self) -> Json:
-        """Return the Dockerfile, and where in it each step is."""
+    def to_source_map(self) -> Json:
+        """Return the Dockerfile, and the location of each step in it."""
         info = {
-            "filename": self._source.filename,
+            "filename": self._dockerfile.filename,
             "language": "Dockerfile",
-            "data": base64.b64encode(self._source.source).decode(),
+            "data": base64.b64encode(self._dockerfile.source).decode(),
         }
         return {"locations": self._locations, "infos": [info]}
 
     def _add(self, step: BuildStep) -> None:
-        read = [self._number(part.source) for part in inputs_of(step.action)]
-        below = [self._numbers[StepFiles(step.base)]] if step.base else []
-        # Each input once, the step's own tree first.
-        inputs = list(dict.fromkeys([*below, *read]))
-        places = [inputs.index(each) for each in read]
-        op = _operation(step.action, self._images, 0 if below else _NONE, places)
+        source_inputs = [self._index_of(part.source) for part in inputs_of(step.action)]
+        base_input = [self._indexes[StepFiles(step.base)]] if step.base else []
+        # List each input once, starting with the step's base.
+        inputs = list(dict.fromkeys([*base_input, *source_inputs]))
+        positions = [inputs.index(index) for index in source_inputs]
+        op = _action_op(step.action, self._images, 0 if base_input else _NONE, positions)
         name = self._append(op, inputs)
-        self._numbers[StepFiles(step.id)] = len(self._steps) - 1
+        self._indexes[StepFiles(step.id)] = len(self._steps) - 1
         self.names[step.id] = name
         if step.lines.first:
-            piece = {"start": {"line": step.lines.first}, "end": {"line": step.lines.last}}
-            self._locations[name] = {"locations": [{"ranges": [piece]}]}
+            line_range = {"start": {"line": step.lines.first}, "end": {"line": step.lines.last}}
+            self._locations[name] = {"locations": [{"ranges": [line_range]}]}
 
-    def _number(self, source: Source) -> int:
-        if source not in self._numbers:
-            self._append(_reading(source), [])
-            self._numbers[source] = len(self._steps) - 1
-        return self._numbers[source]
+    def _index_of(self, source: Source) -> int:
+        if source not in self._indexes:
+            self._append(_source_op(source), [])
+            self._indexes[source] = len(self._steps) - 1
+        return self._indexes[source]
 
     def _append(self, op: Json, inputs: Sequence[int]) -> str:
         name = f"step{len(self._steps)}"
-        found: Json = {"id": name, "op": {"Op": op}}
+        entry: Json = {"id": name, "op": {"Op": op}}
         if inputs:
-            found["inputs"] = [f"step{each}:0" for each in inputs]
-        self._steps.append(found)
+            entry["inputs"] = [f"step{index}:0" for index in inputs]
+        self._steps.append(entry)
         return name
 
 
-def _reading(source: Source) -> Json:
+def _source_op(source: Source) -> Json:
     match source:
         case LocalFiles(name=name):
             return {"source": {"identifier": f"local://{name}"}}
@@ -103,17 +103,20 @@ def _reading(source: Source) -> Json:
                 "source": {"identifier": f"git://{redact_credentials(url).partition('://')[2]}"}
             }
         case InlineFiles(files=files, mode=mode):
-            made = [
+            mkfiles = [
                 {"path": f"/{name}", "mode": mode, "data": base64.b64encode(content).decode()}
                 for name, content in files
             ]
-            return _files([{"mkfile": each} for each in made], _NONE)
+            return _file_op([{"mkfile": mkfile} for mkfile in mkfiles], _NONE)
         case StepFiles():
             raise AssertionError("a step is listed before those that read it")
 
 
-def _operation(
-    action: Action, images: Mapping[tuple[str, ...], BaseImage], below: int, read: Sequence[int]
+def _action_op(
+    action: Action,
+    images: Mapping[tuple[str, ...], BaseImage],
+    base_input: int,
+    source_inputs: Sequence[int],
 ) -> Json:
     match action:
         case UseImage(reference=reference, chain_ids=chain_ids):
@@ -121,45 +124,48 @@ def _operation(
             digest = f"@{image.digest}" if image and "@" not in reference else ""
             return {"source": {"identifier": f"docker-image://{reference}{digest}"}}
         case RunCommand():
-            return {"exec": _command(action, below, read)}
+            return {"exec": _exec_op(action, base_input, source_inputs)}
         case CopyFiles():
-            return _copy(action, below, read)
+            return _copy_op(action, base_input, source_inputs)
         case MakeDirectory(path=path):
-            return _files([{"mkdir": {"path": path, "mode": 0o755, "makeParents": True}}], below)
+            return _file_op(
+                [{"mkdir": {"path": path, "mode": 0o755, "makeParents": True}}], base_input
+            )
 
 
-def _files(actions: Sequence[Json], below: int) -> Json:
-    found = [
-        {"input": below, "secondaryInput": _NONE, "output": 0, "Action": each} for each in actions
+def _file_op(actions: Sequence[Json], base_input: int) -> Json:
+    entries = [
+        {"input": base_input, "secondaryInput": _NONE, "output": 0, "Action": action}
+        for action in actions
     ]
-    return {"file": {"actions": found}}
+    return {"file": {"actions": entries}}
 
 
-def _copy(action: CopyFiles, below: int, read: Sequence[int]) -> Json:
+def _copy_op(action: CopyFiles, base_input: int, source_inputs: Sequence[int]) -> Json:
     options = {
-        "owner": _owner(action.owner), "modeStr": action.mode,
+        "owner": _encode_owner(action.owner), "modeStr": action.mode,
         "exclude_patterns": list(action.exclude),
         "attemptUnpackDockerCompatibility": action.unpack is not False,
     }  # fmt: skip
-    given = {name: value for name, value in options.items() if value}
+    non_empty = {name: value for name, value in options.items() if value}
     return {
         "file": {
             "actions": [
                 {
-                    "input": below,
+                    "input": base_input,
                     "secondaryInput": number,
                     "output": 0,
-                    "Action": {"copy": {"src": path, "dest": action.destination, **given}},
+                    "Action": {"copy": {"src": path, "dest": action.destination, **non_empty}},
                 }
-                for part, number in zip(action.parts, read, strict=True)
+                for part, number in zip(action.parts, source_inputs, strict=True)
                 for path in part.paths
             ]
         }
     }
 
 
-def _owner(text: str) -> Json:
-    """Return `user:group` as BuildKit's programs read it."""
+def _encode_owner(text: str) -> Json:
+    """Encode `user:group` as LLB's `ChownOpt`."""
     user, _, group = text.partition(":")
     return {
         part: {"User": {"byId": int(word)} if word.isdecimal() else {"byName": {"name": word}}}
@@ -168,14 +174,14 @@ def _owner(text: str) -> Json:
     }
 
 
-def _command(action: RunCommand, below: int, read: Sequence[int]) -> Json:
-    """Return a command without the client's proxies, which may have a password."""
+def _exec_op(action: RunCommand, base_input: int, source_inputs: Sequence[int]) -> Json:
+    """Encode a command, omitting the proxy variables, which may contain a password."""
     meta = {
         "args": list(action.arguments), "env": list(action.environment), "cwd": action.directory,
         "user": action.user,
     }  # fmt: skip
-    numbers = iter(read)
-    mounts = [{"input": below, "dest": "/", "output": 0}]
+    numbers = iter(source_inputs)
+    mounts = [{"input": base_input, "dest": "/", "output": 0}]
     secrets = []
     for mount in action.mounts:
         number = next(numbers) if mount.source is not None else _NONE
@@ -184,32 +190,32 @@ def _command(action: RunCommand, below: int, read: Sequence[int]) -> Json:
                 {"ID": mount.id, "name": mount.variable, "optional": not mount.is_required}
             )
         if mount.target:
-            mounts.append(_mount(mount, number))
-    found: Json = {"meta": {name: value for name, value in meta.items() if value}, "mounts": mounts}
+            mounts.append(_encode_mount(mount, number))
+    op: Json = {"meta": {name: value for name, value in meta.items() if value}, "mounts": mounts}
     if secrets:
-        found["secretenv"] = secrets
+        op["secretenv"] = secrets
     if action.network:
-        found["network"] = {"host": 1, "none": 2}.get(action.network, 0)
+        op["network"] = {"host": 1, "none": 2}.get(action.network, 0)
     if action.is_privileged:
-        found["security"] = 1
-    return found
+        op["security"] = 1
+    return op
 
 
-def _mount(mount: Mount, number: int) -> Json:
-    found: Json = {"input": number, "dest": mount.target, "output": _NONE}
+def _encode_mount(mount: Mount, number: int) -> Json:
+    encoded: Json = {"input": number, "dest": mount.target, "output": _NONE}
     if mount.kind != "bind":
-        found["mountType"] = _KINDS.get(mount.kind, 0)
+        encoded["mountType"] = _MOUNT_TYPES.get(mount.kind, 0)
     if mount.source is not None and mount.source_path != "/":
-        found["selector"] = mount.source_path
+        encoded["selector"] = mount.source_path
     if mount.read_only:
-        found["readonly"] = True
+        encoded["readonly"] = True
     match mount.kind:
         case "cache":
-            found["cacheOpt"] = {"ID": mount.id or mount.target}
+            encoded["cacheOpt"] = {"ID": mount.id or mount.target}
         case "secret":
-            found["secretOpt"] = {"ID": mount.id, "optional": not mount.is_required}
+            encoded["secretOpt"] = {"ID": mount.id, "optional": not mount.is_required}
         case "ssh":
-            found["SSHOpt"] = {"ID": mount.id or "default", "optional": not mount.is_required}
+            encoded["SSHOpt"] = {"ID": mount.id or "default", "optional": not mount.is_required}
         case "tmpfs" if mount.size_bytes:
-            found["TmpfsOpt"] = {"size": mount.size_bytes}
-    return found
+            encoded["TmpfsOpt"] = {"size": mount.size_bytes}
+    return encoded

@@ -1,4 +1,4 @@
-"""How an image came to be, kept from a build until somebody asks for it."""
+"""The record of how an image was built, kept until a provenance is requested."""
 
 from __future__ import annotations
 
@@ -13,38 +13,39 @@ from engine.core.images.manifest import Platform
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProvenanceCapture:
-    """A build as it was asked for and planned. Nothing is copied or computed for it.
+    """The request and plan of a build. It holds only references, so it is cheap to create.
 
-    `attributes` are the frontend's, as the client sent them. `context` is the address of a remote
-    context; `is_local_file` tells that the Dockerfile was the client's own. `digests` has what came
-    from other addresses: `sha1:<commit>` of a repository, `sha256:…` of a download. `inputs` are
-    the builds whose results this one stands on, by the KEY of `input:KEY`. `begun_ns` is since the
-    epoch.
+    `attributes` are the frontend attributes as the client sent them. `context` is the URL of a
+    remote context. `is_local_dockerfile` is true if the client sent the Dockerfile. `digests` maps
+    the URLs of remote sources to `sha1:<commit>` (Git) or `sha256:…` (HTTP). `inputs` are the
+    builds whose results this build uses, by the KEY of `input:KEY`. `started_ns` is Unix time.
     """
 
     ref: str
     frontend: str
     attributes: Mapping[str, str]
     context: str = ""
-    is_local_file: bool = True
+    is_local_dockerfile: bool = True
     dockerfile: Dockerfile
     steps: Sequence[BuildStep]
     images: Mapping[ImageRequest, BaseImage]
     digests: Mapping[str, str] = field(default_factory=dict)
     inputs: Mapping[str, tuple[ProvenanceCapture, BuildTarget]] = field(default_factory=dict)
-    machine: Platform
+    build_platform: Platform
     network: str = ""
-    begun_ns: int = 0
+    started_ns: int = 0
 
 
-def steps_for(steps: Sequence[BuildStep], ends: Iterable[str | None]) -> list[BuildStep]:
-    """Return the steps that some results need, in the plan's order."""
-    needed = {each for each in ends if each}
-    found = []
+def required_steps(
+    steps: Sequence[BuildStep], final_steps: Iterable[str | None]
+) -> list[BuildStep]:
+    """Return the steps that the given final steps depend on, in plan order."""
+    needed = {step_id for step_id in final_steps if step_id}
+    required = []
     for step in reversed(steps):
         if step.id in needed:
-            found.append(step)
-            read = [part.source for part in inputs_of(step.action)]
-            needed |= {each.step for each in read if isinstance(each, StepFiles)}
+            required.append(step)
+            sources = [part.source for part in inputs_of(step.action)]
+            needed |= {source.step for source in sources if isinstance(source, StepFiles)}
             needed |= {step.base} if step.base else set()
-    return found[::-1]
+    return required[::-1]

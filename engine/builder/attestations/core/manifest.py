@@ -1,4 +1,4 @@
-"""A manifest that holds attestations, as an index lists it beside the image that they are about.
+"""The attestation manifest, which an index lists next to the image that it describes.
 
 Source:  BuildKit's documentation, "Image attestation storage".
 """
@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from engine.builder.attestations.core.statement import Attestation, Subject, statement
+from engine.builder.attestations.core.statement import Attestation, Subject, encode_statement
 from engine.core.images.digest import digest_of
 from engine.core.images.manifest import (
     DOCKER_MANIFEST,
@@ -32,11 +32,11 @@ _UNKNOWN = "unknown"
 def attestation_manifest(
     attestations: Sequence[Attestation], subjects: Sequence[Subject]
 ) -> tuple[Manifest, list[bytes]]:
-    """Return the manifest, and the blobs that it lists: a configuration first, then statements."""
-    documents = [statement(each, subjects) for each in attestations]
+    """Return the manifest and its blobs: the config first, then the statements."""
+    documents = [encode_statement(attestation, subjects) for attestation in attestations]
     layers = [
-        _describe(IN_TOTO_MEDIA_TYPE, document, {PREDICATE_TYPE: each.predicate_type})
-        for each, document in zip(attestations, documents, strict=True)
+        _describe(IN_TOTO_MEDIA_TYPE, document, {PREDICATE_TYPE: attestation.predicate_type})
+        for attestation, document in zip(attestations, documents, strict=True)
     ]
     config: dict[str, Any] = {
         "architecture": _UNKNOWN,
@@ -54,24 +54,24 @@ def attestation_manifest(
     return manifest, [configuration, *documents]
 
 
-def in_oci_form(manifest: Manifest) -> Manifest:
-    """Return an image's manifest with OCI's media types, as an index of OCI's lists it."""
+def to_oci_manifest(manifest: Manifest) -> Manifest:
+    """Return an image manifest with OCI media types, as an OCI index requires."""
     if manifest.mediaType != DOCKER_MANIFEST:
         return manifest
     return replace(
         manifest,
         mediaType=OCI_MANIFEST,
         config=replace(manifest.config, mediaType=OCI_CONFIG),
-        layers=[replace(each, mediaType=f"{OCI_LAYER}+gzip") for each in manifest.layers],
+        layers=[replace(layer, mediaType=f"{OCI_LAYER}+gzip") for layer in manifest.layers],
     )
 
 
 def annotate_manifest(document: bytes, annotations: Mapping[str, str]) -> bytes:
-    """Return an image's manifest with annotations, in OCI's form: Docker's form has none."""
+    """Add annotations to an image manifest, converting it to OCI: Docker's format has none."""
     manifest = read_manifest(document)
     assert isinstance(manifest, Manifest)
     merged = {**manifest.annotations, **annotations}
-    return encode_manifest(replace(in_oci_form(manifest), annotations=merged))
+    return encode_manifest(replace(to_oci_manifest(manifest), annotations=merged))
 
 
 def _describe(media_type: str, document: bytes, annotations: dict[str, str]) -> Descriptor:

@@ -1,4 +1,4 @@
-"""What an image was made from: images, repositories, downloads, folders of the client."""
+"""The materials of a build: base images, Git repositories, downloads and local contexts."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from api.url_credentials import redact_credentials
-from engine.builder.attestations.core.capture import ProvenanceCapture, steps_for
+from engine.builder.attestations.core.capture import ProvenanceCapture, required_steps
 from engine.builder.attestations.core.purl import image_purl
 from engine.builder.cache.core.keys import inputs_of
 from engine.builder.plan.options import CONTEXT
@@ -30,92 +30,96 @@ _DOCKERFILE = "dockerfile"
 
 
 @dataclass(slots=True)
-class MadeFrom:
-    """Materials by address, each with its digest; `locals`, `secrets` and `agents` are names.
+class Materials:
+    """The inputs of a build: digests by URI, and the names of local contexts, secrets and agents.
 
-    `secrets` and `agents` tell for each whether the step could do without. Never a secret's value.
+    `secrets` and `ssh_agents` map each id to whether it is optional. They hold no secret values.
     """
 
-    materials: dict[str, str] = field(default_factory=dict)
+    digests: dict[str, str] = field(default_factory=dict)
     locals: dict[str, None] = field(default_factory=dict)
     secrets: dict[str, bool] = field(default_factory=dict)
-    agents: dict[str, bool] = field(default_factory=dict)
+    ssh_agents: dict[str, bool] = field(default_factory=dict)
     uses_network: bool = False
 
     @property
     def is_complete(self) -> bool:
-        """Return whether the materials are all that went in: a client's folder has no digest."""
-        return not self.locals and all(self.materials.values())
+        """Whether every input has a digest. A local context has none."""
+        return not self.locals and all(self.digests.values())
 
-    def listed(self) -> list[dict[str, Any]]:
-        """Return the materials as a provenance has them."""
+    def to_json(self) -> list[dict[str, Any]]:
+        """Return the materials as a provenance lists them."""
         return [
-            {"uri": address, "digest": digest_set(digest)} if digest else {"uri": address}
-            for address, digest in self.materials.items()
+            {"uri": uri, "digest": digest_set(digest)} if digest else {"uri": uri}
+            for uri, digest in self.digests.items()
         ]
 
 
 def digest_set(digest: str) -> dict[str, str]:
-    """Return `sha256:<hex>` as attestations write it."""
+    """Convert `sha256:<hex>` to an in-toto digest set."""
     algorithm, _, value = digest.partition(":")
     return {algorithm: value} if value else {}
 
 
-def made_from(capture: ProvenanceCapture, target: BuildTarget) -> MadeFrom:
-    """Return what an image and the lists of its packages were made from."""
-    found = MadeFrom()
-    _gather(found, capture, target)
-    return found
+def collect_materials(capture: ProvenanceCapture, target: BuildTarget) -> Materials:
+    """Return the materials of an image and of its SBOMs."""
+    materials = Materials()
+    _collect(materials, capture, target)
+    return materials
 
 
-def _gather(found: MadeFrom, capture: ProvenanceCapture, target: BuildTarget) -> None:
-    if capture.is_local_file:
-        found.locals[_DOCKERFILE] = None
+def _collect(materials: Materials, capture: ProvenanceCapture, target: BuildTarget) -> None:
+    if capture.is_local_dockerfile:
+        materials.locals[_DOCKERFILE] = None
     if capture.context:
-        address = redact_credentials(capture.context)
-        found.materials[address] = capture.digests.get(capture.context, "")
-    steps = steps_for(capture.steps, [target.rootfs_step, target.sbom_step])
-    for wanted, image in _images(capture, target, steps):
-        if wanted.reference.startswith(_INPUT):
-            _gather(found, *capture.inputs[wanted.reference.removeprefix(_INPUT)])
+        uri = redact_credentials(capture.context)
+        materials.digests[uri] = capture.digests.get(capture.context, "")
+    steps = required_steps(capture.steps, [target.rootfs_step, target.sbom_step])
+    for request, image in _used_images(capture, target, steps):
+        if request.reference.startswith(_INPUT):
+            _collect(materials, *capture.inputs[request.reference.removeprefix(_INPUT)])
         else:
-            found.materials[_address(capture, wanted)] = image.digest
+            materials.digests[_image_uri(capture, request)] = image.digest
     for step in steps:
         for part in inputs_of(step.action):
-            _add_source(found, capture, part.source)
+            _add_source(materials, capture, part.source)
         if isinstance(step.action, RunCommand):
-            _add_command(found, capture, step.action)
+            _add_command(materials, capture, step.action)
 
 
-def _images(
+def _used_images(
     capture: ProvenanceCapture, target: BuildTarget, steps: list[BuildStep]
 ) -> Iterator[tuple[ImageRequest, BaseImage]]:
-    """Yield the images that steps stand on; one without files is known by its digest alone."""
+    """Yield the images that the steps use. An image without layers is matched by its digest."""
     used = {step.action.chain_ids for step in steps if isinstance(step.action, UseImage)}
-    for wanted, image in capture.images.items():
+    for request, image in capture.images.items():
         if image.chain_ids in used or image.digest == target.base_digest:
-            yield wanted, image
+            yield request, image
 
 
-def _address(capture: ProvenanceCapture, wanted: ImageRequest) -> str:
-    if wanted.reference.startswith(_LAYOUT):
-        return f"pkg:oci/{wanted.reference.removeprefix(_LAYOUT)}"
-    return image_purl(wanted.reference, parse_platform(wanted.platform, capture.machine))
+def _image_uri(capture: ProvenanceCapture, request: ImageRequest) -> str:
+    if request.reference.startswith(_LAYOUT):
+        return f"pkg:oci/{request.reference.removeprefix(_LAYOUT)}"
+    return image_purl(request.reference, parse_platform(request.platform, capture.build_platform))
 
 
-def _add_source(found: MadeFrom, capture: ProvenanceCapture, source: Source) -> None:
+def _add_source(materials: Materials, capture: ProvenanceCapture, source: Source) -> None:
     match source:
         case RemoteFile(url=url) | GitFiles(url=url):
-            found.materials[redact_credentials(url)] = capture.digests.get(url, "")
+            materials.digests[redact_credentials(url)] = capture.digests.get(url, "")
         case LocalFiles(name=name) if name != CONTEXT or not capture.context:
-            found.locals[name] = None
+            materials.locals[name] = None
 
 
-def _add_command(found: MadeFrom, capture: ProvenanceCapture, command: RunCommand) -> None:
-    found.uses_network |= (command.network or capture.network) != "none"
+def _add_command(materials: Materials, capture: ProvenanceCapture, command: RunCommand) -> None:
+    materials.uses_network |= (command.network or capture.network) != "none"
     for mount in command.mounts:
         if mount.kind == "secret":
-            found.secrets[mount.id] = found.secrets.get(mount.id, True) and not mount.is_required
+            materials.secrets[mount.id] = (
+                materials.secrets.get(mount.id, True) and not mount.is_required
+            )
         elif mount.kind == "ssh":
             name = mount.id or "default"
-            found.agents[name] = found.agents.get(name, True) and not mount.is_required
+            materials.ssh_agents[name] = (
+                materials.ssh_agents.get(name, True) and not mount.is_required
+            )

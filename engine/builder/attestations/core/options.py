@@ -1,4 +1,4 @@
-"""The attestations that a client asks for: attributes `attest:provenance` and `attest:sbom`."""
+"""Parse the frontend attributes `attest:provenance` and `attest:sbom`."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from api.go_text import read_bool
 DEFAULT_GENERATOR = "docker/buildkit-syft-scanner:stable-1"
 
 _PREFIXES = ("attest:", "build-arg:BUILDKIT_ATTEST_")
-_FULL_MODES = {"": False, "min": False, "max": True, "full": True}
+_IS_MAX_BY_MODE = {"": False, "min": False, "max": True, "full": True}
 _VERSIONS = {"": "v0.2", "v0.2": "v0.2", "v1": "v1"}
-_PROVENANCE = frozenset({"mode", "version", "builder-id", "reproducible", "inline-only"})
-_SBOM = frozenset({"generator"})
-_COMMON = frozenset({"disabled", "type"})
+_PROVENANCE_KEYS = frozenset({"mode", "version", "builder-id", "reproducible", "inline-only"})
+_SBOM_KEYS = frozenset({"generator"})
+_COMMON_KEYS = frozenset({"disabled", "type"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProvenanceOptions:
-    """What a provenance shall tell.
+    """Options of a provenance attestation.
 
-    `is_full` adds build arguments, the Dockerfile and the steps (`mode=max`); `version` is that of
-    SLSA's form, "v0.2" or "v1". `is_inline_only`: wanted where an image travels with it, not as a
-    file of its own; buildx asks for one like this without a word of the user.
+    `is_full` (`mode=max`) adds the build arguments, the Dockerfile and the steps. `version` is the
+    SLSA version, "v0.2" or "v1". `is_inline_only` attaches it only to images and never writes it
+    as a separate file; buildx requests such a provenance by default.
     """
 
     is_full: bool = False
@@ -48,27 +48,27 @@ class AttestationOptions:
 
 
 def parse_attestations(attributes: Mapping[str, str]) -> AttestationOptions:
-    """Return what a frontend's attributes ask for. Errors: InvalidArgument (a value)."""
+    """Parse the attestation options in frontend attributes. Errors: InvalidArgument."""
     provenance, generator, unknown = None, "", []
-    for name, text in _asked(attributes).items():
-        options = _options(name, text)
-        if _flag(options, "disabled"):
+    for name, text in _requested_attestations(attributes).items():
+        options = _parse_options(name, text)
+        if _parse_bool(options, "disabled"):
             continue
         match name:
             case "provenance":
-                provenance, known = _provenance(options), _PROVENANCE
+                provenance, valid_keys = _parse_provenance(options), _PROVENANCE_KEYS
             case "sbom":
-                generator, known = options.get("generator") or DEFAULT_GENERATOR, _SBOM
+                generator, valid_keys = options.get("generator") or DEFAULT_GENERATOR, _SBOM_KEYS
             case _:
                 unknown.append(name)
                 continue
-        unknown += [f"{name}:{each}" for each in options if each not in known | _COMMON]
+        unknown += [f"{name}:{key}" for key in options if key not in valid_keys | _COMMON_KEYS]
     return AttestationOptions(
         provenance=provenance, sbom_generator=generator, unknown=tuple(unknown)
     )
 
 
-def _asked(attributes: Mapping[str, str]) -> dict[str, str]:
+def _requested_attestations(attributes: Mapping[str, str]) -> dict[str, str]:
     return {
         name.removeprefix(prefix).lower(): text
         for prefix in _PREFIXES
@@ -77,7 +77,7 @@ def _asked(attributes: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def _options(name: str, text: str) -> dict[str, str]:
+def _parse_options(name: str, text: str) -> dict[str, str]:
     try:
         fields = next(csv.reader([text], strict=True), [])
     except csv.Error as error:
@@ -86,24 +86,24 @@ def _options(name: str, text: str) -> dict[str, str]:
     return {key.strip().lower(): value for key, _, value in pairs}
 
 
-def _provenance(options: Mapping[str, str]) -> ProvenanceOptions:
+def _parse_provenance(options: Mapping[str, str]) -> ProvenanceOptions:
     mode, version = options.get("mode", ""), options.get("version", "")
-    if mode not in _FULL_MODES:
+    if mode not in _IS_MAX_BY_MODE:
         raise InvalidArgument(f'invalid mode "{mode[:64]}" of the provenance: it is min or max')
     if version not in _VERSIONS:
         raise InvalidArgument(f"invalid provenance SLSA version: {version[:64]}: it is v0.2 or v1")
     return ProvenanceOptions(
-        is_full=_FULL_MODES[mode],
+        is_full=_IS_MAX_BY_MODE[mode],
         version=_VERSIONS[version],
         builder_id=options.get("builder-id", ""),
-        is_reproducible=_flag(options, "reproducible"),
-        is_inline_only=_flag(options, "inline-only"),
+        is_reproducible=_parse_bool(options, "reproducible"),
+        is_inline_only=_parse_bool(options, "inline-only"),
     )
 
 
-def _flag(options: Mapping[str, str], name: str) -> bool:
+def _parse_bool(options: Mapping[str, str], name: str) -> bool:
     text = options.get(name, "false")
-    found = read_bool(text)
-    if found is None:
+    value = read_bool(text)
+    if value is None:
         raise InvalidArgument(f'invalid value for {name}: "{text[:64]}" is neither true nor false')
-    return found
+    return value

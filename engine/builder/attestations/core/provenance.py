@@ -1,7 +1,6 @@
-"""The provenance of an image: who built it, from what, when and how.
+"""The SLSA provenance of an image: who built it, from which inputs, when and how.
 
-Source:  SLSA provenance v0.2 and v1, and how BuildKit's documentation ("SLSA definitions") fills
-         in their fields.
+Source:  SLSA provenance v0.2 and v1, and BuildKit's documentation, "SLSA definitions".
 """
 
 from __future__ import annotations
@@ -11,9 +10,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from api.url_credentials import redact_credentials
-from engine.builder.attestations.core.build_config import StepList
+from engine.builder.attestations.core.build_config import LlbDefinition
 from engine.builder.attestations.core.capture import ProvenanceCapture
-from engine.builder.attestations.core.materials import MadeFrom, digest_set, made_from
+from engine.builder.attestations.core.materials import Materials, collect_materials, digest_set
 from engine.builder.attestations.core.options import ProvenanceOptions
 from engine.builder.plan.steps import BuildTarget
 from engine.core.images.manifest import Descriptor
@@ -23,12 +22,12 @@ from engine.core.timestamps import format_utc
 _TYPE_V1 = "https://github.com/moby/buildkit/blob/master/docs/attestations/slsa-definitions.md"
 _TYPE_V02 = "https://mobyproject.org/buildkit@v1"
 _VCS = "vcs:"
-# Said elsewhere in the provenance, of this client's machine alone, or not about the result.
-_LEFT_OUT = frozenset({
+# Attributes that appear elsewhere in the provenance, are client-specific, or do not affect results.
+_OMITTED = frozenset({
     "cache-from", "cache-imports", "cgroup-parent", "context", "filename", "image-resolve-mode",
     "platform",
 })  # fmt: skip
-_LEFT_OUT_PREFIXES = (
+_OMITTED_PREFIXES = (
     "attest:", "build-arg:BUILDKIT_ATTEST_", "input-metadata:", "local-sessionid:",
     "sharedkey:", _VCS,
 )  # fmt: skip
@@ -38,7 +37,7 @@ Json = dict[str, Any]
 
 
 def predicate_type(options: ProvenanceOptions) -> str:
-    """Return the type by which programs know the provenance."""
+    """Return the in-toto predicate type of the provenance."""
     return f"https://slsa.dev/provenance/{options.version}"
 
 
@@ -49,24 +48,24 @@ def build_provenance(
     finished_ns: int,
     layers: Sequence[Descriptor] = (),
 ) -> Json:
-    """Return the predicate. `layers` are those of the image as it travels, if there is one.
+    """Return the provenance predicate. `layers` are the exported image's layers, if any.
 
-    Without `is_full` no build argument, label or name of a secret is in it.
+    Without `is_full` it contains no build argument, label or secret name.
     """
-    facts = _facts(capture, target, options, finished_ns, layers)
-    return _as_v1(facts) if options.version == "v1" else _as_v02(facts)
+    data = _collect_data(capture, target, options, finished_ns, layers)
+    return _to_slsa_v1(data) if options.version == "v1" else _to_slsa_v02(data)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Facts:
-    """What both forms say, each in its own places."""
+class _ProvenanceData:
+    """The data that both SLSA versions contain, in different fields."""
 
     builder_id: str
     config: Json
     request: Json
     steps: Json
     platform: str
-    made_from: MadeFrom
+    materials: Materials
     metadata: Json
     ref: str
     started: str
@@ -76,23 +75,23 @@ class _Facts:
 
     @property
     def is_hermetic(self) -> bool:
-        """Return whether nothing unknown could come in."""
-        return self.made_from.is_complete and not self.made_from.uses_network
+        """Whether all inputs are pinned by digest and no step had network access."""
+        return self.materials.is_complete and not self.materials.uses_network
 
 
-def _facts(
+def _collect_data(
     capture: ProvenanceCapture,
     target: BuildTarget,
     options: ProvenanceOptions,
     finished_ns: int,
     layers: Sequence[Descriptor],
-) -> _Facts:
-    found = made_from(capture, target)
-    arguments = _arguments(capture)
+) -> _ProvenanceData:
+    materials = collect_materials(capture, target)
+    arguments = _frontend_args(capture)
     public = {
         name: value for name, value in arguments.items() if not name.startswith(_PRIVATE_PREFIXES)
     }
-    shown = arguments if options.is_full else public
+    included = arguments if options.is_full else public
     vcs = {
         name.removeprefix(_VCS): redact_credentials(value)
         for name, value in capture.attributes.items()
@@ -101,119 +100,121 @@ def _facts(
     metadata: Json = {"vcs": vcs} if vcs else {}
     steps: Json = {}
     if options.is_full:
-        listed = StepList(capture, target)
-        steps = listed.definition()
-        metadata["source"] = listed.source()
-        if by_step := _layers(listed, target, layers):
+        llb = LlbDefinition(capture, target)
+        steps = llb.to_build_config()
+        metadata["source"] = llb.to_source_map()
+        if by_step := _layers_by_step(llb, target, layers):
             metadata["layers"] = by_step
-    return _Facts(
+    return _ProvenanceData(
         builder_id=options.builder_id,
-        config=_config(capture),
-        request=_request(capture, shown, found, is_full=options.is_full),
+        config=_config_source(capture),
+        request=_request_parameters(capture, included, materials, is_full=options.is_full),
         steps=steps,
-        platform=format_platform(normalized(capture.machine)),
-        made_from=found,
+        platform=format_platform(normalized(capture.build_platform)),
+        materials=materials,
         metadata=metadata,
         ref=capture.ref,
-        started=f"{format_utc(capture.begun_ns)}Z",
+        started=f"{format_utc(capture.started_ns)}Z",
         finished=f"{format_utc(finished_ns)}Z",
-        has_all_parameters=shown == arguments,
+        has_all_parameters=included == arguments,
         is_reproducible=options.is_reproducible,
     )
 
 
-def _as_v02(facts: _Facts) -> Json:
-    config = dict(facts.config)
+def _to_slsa_v02(data: _ProvenanceData) -> Json:
+    config = dict(data.config)
     config["entryPoint"] = config.pop("path")
     return {
-        "builder": {"id": facts.builder_id},
+        "builder": {"id": data.builder_id},
         "buildType": _TYPE_V02,
-        "materials": facts.made_from.listed(),
+        "materials": data.materials.to_json(),
         "invocation": {
             "configSource": config,
-            "parameters": facts.request,
-            "environment": {"platform": facts.platform},
+            "parameters": data.request,
+            "environment": {"platform": data.platform},
         },
-        **({"buildConfig": facts.steps} if facts.steps else {}),
+        **({"buildConfig": data.steps} if data.steps else {}),
         "metadata": {
-            "buildInvocationID": facts.ref,
-            "buildStartedOn": facts.started,
-            "buildFinishedOn": facts.finished,
+            "buildInvocationID": data.ref,
+            "buildStartedOn": data.started,
+            "buildFinishedOn": data.finished,
             "completeness": {
-                "parameters": facts.has_all_parameters,
+                "parameters": data.has_all_parameters,
                 "environment": True,
-                "materials": facts.made_from.is_complete,
+                "materials": data.materials.is_complete,
             },
-            "reproducible": facts.is_reproducible,
-            f"{_TYPE_V02}#hermetic": facts.is_hermetic,
-            f"{_TYPE_V02}#metadata": facts.metadata,
+            "reproducible": data.is_reproducible,
+            f"{_TYPE_V02}#hermetic": data.is_hermetic,
+            f"{_TYPE_V02}#metadata": data.metadata,
         },
     }
 
 
-def _as_v1(facts: _Facts) -> Json:
-    steps = {"buildConfig": facts.steps} if facts.steps else {}
+def _to_slsa_v1(data: _ProvenanceData) -> Json:
+    steps = {"buildConfig": data.steps} if data.steps else {}
     return {
         "buildDefinition": {
             "buildType": _TYPE_V1,
-            "externalParameters": {"configSource": facts.config, "request": facts.request},
-            "internalParameters": {**steps, "builderPlatform": facts.platform},
-            "resolvedDependencies": facts.made_from.listed(),
+            "externalParameters": {"configSource": data.config, "request": data.request},
+            "internalParameters": {**steps, "builderPlatform": data.platform},
+            "resolvedDependencies": data.materials.to_json(),
         },
         "runDetails": {
-            "builder": {"id": facts.builder_id},
+            "builder": {"id": data.builder_id},
             "metadata": {
-                "invocationID": facts.ref,
-                "startedOn": facts.started,
-                "finishedOn": facts.finished,
-                "buildkit_metadata": facts.metadata,
-                "buildkit_hermetic": facts.is_hermetic,
+                "invocationID": data.ref,
+                "startedOn": data.started,
+                "finishedOn": data.finished,
+                "buildkit_metadata": data.metadata,
+                "buildkit_hermetic": data.is_hermetic,
                 "buildkit_completeness": {
-                    "request": facts.has_all_parameters,
-                    "resolvedDependencies": facts.made_from.is_complete,
+                    "request": data.has_all_parameters,
+                    "resolvedDependencies": data.materials.is_complete,
                 },
-                "buildkit_reproducible": facts.is_reproducible,
+                "buildkit_reproducible": data.is_reproducible,
             },
         },
     }
 
 
-def _config(capture: ProvenanceCapture) -> Json:
-    found: Json = {"path": capture.dockerfile.filename}
+def _config_source(capture: ProvenanceCapture) -> Json:
+    config: Json = {"path": capture.dockerfile.filename}
     if capture.context:
-        found["uri"] = redact_credentials(capture.context)
+        config["uri"] = redact_credentials(capture.context)
         if digest := capture.digests.get(capture.context):
-            found["digest"] = digest_set(digest)
-    return found
+            config["digest"] = digest_set(digest)
+    return config
 
 
-def _arguments(capture: ProvenanceCapture) -> dict[str, str]:
-    """Return what the client chose."""
+def _frontend_args(capture: ProvenanceCapture) -> dict[str, str]:
+    """Return the frontend attributes that the client set, without credentials."""
     return {
         name: redact_credentials(value)
         for name, value in sorted(capture.attributes.items())
-        if name not in _LEFT_OUT and not name.startswith(_LEFT_OUT_PREFIXES)
+        if name not in _OMITTED and not name.startswith(_OMITTED_PREFIXES)
     }
 
 
-def _request(
-    capture: ProvenanceCapture, arguments: dict[str, str], found: MadeFrom, *, is_full: bool
+def _request_parameters(
+    capture: ProvenanceCapture, arguments: dict[str, str], materials: Materials, *, is_full: bool
 ) -> Json:
     request: Json = {"frontend": capture.frontend, "args": arguments}
     if is_full:
-        for name, asked in (("secrets", found.secrets), ("ssh", found.agents)):
-            if asked:
-                request[name] = [{"id": key, "optional": value} for key, value in asked.items()]
-    return {**request, "locals": [{"name": name} for name in found.locals]}
+        for name, optional_by_id in (("secrets", materials.secrets), ("ssh", materials.ssh_agents)):
+            if optional_by_id:
+                request[name] = [
+                    {"id": key, "optional": value} for key, value in optional_by_id.items()
+                ]
+    return {**request, "locals": [{"name": name} for name in materials.locals]}
 
 
-def _layers(listed: StepList, target: BuildTarget, layers: Sequence[Descriptor]) -> Json:
-    """Return for each step that made a layer all layers of its tree; the base's come first."""
+def _layers_by_step(llb: LlbDefinition, target: BuildTarget, layers: Sequence[Descriptor]) -> Json:
+    """Return the full layer chain of each step that created a layer, lowest layer first."""
     first = len(layers) - len(target.layers)
     if not layers or first < 0:
         return {}
     return {
-        f"{listed.names[step]}:0": [layers[: first + number + 1]]
+        f"{llb.names[step]}:0": [layers[: first + number + 1]]
         for number, step in enumerate(target.layers)
-        if step in listed.names
+        if step in llb.names
     }

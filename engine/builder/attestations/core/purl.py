@@ -14,13 +14,13 @@ from engine.core.images.platform import format_platform, normalized
 
 def image_purl(reference: str, platform: Platform | None) -> str:
     """Return `pkg:docker/alpine@3.17?platform=linux%2Famd64`. Errors: InvalidReference."""
-    named = parse_normalized(reference)
-    if not named.digest:
-        named = named.with_default_tag()
-    qualifiers = {"digest": named.digest}
+    parsed = parse_normalized(reference)
+    if not parsed.digest:
+        parsed = parsed.with_default_tag()
+    qualifiers = {"digest": parsed.digest}
     if platform is not None:
         qualifiers["platform"] = format_platform(normalized(platform))
-    given = [f"{key}={quote(value, safe=':')}" for key, value in qualifiers.items() if value]
-    name = quote(named.familiar_name, safe="/:")
-    version = f"@{quote(named.tag, safe='')}" if named.tag else ""
-    return "?".join(filter(None, [f"pkg:docker/{name}{version}", "&".join(given)]))
+    pairs = [f"{key}={quote(value, safe=':')}" for key, value in qualifiers.items() if value]
+    name = quote(parsed.familiar_name, safe="/:")
+    version = f"@{quote(parsed.tag, safe='')}" if parsed.tag else ""
+    return "?".join(filter(None, [f"pkg:docker/{name}{version}", "&".join(pairs)]))

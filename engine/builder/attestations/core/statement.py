@@ -1,4 +1,4 @@
-"""In-toto statements: something said of files or images that are known by their digests.
+"""In-toto statements: a predicate about files or images that are identified by digest.
 
 Source:  the in-toto attestation framework, Statement v1.
 """
@@ -17,8 +17,8 @@ from engine.builder.plan.sbom_scan import MAIN_SBOM_NAME
 
 SPDX = "https://spdx.dev/Document"
 
-_STATEMENT = "https://in-toto.io/Statement/v1"
-_ENDING = ".json"
+_STATEMENT_TYPE = "https://in-toto.io/Statement/v1"
+_SUFFIX = ".json"
 
 
 class Subject(Struct, frozen=True):
@@ -30,7 +30,7 @@ class Subject(Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Attestation:
-    """A predicate of some type. `name` is that of its file; `subjects` () means the result."""
+    """A typed predicate. `name` is its file name; empty `subjects` mean the build result."""
 
     name: str
     predicate_type: str
@@ -38,28 +38,28 @@ class Attestation:
     subjects: tuple[Subject, ...] = ()
 
 
-class _Statement(Struct, frozen=True, kw_only=True):
-    type: str = field(default=_STATEMENT, name="_type")
+class _InTotoStatement(Struct, frozen=True, kw_only=True):
+    type: str = field(default=_STATEMENT_TYPE, name="_type")
     predicate_type: str = field(default="", name="predicateType")
     subject: list[Subject] | None = None
     predicate: msgspec.Raw = msgspec.Raw(b"null")
 
 
-class _Document(Struct, frozen=True):
-    """An SPDX document that is in no statement."""
+class _SpdxDocument(Struct, frozen=True):
+    """A bare SPDX document, not wrapped in a statement."""
 
     version: str = field(default="", name="spdxVersion")
 
 
-def subject(name: str, digest: str) -> Subject:
-    """Return what a statement is about; `digest` is `sha256:<hex>`."""
+def to_subject(name: str, digest: str) -> Subject:
+    """Return the subject of a statement; `digest` is `sha256:<hex>`."""
     return Subject(name, digest_set(digest))
 
 
-def statement(attestation: Attestation, subjects: Iterable[Subject]) -> bytes:
-    """Return an attestation as a document, about `subjects` unless it has its own."""
+def encode_statement(attestation: Attestation, subjects: Iterable[Subject]) -> bytes:
+    """Encode an attestation as a statement about `subjects`, unless it has its own."""
     return msgspec.json.encode(
-        _Statement(
+        _InTotoStatement(
             predicate_type=attestation.predicate_type,
             subject=list(attestation.subjects or subjects),
             predicate=msgspec.Raw(attestation.predicate),
@@ -67,25 +67,30 @@ def statement(attestation: Attestation, subjects: Iterable[Subject]) -> bytes:
     )
 
 
-def read_lists(files: dict[str, bytes]) -> list[Attestation]:
-    """Return what a generator wrote, by file name; the list of the result itself comes first.
+def parse_sboms(files: dict[str, bytes]) -> list[Attestation]:
+    """Parse the files that an SBOM generator wrote. The SBOM of the build result comes first.
 
-    Errors:  InvalidArgument: a file is no statement about packages.
+    Errors:  InvalidArgument if a file is not an SPDX document or statement.
     """
-    found = [_read(name, content) for name, content in files.items() if name.endswith(_ENDING)]
-    if not found:
+    sboms = [
+        _parse_sbom(name, content) for name, content in files.items() if name.endswith(_SUFFIX)
+    ]
+    if not sboms:
         raise InvalidArgument("the SBOM generator wrote no list of packages")
-    return sorted(found, key=lambda each: (each.name.split(".")[0] != MAIN_SBOM_NAME, each.name))
+    return sorted(sboms, key=lambda sbom: (sbom.name.split(".")[0] != MAIN_SBOM_NAME, sbom.name))
 
 
-def _read(name: str, content: bytes) -> Attestation:
+def _parse_sbom(name: str, content: bytes) -> Attestation:
     try:
-        read = msgspec.json.decode(content, type=_Statement)
-        if not read.predicate_type and msgspec.json.decode(content, type=_Document).version:
+        statement = msgspec.json.decode(content, type=_InTotoStatement)
+        if (
+            not statement.predicate_type
+            and msgspec.json.decode(content, type=_SpdxDocument).version
+        ):
             return Attestation(name, SPDX, content)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"the SBOM generator's {name[:200]} is unreadable: {error}") from None
-    if read.predicate_type != SPDX:
-        kind = read.predicate_type[:200]
+    if statement.predicate_type != SPDX:
+        kind = statement.predicate_type[:200]
         raise InvalidArgument(f"the SBOM generator's {name[:200]} is of type {kind!r}, not {SPDX}")
-    return Attestation(name, SPDX, bytes(read.predicate), tuple(read.subject or ()))
+    return Attestation(name, SPDX, bytes(statement.predicate), tuple(statement.subject or ()))

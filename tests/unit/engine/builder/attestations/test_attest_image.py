@@ -1,4 +1,4 @@
-"""Attestations on their way to a registry."""
+"""Pushing attestations to a registry."""
 
 from __future__ import annotations
 
@@ -27,60 +27,67 @@ from tests.unit.engine.builder.plan.plans import MACHINE, make_plan_with_images
 NAME = parse_normalized("host:5000/a:1")
 BLOB = "sha256:" + "1" * 64, 1
 IMAGE = encode_manifest(build_manifest(BLOB, [BLOB], ["gzip"], is_oci=False))
-BY_ITSELF, ASKED = (
-    AttestationOptions(provenance=ProvenanceOptions(is_inline_only=each)) for each in (True, False)
+BUILDX_DEFAULT, EXPLICIT = (
+    AttestationOptions(provenance=ProvenanceOptions(is_inline_only=value))
+    for value in (True, False)
 )
 
 
 @dataclass
-class Shelf:
-    """A registry that has manifests by reference, and takes only some media types."""
+class FakeManifestRegistry:
+    """Stores manifests by reference, and rejects one media type."""
 
-    refused: str = ""
+    rejected_type: str = ""
     manifests: dict[str, bytes] = field(default_factory=dict)
 
     async def upload(
         self, reference: Reference, content: BlobSource, auth: AuthConfig | None
     ) -> None:
-        """Take a blob."""
+        """Accept a blob."""
 
     async def put_manifest(
         self, reference: Reference, media_type: str, document: bytes, auth: AuthConfig | None
     ) -> None:
-        """Take a manifest, or refuse it."""
-        if media_type == self.refused:
+        """Store or reject a manifest."""
+        if media_type == self.rejected_type:
             raise Internal("manifest invalid")
         self.manifests[str(reference)] = document
 
 
-async def pushed(shelf: Shelf, attestations: AttestationOptions) -> tuple[bytes, str]:
-    """Push the attestations of an image; return what its tag is to name."""
+async def push_attestations(
+    registry: FakeManifestRegistry, attestations: AttestationOptions
+) -> tuple[bytes, str]:
+    """Push the attestations of an image; return the document that its tag points to."""
     file = parse_dockerfile(b"FROM alpine\n")
     plan, images = make_plan_with_images("FROM alpine\n")
     capture = ProvenanceCapture(
         ref="r", frontend="dockerfile.v0", attributes={}, dockerfile=file, steps=plan.steps,
-        images=images, machine=MACHINE,
+        images=images, build_platform=MACHINE,
     )  # fmt: skip
     image = BuiltImage(target=plan.targets[0], layers=(), capture=capture)
     built = BuildResult(dockerfile=file, images=(image,), attestations=attestations)
-    env = SimpleNamespace(images=SimpleNamespace(registry=shelf), clock=FakeClock())
+    env = SimpleNamespace(images=SimpleNamespace(registry=registry), clock=FakeClock())
     attester = Attester(cast("Any", env), built, image, [NAME])
     return await attester.push(PushTarget(NAME, None), IMAGE, DOCKER_MANIFEST)
 
 
-async def test_tag_names_an_index_of_both() -> None:
-    shelf = Shelf()
+async def test_tag_points_to_index_of_image_and_attestations() -> None:
+    registry = FakeManifestRegistry()
 
-    document, media_type = await pushed(shelf, BY_ITSELF)
+    document, media_type = await push_attestations(registry, BUILDX_DEFAULT)
 
-    image, spoken = msgspec.json.decode(document)["manifests"]
+    image, attestation = msgspec.json.decode(document)["manifests"]
     assert OCI_INDEX == media_type
-    assert image["digest"] == spoken["annotations"]["vnd.docker.reference.digest"]
-    assert {f"host:5000/a@{each['digest']}" for each in (image, spoken)} < set(shelf.manifests)
+    assert image["digest"] == attestation["annotations"]["vnd.docker.reference.digest"]
+    assert {f"host:5000/a@{entry['digest']}" for entry in (image, attestation)} < set(
+        registry.manifests
+    )
 
 
-async def test_registry_that_knows_no_indexes_gets_the_image_alone() -> None:
-    assert (IMAGE, DOCKER_MANIFEST) == await pushed(Shelf(OCI_INDEX), BY_ITSELF)
+async def test_registry_without_index_support_gets_only_the_image() -> None:
+    assert (IMAGE, DOCKER_MANIFEST) == await push_attestations(
+        FakeManifestRegistry(OCI_INDEX), BUILDX_DEFAULT
+    )
 
     with pytest.raises(Internal, match="manifest invalid"):
-        await pushed(Shelf(OCI_INDEX), ASKED)
+        await push_attestations(FakeManifestRegistry(OCI_INDEX), EXPLICIT)

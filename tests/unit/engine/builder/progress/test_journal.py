@@ -1,4 +1,4 @@
-"""The journal keeps a bounded part of what a build prints."""
+"""The journal limits how much build output it keeps."""
 
 from __future__ import annotations
 
@@ -8,16 +8,18 @@ from engine.builder.progress.journal import ProgressJournal
 MEGABYTE = bytes(1 << 20)
 
 
-def log(journal: ProgressJournal, step: str, *pieces: bytes) -> list[bytes]:
-    """Add a step's output, and return what is kept of it."""
-    for data in pieces:
+def log(journal: ProgressJournal, step: str, *chunks: bytes) -> list[bytes]:
+    """Add a step's output, and return the part that the journal kept."""
+    for data in chunks:
         journal.add(VertexLog(step=step, stream=1, data=data, at_ns=0))
     return [
-        each.data for each in journal.events if isinstance(each, VertexLog) and each.step == step
+        event.data
+        for event in journal.events
+        if isinstance(event, VertexLog) and event.step == step
     ]
 
 
-def test_a_step_is_clipped_once_and_others_go_on() -> None:
+def test_step_log_is_clipped_once_without_affecting_other_steps() -> None:
     journal = ProgressJournal()
 
     loud = log(journal, "loud", MEGABYTE, MEGABYTE, b"more")
@@ -26,7 +28,7 @@ def test_a_step_is_clipped_once_and_others_go_on() -> None:
     assert [b"hello"] == log(journal, "quiet", b"hello")
 
 
-def test_many_steps_reach_the_limit_of_the_build() -> None:
+def test_logs_are_clipped_at_the_build_limit() -> None:
     journal = ProgressJournal()
     assert all([MEGABYTE] == log(journal, str(number), MEGABYTE) for number in range(128))
 

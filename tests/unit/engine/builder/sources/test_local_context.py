@@ -1,4 +1,4 @@
-"""The client's folders: asked for once, given back at the end, and no step waits for ever."""
+"""Local contexts are requested once and released at the end; failures reach all waiters."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ from engine.builder.sources.local_context import LocalContexts
 from tests.fakes.build_client import FakeBuildClient
 
 
-class Client(FakeBuildClient):
-    """Lends a folder, or fails as told."""
+class RecordingClient(FakeBuildClient):
+    """Provides a directory, or raises `failure`."""
 
     def __init__(self, failure: Exception | None = None) -> None:
         super().__init__()
         self.failure = failure
-        self.wanted: list[LocalFilesRequest] = []
-        self.returned = 0
+        self.requests: list[LocalFilesRequest] = []
+        self.releases = 0
 
     @asynccontextmanager
     async def open_directory(
-        self, wanted: LocalFilesRequest, progress: Callable[[int], None]
+        self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
-        self.wanted.append(wanted)
+        self.requests.append(request)
         await asyncio.sleep(0)
         if self.failure:
             raise self.failure
@@ -39,37 +39,37 @@ class Client(FakeBuildClient):
         try:
             yield Path("/folder")
         finally:
-            self.returned += 1
+            self.releases += 1
 
 
-def folders_of(client: Client) -> tuple[LocalContexts, ProgressJournal]:
+def start_fetch(client: RecordingClient) -> tuple[LocalContexts, ProgressJournal]:
     journal = ProgressJournal()
-    folders = LocalContexts(client, journal, lambda: 1)
-    folders.fetch({"context": ("a",)}, ("*.tmp",))
-    return folders, journal
+    contexts = LocalContexts(client, journal, lambda: 1)
+    contexts.fetch({"context": ("a",)}, ("*.tmp",))
+    return contexts, journal
 
 
-async def test_a_folder_is_asked_for_once_and_given_back() -> None:
-    client = Client()
-    folders, journal = folders_of(client)
+async def test_context_is_requested_once_and_released() -> None:
+    client = RecordingClient()
+    contexts, journal = start_fetch(client)
 
-    trees = await asyncio.gather(folders.tree("context"), folders.tree("context"))
-    await folders.close()
+    trees = await asyncio.gather(contexts.tree("context"), contexts.tree("context"))
+    await contexts.close()
 
     root = Path("/folder")
     assert [FileTree(root, (root,))] * 2 == trees
-    assert [LocalFilesRequest("context", ("a",), ("*.tmp",))] == client.wanted
-    assert 1 == client.returned
-    lines = [each for each in journal.events if isinstance(each, VertexStatus)]
+    assert [LocalFilesRequest("context", ("a",), ("*.tmp",))] == client.requests
+    assert 1 == client.releases
+    lines = [event for event in journal.events if isinstance(event, VertexStatus)]
     assert ("transferring context:", 7) == (lines[-1].id, lines[-1].current)
 
 
 @pytest.mark.parametrize("failure", [NotFound("no access allowed to dir"), OSError("gone")])
-async def test_who_waits_for_a_folder_hears_why_it_does_not_come(failure: Exception) -> None:
-    folders, journal = folders_of(Client(failure))
+async def test_transfer_error_reaches_waiters_and_the_vertex(failure: Exception) -> None:
+    contexts, journal = start_fetch(RecordingClient(failure))
 
     with pytest.raises(type(failure)):
-        await folders.tree("context")
-    await folders.close()
+        await contexts.tree("context")
+    await contexts.close()
 
-    assert [each.error for each in journal.events if isinstance(each, Vertex)][-1]
+    assert [event.error for event in journal.events if isinstance(event, Vertex)][-1]

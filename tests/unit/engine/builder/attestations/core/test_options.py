@@ -1,4 +1,4 @@
-"""What clients ask for when they want attestations."""
+"""Attestation options in frontend attributes."""
 
 from __future__ import annotations
 
@@ -13,38 +13,42 @@ from engine.builder.attestations.core.options import (
 )
 
 
-def test_buildx_asks_for_a_small_provenance_of_every_build() -> None:
-    found = parse_attestations({"attest:provenance": "mode=min,inline-only=true", "target": "x"})
+def test_buildx_default_is_min_inline_only_provenance() -> None:
+    options = parse_attestations({"attest:provenance": "mode=min,inline-only=true", "target": "x"})
 
-    assert AttestationOptions(provenance=ProvenanceOptions(is_inline_only=True)) == found
+    assert AttestationOptions(provenance=ProvenanceOptions(is_inline_only=True)) == options
 
 
-def test_options_are_read() -> None:
-    asked = "mode=max,version=v1,builder-id=https://ci/7,reproducible=true"
+def test_provenance_and_sbom_options_are_parsed() -> None:
+    text = "mode=max,version=v1,builder-id=https://ci/7,reproducible=true"
 
-    found = parse_attestations({"attest:provenance": asked, "attest:sbom": "generator=mine:1"})
+    options = parse_attestations({"attest:provenance": text, "attest:sbom": "generator=mine:1"})
 
-    wanted = ProvenanceOptions(
+    expected = ProvenanceOptions(
         is_full=True, version="v1", builder_id="https://ci/7", is_reproducible=True
     )
-    assert AttestationOptions(provenance=wanted, sbom_generator="mine:1") == found
+    assert AttestationOptions(provenance=expected, sbom_generator="mine:1") == options
 
 
 @pytest.mark.parametrize("text", ["", "disabled=false"])
-def test_list_of_packages_has_a_generator_without_a_word(text: str) -> None:
+def test_sbom_uses_the_default_generator(text: str) -> None:
     assert DEFAULT_GENERATOR == parse_attestations({"attest:sbom": text}).sbom_generator
 
 
-def test_disabled_ones_are_none() -> None:
-    found = parse_attestations({"attest:sbom": "disabled=true", "attest:provenance": "disabled=1"})
+def test_disabled_attestations_are_omitted() -> None:
+    options = parse_attestations(
+        {"attest:sbom": "disabled=true", "attest:provenance": "disabled=1"}
+    )
 
-    assert AttestationOptions() == found
+    assert AttestationOptions() == options
 
 
-def test_what_means_nothing_is_named() -> None:
-    found = parse_attestations({"attest:signature": "", "attest:provenance": "mode=min,colour=red"})
+def test_unknown_options_are_listed() -> None:
+    options = parse_attestations(
+        {"attest:signature": "", "attest:provenance": "mode=min,colour=red"}
+    )
 
-    assert ("signature", "provenance:colour") == found.unknown
+    assert ("signature", "provenance:colour") == options.unknown
 
 
 @pytest.mark.parametrize(
@@ -56,6 +60,6 @@ def test_what_means_nothing_is_named() -> None:
         ('"mode=max', "invalid attestation provenance"),
     ],
 )
-def test_wrong_values_are_refused(text: str, message: str) -> None:
+def test_invalid_values_are_rejected(text: str, message: str) -> None:
     with pytest.raises(InvalidArgument, match=message):
         parse_attestations({"attest:provenance": text})

@@ -1,4 +1,4 @@
-"""Provenance: what it tells, and what it must not tell."""
+"""SLSA provenance: its content, and the private data that it must omit."""
 
 from __future__ import annotations
 
@@ -43,32 +43,32 @@ ATTRIBUTES = {
 }
 
 
-def made(
+def make_capture(
     text: str, attributes: Mapping[str, str] | None = None, **fields: Any
 ) -> ProvenanceCapture:
-    """Return the recipe of a Dockerfile that began a second after 1970."""
+    """Return the capture of a build that started one second after the epoch."""
     plan, images = make_plan_with_images(text, build_args={"VERSION": "7"})
     fields.setdefault("attributes", attributes or {})
     return ProvenanceCapture(
         ref="build7", frontend="dockerfile.v0", dockerfile=parse_dockerfile(text.encode()),
-        steps=plan.steps, images=images, machine=MACHINE, begun_ns=SECOND_NS, **fields,
+        steps=plan.steps, images=images, build_platform=MACHINE, started_ns=SECOND_NS, **fields,
     )  # fmt: skip
 
 
-def target(text: str) -> BuildTarget:
+def plan_target(text: str) -> BuildTarget:
     """Return the only image of a Dockerfile."""
-    [found] = make_plan_with_images(text, build_args={"VERSION": "7"})[0].targets
-    return found
+    [target] = make_plan_with_images(text, build_args={"VERSION": "7"})[0].targets
+    return target
 
 
-def told(text: str, capture: ProvenanceCapture, **options: Any) -> Any:
-    """Return a provenance as programs read it."""
+def render_provenance(text: str, capture: ProvenanceCapture, **options: Any) -> Any:
+    """Return a provenance as decoded JSON."""
     layers = [Descriptor(digest=f"sha256:{n}", size=n) for n in range(3)]
-    found = build_provenance(
-        capture, target(text), ProvenanceOptions(**options), 2 * SECOND_NS, layers
+    provenance = build_provenance(
+        capture, plan_target(text), ProvenanceOptions(**options), 2 * SECOND_NS, layers
     )
-    found.get("buildConfig", {}).pop("digestMapping", None)  # ids change with each new option
-    return json.loads(json.dumps(found, default=lambda each: {"digest": each.digest}))
+    provenance.get("buildConfig", {}).pop("digestMapping", None)  # ids change with each new option
+    return json.loads(json.dumps(provenance, default=lambda layer: {"digest": layer.digest}))
 
 
 @pytest.mark.parametrize(
@@ -78,55 +78,59 @@ def told(text: str, capture: ProvenanceCapture, **options: Any) -> Any:
         ("max-v0.2", {"is_full": True, "builder_id": "https://ci/7", "is_reproducible": True}),
     ],
 )
-def test_forms_are_those_of_slsa(name: str, options: Any) -> None:
+def test_provenance_matches_slsa_golden_file(name: str, options: Any) -> None:
     """Source: BuildKit's documentation, "SLSA definitions"."""
     digests = {"https://ann:pw@files.example/tool.tar": "sha256:77"}
 
-    found = told(DOCKERFILE, made(DOCKERFILE, ATTRIBUTES, digests=digests), **options)
+    provenance = render_provenance(
+        DOCKERFILE, make_capture(DOCKERFILE, ATTRIBUTES, digests=digests), **options
+    )
 
     golden = json.loads((DATA / f"{name}.json").read_text())
-    assert golden == found
+    assert golden == provenance
 
 
 @pytest.mark.parametrize("version", ["v0.2", "v1"])
-def test_nothing_private_is_told_unless_asked_for(version: str) -> None:
-    capture = made(DOCKERFILE, ATTRIBUTES)
+def test_min_mode_omits_private_data_and_no_mode_leaks_credentials(version: str) -> None:
+    capture = make_capture(DOCKERFILE, ATTRIBUTES)
 
-    small = json.dumps(told(DOCKERFILE, capture, version=version))
-    full = json.dumps(told(DOCKERFILE, capture, version=version, is_full=True))
+    minimal = json.dumps(render_provenance(DOCKERFILE, capture, version=version))
+    full = json.dumps(render_provenance(DOCKERFILE, capture, version=version, is_full=True))
 
-    assert not [word for word in ("VERSION", "owner", "token", "make") if word in small]
-    assert not [word for word in ("ann:", "pw@", "secret@") if word in small + full]
+    assert not [word for word in ("VERSION", "owner", "token", "make") if word in minimal]
+    assert not [word for word in ("ann:", "pw@", "secret@") if word in minimal + full]
 
 
-def test_repository_is_the_source_of_all_and_complete() -> None:
-    address = "https://git.example/repo.git#main"
+def test_git_context_is_config_source_and_complete_material() -> None:
+    url = "https://git.example/repo.git#main"
     text = "FROM scratch\nCOPY f /\n"
-    capture = made(text, context=address, is_local_file=False, digests={address: "sha1:4b22"})
+    capture = make_capture(text, context=url, is_local_dockerfile=False, digests={url: "sha1:4b22"})
 
-    found = told(text, capture)
+    provenance = render_provenance(text, capture)
 
-    source = {"uri": address, "digest": {"sha1": "4b22"}}
-    assert [source] == found["materials"]
-    assert {**source, "entryPoint": "Dockerfile"} == found["invocation"]["configSource"]
-    assert found["metadata"]["completeness"]["materials"]
-    assert found["metadata"]["https://mobyproject.org/buildkit@v1#hermetic"]
+    source = {"uri": url, "digest": {"sha1": "4b22"}}
+    assert [source] == provenance["materials"]
+    assert {**source, "entryPoint": "Dockerfile"} == provenance["invocation"]["configSource"]
+    assert provenance["metadata"]["completeness"]["materials"]
+    assert provenance["metadata"]["https://mobyproject.org/buildkit@v1#hermetic"]
 
 
-def test_materials_of_another_build_are_those_of_this_one() -> None:
-    base = made("FROM alpine\nRUN --network=none true\n")
+def test_materials_of_input_build_are_included() -> None:
+    base = make_capture("FROM alpine\nRUN --network=none true\n")
     text = "FROM base\n"
     plan, images = make_plan_with_images(text, named_contexts={"base": "input:0"})
-    capture = made(text, inputs={"0": (base, target("FROM alpine\nRUN --network=none true\n"))})
+    capture = make_capture(
+        text, inputs={"0": (base, plan_target("FROM alpine\nRUN --network=none true\n"))}
+    )
     capture = ProvenanceCapture(**{**fields_of(capture), "steps": plan.steps, "images": images})
 
-    found = build_provenance(capture, plan.targets[0], ProvenanceOptions(), 0)
+    provenance = build_provenance(capture, plan.targets[0], ProvenanceOptions(), 0)
 
     assert ["pkg:docker/alpine@latest?platform=linux%2Famd64"] == [
-        each["uri"] for each in found["materials"]
+        material["uri"] for material in provenance["materials"]
     ]
 
 
 def fields_of(capture: ProvenanceCapture) -> dict[str, Any]:
-    """Return a recipe's fields by name."""
+    """Return a capture's fields by name."""
     return {name: getattr(capture, name) for name in capture.__slots__}

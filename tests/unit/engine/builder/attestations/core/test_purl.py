@@ -1,4 +1,4 @@
-"""Images by package URL."""
+"""Package URLs of images."""
 
 from __future__ import annotations
 
@@ -21,5 +21,5 @@ DIGEST = "sha256:" + "1" * 64
         (f"alpine@{DIGEST}", f"pkg:docker/alpine?digest={DIGEST}&platform=linux%2Farm64"),
     ],
 )
-def test_name_tag_and_platform_have_their_places(reference: str, expected: str) -> None:
+def test_purl_contains_name_tag_and_platform(reference: str, expected: str) -> None:
     assert expected == image_purl(reference, ARM)

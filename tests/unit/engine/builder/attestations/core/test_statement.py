@@ -1,4 +1,4 @@
-"""Statements, and what generators of package lists write."""
+"""In-toto statements, and the output of SBOM generators."""
 
 from __future__ import annotations
 
@@ -7,54 +7,58 @@ import json
 import pytest
 
 from api.errors import InvalidArgument
-from engine.builder.attestations.core.manifest import attestation_manifest, in_oci_form
+from engine.builder.attestations.core.manifest import attestation_manifest, to_oci_manifest
 from engine.builder.attestations.core.statement import (
     SPDX,
     Attestation,
-    read_lists,
-    statement,
-    subject,
+    encode_statement,
+    parse_sboms,
+    to_subject,
 )
 from engine.core.images.digest import digest_of
 from engine.core.images.push_plan import build_manifest
 
-LIST = b'{"spdxVersion":"SPDX-2.3","packages":[]}'
+SBOM = b'{"spdxVersion":"SPDX-2.3","packages":[]}'
 
 
-def stated(kind: str = SPDX, subjects: str = "null") -> bytes:
+def generator_statement(kind: str = SPDX, subjects: str = "null") -> bytes:
     """Return a statement as a generator writes it."""
     head = f'"_type":"https://in-toto.io/Statement/v0.1","predicateType":"{kind}"'
-    return f'{{{head},"subject":{subjects},"predicate":{LIST.decode()}}}'.encode()
+    return f'{{{head},"subject":{subjects},"predicate":{SBOM.decode()}}}'.encode()
 
 
-def test_statement_is_about_what_was_built() -> None:
-    image = subject("pkg:docker/a@1", "sha256:77")
+def test_statement_has_the_image_as_subject() -> None:
+    image = to_subject("pkg:docker/a@1", "sha256:77")
 
-    found = json.loads(statement(Attestation("sbom.json", SPDX, LIST), [image]))
+    statement = json.loads(encode_statement(Attestation("sbom.json", SPDX, SBOM), [image]))
 
     assert {
         "_type": "https://in-toto.io/Statement/v1",
         "predicateType": SPDX,
         "subject": [{"name": "pkg:docker/a@1", "digest": {"sha256": "77"}}],
-        "predicate": json.loads(LIST),
-    } == found
+        "predicate": json.loads(SBOM),
+    } == statement
 
 
-def test_list_of_the_result_comes_first() -> None:
-    files = {"sbom-build.spdx.json": stated(), "sbom.spdx.json": LIST, "log.txt": b"no list"}
+def test_sbom_of_the_result_comes_first() -> None:
+    files = {
+        "sbom-build.spdx.json": generator_statement(),
+        "sbom.spdx.json": SBOM,
+        "log.txt": b"no list",
+    }
 
-    found = read_lists(files)
+    sboms = parse_sboms(files)
 
-    assert ["sbom.spdx.json", "sbom-build.spdx.json"] == [each.name for each in found]
-    assert [LIST, LIST] == [each.predicate for each in found]
+    assert ["sbom.spdx.json", "sbom-build.spdx.json"] == [sbom.name for sbom in sboms]
+    assert [SBOM, SBOM] == [sbom.predicate for sbom in sboms]
 
 
-def test_own_subjects_stay() -> None:
+def test_statement_keeps_its_own_subjects() -> None:
     own = '[{"name":"bin/a","digest":{"sha256":"1"}}]'
 
-    [found] = read_lists({"sbom.json": stated(subjects=own)})
+    [sbom] = parse_sboms({"sbom.json": generator_statement(subjects=own)})
 
-    assert json.loads(own) == json.loads(statement(found, []))["subject"]
+    assert json.loads(own) == json.loads(encode_statement(sbom, []))["subject"]
 
 
 @pytest.mark.parametrize(
@@ -62,19 +66,22 @@ def test_own_subjects_stay() -> None:
     [
         ({}, "wrote no list of packages"),
         ({"a.json": b"{"}, "a.json is unreadable"),
-        ({"a.json": stated("https://slsa.dev/provenance/v1")}, "not https://spdx.dev/Document"),
+        (
+            {"a.json": generator_statement("https://slsa.dev/provenance/v1")},
+            "not https://spdx.dev/Document",
+        ),
     ],
 )
-def test_other_files_are_refused(files: dict[str, bytes], message: str) -> None:
+def test_invalid_generator_output_is_rejected(files: dict[str, bytes], message: str) -> None:
     with pytest.raises(InvalidArgument, match=message):
-        read_lists(files)
+        parse_sboms(files)
 
 
 def test_manifest_lists_statements_by_their_type() -> None:
     """Source: BuildKit's documentation, "Image attestation storage"."""
-    image = subject("pkg:docker/a@1", "sha256:77")
+    image = to_subject("pkg:docker/a@1", "sha256:77")
 
-    manifest, [config, document] = attestation_manifest([Attestation("s", SPDX, LIST)], [image])
+    manifest, [config, document] = attestation_manifest([Attestation("s", SPDX, SBOM)], [image])
 
     [layer] = manifest.layers
     assert "application/vnd.in-toto+json" == layer.mediaType
@@ -88,9 +95,11 @@ def test_manifest_lists_statements_by_their_type() -> None:
     } == json.loads(config)
 
 
-def test_image_beside_attestations_has_the_media_types_of_oci() -> None:
+def test_docker_manifest_converts_to_oci_media_types() -> None:
     blob = "sha256:" + "1" * 64, 1
 
-    docker, oci = (build_manifest(blob, [blob], ["gzip"], is_oci=each) for each in (False, True))
+    docker, oci = (
+        build_manifest(blob, [blob], ["gzip"], is_oci=is_oci) for is_oci in (False, True)
+    )
 
-    assert oci == in_oci_form(docker) == in_oci_form(oci)
+    assert oci == to_oci_manifest(docker) == to_oci_manifest(oci)
